@@ -111,6 +111,13 @@ impl<'a> Info<'a> {
         names.filter_map(Module::loaded_as).collect()
     }
 
+    /// The version of the module that calls itself `name`.
+    pub fn module_version(&self, name: &str) -> Option<u64> {
+        let start = format!("module:name={name},");
+        let line = self.0.lines().find_map(|it| it.strip_prefix(&start))?;
+        Some(count_in(line, "ver"))
+    }
+
     /// Kvrocks has no such id, so the name of its kind stands for it.
     pub fn replication_id(&self) -> &'a str {
         match self.vendor() {

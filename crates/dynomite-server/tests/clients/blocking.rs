@@ -3,24 +3,30 @@
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
-use dynomite_rig::{Connection, eventually, stores, strings};
+use dynomite_rig::{Connection, Ring, eventually, stores, strings};
 use rustix::process::Signal;
 
 use crate::clients::grid::{BOTH_KINDS, Grid};
 
+/// A client that gets its answer later may have got it from the retry.
+pub const WAKE_UP: Duration = Duration::from_secs(4);
+
 /// How often the stores have executed a command.
 pub fn calls(grid: &Grid, command: &str) -> usize {
-    let of = |node| {
-        let stats = grid.store(node).ask(&["INFO", "commandstats"]).text();
-        let rest = stats.split_once(&format!("cmdstat_{command}:calls="))?.1;
-        rest.split(',').next()?.parse::<usize>().ok()
-    };
-    grid.all().filter_map(of).sum()
+    grid.all().map(|node| calls_at(grid, node, command)).sum()
+}
+
+pub fn calls_at(ring: &Ring, node: usize, command: &str) -> usize {
+    let stats = ring.store(node).ask(&["INFO", "commandstats"]).text();
+    let rest = stats.split_once(&format!("cmdstat_{command}:calls="));
+    let count = rest.and_then(|(_, it)| it.split(',').next()?.parse().ok());
+    count.unwrap_or(0)
 }
 
 /// A client that has sent a blocking command and stands in line: its keeper has asked `question`.
-fn blocked(grid: &Grid, node: usize, request: &str, question: &str) -> Connection {
+pub fn blocked(grid: &Grid, node: usize, request: &str, question: &str) -> Connection {
     let before = calls(grid, question);
     let mut client = grid.client(node);
     client.send_text(request);
@@ -116,6 +122,47 @@ fn every_reader_gets_an_entry_and_each_consumer_of_a_group_gets_another() {
         for node in grid.all() {
             let pending = grid.client(node).ask_text("XPENDING x g");
             assert!(pending.starts_with("*[:3 \"1-1\" \"3-1\""), "{pending}");
+        }
+    }
+}
+
+/// At its timeout a client tries once more, so only the time of an answer shows that it was woken.
+#[test]
+fn changes_that_a_store_does_not_report_wake_consumers_too() {
+    let Some(program) = stores::release("8.8") else {
+        return;
+    };
+    for shape in BOTH_KINDS {
+        let grid = Grid::start(&program, shape);
+        let mut other = grid.client(0);
+        let pending = "DEL x; XGROUP CREATE x g 0 MKSTREAM; XADD x 1-1 f v; XREADGROUP GROUP g dead STREAMS x >";
+        for (claim, write, answer, at_least) in [
+            ("CLAIM 300 ", "PING", "\"1-1\"", 300),
+            ("CLAIM 100000 ", "XNACK x g FAIL IDS 1 1-1", "\"1-1\"", 0),
+            ("", "XGROUP DESTROY x g", "-NOGROUP", 0),
+            (
+                "",
+                "EVAL return~redis.call('XGROUP','DESTROY',KEYS[1],'g') 1 x",
+                "-NOGROUP",
+                0,
+            ),
+        ] {
+            let start = Instant::now();
+            other.ask_text(pending);
+            let attempts = calls(&grid, "xreadgroup");
+            let request = format!("XREADGROUP GROUP g c BLOCK 0 {claim}STREAMS x >");
+            let mut consumer = blocked(&grid, 1, &request, "exists");
+            // A client that has joined a line at a stream tries once more.
+            eventually("the consumer waits", || {
+                calls(&grid, "xreadgroup") >= attempts + 2
+            });
+            other.ask_text(write);
+            let (got, waited) = (consumer.answer(), start.elapsed());
+            assert!(got.contains(answer), "{request}: {got}");
+            assert!(
+                (Duration::from_millis(at_least)..WAKE_UP).contains(&waited),
+                "{request}: {waited:?}"
+            );
         }
     }
 }

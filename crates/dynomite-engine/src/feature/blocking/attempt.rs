@@ -25,8 +25,28 @@ pub(super) const SORTED_SET: &[u8] = b"z";
 /// The name of the group follows.
 const GROUP: &[u8] = b"g";
 
+/// The idle time of `CLAIM`, a colon and the name of the group follow.
+const CLAIM: &[u8] = b"c";
+
 /// A unique name follows: every reader gets each entry, so no reader stands behind another.
 const READER: &[u8] = b"r";
+
+/// The consumer group of a kind of line, and the idle time from which its clients claim pending entries.
+pub(super) fn group_of(kind: &[u8]) -> Option<(&[u8], Option<Duration>)> {
+    if let Some(group) = kind.strip_prefix(GROUP) {
+        return Some((group, None));
+    }
+    let mut parts = kind.strip_prefix(CLAIM)?.splitn(2, |byte| *byte == b':');
+    let idle = str::from_utf8(parts.next()?).ok()?.parse().ok()?;
+    Some((parts.next()?, Some(Duration::from_millis(idle))))
+}
+
+fn kind_of_group(request: &Request, group: &[u8]) -> Vec<u8> {
+    match stream_option(request, b"claim").and_then(|at| request.number(at + 1)) {
+        Some(idle) => [CLAIM, format!("{idle}:").as_bytes(), group].concat(),
+        None => [GROUP, group].concat(),
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct BlockingCommand {
@@ -135,7 +155,7 @@ impl BlockingCommand {
             ));
         }
         let kind = match (command.name, stream_option(request, b"group")) {
-            ("xreadgroup", Some(at)) => [GROUP, request.arg(at + 1)].concat(),
+            ("xreadgroup", Some(at)) => kind_of_group(request, request.arg(at + 1)),
             ("xread" | "xreadgroup", _) => [READER, unique.as_bytes()].concat(),
             (name, _) if name.starts_with("bz") => SORTED_SET.to_vec(),
             _ => LIST.to_vec(),
@@ -235,6 +255,13 @@ mod tests {
                 "XREADGROUP GROUP block 5 BLOCK 0 STREAMS a >",
                 "XREADGROUP GROUP block 5 STREAMS a >",
                 "gblock",
+                "a",
+                None,
+            ),
+            (
+                "XREADGROUP GROUP claim c BLOCK 0 CLAIM 30 STREAMS a >",
+                "XREADGROUP GROUP claim c CLAIM 30 STREAMS a >",
+                "c30:claim",
                 "a",
                 None,
             ),

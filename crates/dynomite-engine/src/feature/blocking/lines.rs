@@ -4,17 +4,22 @@
 //! until it leaves, so an attempt that finds nothing costs no place.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::database::{Database, QualifiedKey};
 
-use super::attempt::{LIST, SORTED_SET};
+use super::attempt::{LIST, SORTED_SET, group_of};
 use super::sensor::{Sensed, Sensor};
 use crate::interface::Attempt;
-use crate::limits::{BOOKKEEPING_BYTES, MAX_LINES_BYTES};
+use crate::limits::{BOOKKEEPING_BYTES, MAX_LINES_BYTES, TICK};
 use crate::link::{Asker, Links};
 use crate::store::SideEvent;
+
+/// A store searches all pending entries for an idle one. So it is asked only this often within the idle time, and at
+/// least once a second.
+const POLLS_IN_IDLE_TIME: u32 = 16;
 
 /// A blocked client: its coordinator, and its ticket there.
 type LineMember = (Asker, u64);
@@ -37,6 +42,19 @@ struct Line {
     is_stale: bool,
     /// The key is a stream that existed at the last answer.
     has_stream: bool,
+    /// When to look for an entry that its clients may claim.
+    poll_at: Duration,
+}
+
+impl Line {
+    /// Clients that are not `heard` keep their place, but use no turn.
+    fn first(&self, count: usize, heard: impl Fn(Asker) -> bool) -> Vec<LineMember> {
+        let clients = self.by_place.values().copied();
+        clients
+            .filter(|(asker, _)| heard(*asker))
+            .take(count)
+            .collect()
+    }
 }
 
 #[derive(Debug)]
@@ -154,6 +172,27 @@ impl WaitingLines {
         }
     }
 
+    /// Asks the store for the changes of consumer groups that it does not report.
+    pub(super) fn poll_groups(&mut self, now: Duration) {
+        if !self.sensor.may_poll() {
+            return;
+        }
+        let mut has_group = false;
+        for (id, line) in &mut self.by_id {
+            let Some((_, idle)) = group_of(&id.kind) else {
+                continue;
+            };
+            has_group = true;
+            if let Some(idle) = idle.filter(|_| line.poll_at <= now + TICK / 2) {
+                line.poll_at = now + (idle / POLLS_IN_IDLE_TIME).min(Duration::from_secs(1));
+                self.sensor.ask_about_group(id);
+            }
+        }
+        if has_group {
+            self.sensor.ask_for_statistics();
+        }
+    }
+
     pub(super) fn flush(&mut self, links: &mut Links) {
         links.flush(&mut self.sensor.store);
     }
@@ -169,11 +208,19 @@ impl WaitingLines {
         Some(sensed.flat_map(|it| self.take(it, &heard)).collect())
     }
 
-    /// Returns the clients to wake. Clients that are not `heard` keep their place, but use no turn.
+    /// Returns the clients to wake.
     fn take(&mut self, sensed: Sensed, heard: impl Fn(Asker) -> bool) -> Vec<LineMember> {
         match sensed {
             Sensed::AllChanged => self.review_all(),
             Sensed::Changed(key) => self.review_key(&key),
+            Sensed::GroupsChanged => self
+                .by_id
+                .keys()
+                .for_each(|id| self.sensor.ask_about_group(id)),
+            Sensed::GroupReady(id, count) => {
+                let line = self.by_id.get(&id);
+                return line.map(|it| it.first(count, heard)).unwrap_or_default();
+            }
             Sensed::Ready(id, count) => {
                 let Some(line) = self.by_id.get_mut(&id) else {
                     return Vec::new();
@@ -187,9 +234,7 @@ impl WaitingLines {
                 } else {
                     count
                 };
-                let clients = line.by_place.values().copied();
-                let woken = clients.filter(|(asker, _)| heard(*asker)).take(count);
-                let woken = woken.collect();
+                let woken = line.first(count, heard);
                 if line.is_stale || line.by_place.is_empty() {
                     self.review(&id);
                 }

@@ -324,6 +324,7 @@ impl Blocking {
 
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.lines.connect_if_needed();
+        self.lines.poll_groups(cx.now.since_start);
         // Without tracking and without the order, nothing reports changes.
         if !cx.catalog.has(StoreAbility::Tracking) && !cx.replication.order().holds_store() {
             self.lines.review_all();

@@ -3,21 +3,32 @@
 //! The store reports the first change after each question about a key, whatever made the change: a
 //! client, a script, or the leader's entry. So the engine looks at no write itself.
 //!
+//! A store reports no change of a consumer group, and no entry that has become idle enough for `CLAIM`. So the sensor
+//! polls for those entries, and for the store's count of the commands that end a wait without a report.
+//!
 //! A store without tracking only answers the questions. The order then names the changed keys.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::Request;
 
-use super::attempt::{LIST, SORTED_SET};
+use super::attempt::{LIST, SORTED_SET, group_of};
 use super::lines::LineId;
 use crate::answer::is_wrong_type;
 use crate::interface::{Attempt, LinkId};
 use crate::limits::TRACKED_KEYS;
 use crate::store::{SideConnection, SideEvent, StoreValue};
+
+/// The lines of `INFO commandstats` for those commands. Redis 6.2 does not count subcommands apart.
+const SILENT_COMMANDS: [&[u8]; 3] = [
+    b"cmdstat_xgroup|destroy:",
+    b"cmdstat_xgroup:",
+    b"cmdstat_xnack:",
+];
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Sensed {
@@ -25,6 +36,10 @@ pub(super) enum Sensed {
     Ready(LineId, usize),
     Changed(Bytes),
     AllChanged,
+    /// Any consumer group may have changed.
+    GroupsChanged,
+    /// The same as `Ready`, after a question about a consumer group.
+    GroupReady(LineId, usize),
 }
 
 #[derive(Debug)]
@@ -33,6 +48,8 @@ enum Asked {
     /// Any answer but an error.
     Success,
     Line(LineId),
+    Group(LineId),
+    Statistics,
 }
 
 #[derive(Debug)]
@@ -41,6 +58,8 @@ pub(super) struct Sensor {
     asked: VecDeque<Asked>,
     database: Database,
     has_tracking: bool,
+    /// The store's last lines for the [`SILENT_COMMANDS`].
+    statistics: Option<Vec<u8>>,
 }
 
 impl Sensor {
@@ -50,13 +69,14 @@ impl Sensor {
             asked: VecDeque::new(),
             database: Database::ZERO,
             has_tracking,
+            statistics: None,
         }
     }
 
     pub(super) fn open(&mut self) {
         self.store.open();
         self.asked.clear();
-        self.database = Database::ZERO;
+        (self.database, self.statistics) = (Database::ZERO, None);
         if !self.has_tracking {
             return;
         }
@@ -80,13 +100,48 @@ impl Sensor {
             SORTED_SET => b"ZCARD",
             _ => b"EXISTS",
         };
-        if std::mem::replace(&mut self.database, line.database) != line.database {
+        self.select(line.database);
+        self.send(&[command, &line.key.clone()], Asked::Line(line));
+    }
+
+    fn select(&mut self, database: Database) {
+        if std::mem::replace(&mut self.database, database) != database {
             self.send(
-                &["SELECT", &line.database.in_store().to_string()],
+                &["SELECT", &database.in_store().to_string()],
                 Asked::Success,
             );
         }
-        self.send(&[command, &line.key.clone()], Asked::Line(line));
+    }
+
+    /// Whether the store has answered the last poll.
+    pub(super) fn may_poll(&self) -> bool {
+        let is_poll = |it: &Asked| matches!(it, Asked::Group(_) | Asked::Statistics);
+        self.has_tracking && self.store.is_open() && !self.asked.iter().any(is_poll)
+    }
+
+    pub(super) fn ask_for_statistics(&mut self) {
+        self.send(&["INFO", "commandstats"], Asked::Statistics);
+    }
+
+    /// Asks whether the consumer group of a line exists, and has an entry that its clients may claim.
+    pub(super) fn ask_about_group(&mut self, line: &LineId) {
+        let Some((group, idle)) = group_of(&line.kind) else {
+            return;
+        };
+        let millis = idle.unwrap_or(Duration::ZERO).as_millis().to_string();
+        let count: &[u8] = if idle.is_some() { b"1" } else { b"0" };
+        let words: [&[u8]; 8] = [
+            b"XPENDING",
+            &line.key,
+            group,
+            b"IDLE",
+            millis.as_bytes(),
+            b"-",
+            b"+",
+            count,
+        ];
+        self.select(line.database);
+        self.send(&words, Asked::Group(line.clone()));
     }
 
     /// Returns `None` for an event of an earlier connection.
@@ -121,11 +176,27 @@ impl Sensor {
             (Some(Asked::Line(line)), StoreValue::Error(text)) if is_wrong_type(&text) => {
                 sensed.push(Sensed::Ready(line, 0));
             }
+            (Some(Asked::Group(line)), StoreValue::List(entries)) => {
+                sensed.push(Sensed::GroupReady(line, entries.len()));
+            }
+            (Some(Asked::Group(line)), StoreValue::Error(text)) if text.starts_with(b"NOGROUP") => {
+                sensed.push(Sensed::GroupReady(line, usize::MAX));
+            }
+            (Some(Asked::Statistics), StoreValue::Text(text)) => {
+                let is_silent =
+                    |line: &&[u8]| SILENT_COMMANDS.iter().any(|it| line.starts_with(it));
+                let lines = text.split(|byte| *byte == b'\n').filter(is_silent);
+                let statistics = Some(lines.flatten().copied().collect());
+                if self.statistics != statistics {
+                    self.statistics = statistics;
+                    sensed.push(Sensed::GroupsChanged);
+                }
+            }
             // A store that loads or is busy tracks nothing. The next tick begins again.
             (Some(Asked::Success), StoreValue::Error(_)) | (Some(Asked::Line(_)) | None, _) => {
                 self.store.close();
             }
-            (Some(Asked::Success | Asked::Anything), _) => {}
+            (Some(Asked::Success | Asked::Anything | Asked::Group(_) | Asked::Statistics), _) => {}
         }
     }
 }
