@@ -25,6 +25,7 @@ typedef struct {
 // The store's functions, each with its result and its arguments.
 #define FUNCTIONS(F)                                                                   \
     F(void, AutoMemory, Context *)                                                     \
+    F(void *, BlockClient, Context *, Command *, Command *, void *, long long)         \
     F(int, CreateCommand, Context *, const char *, Command *, const char *, int, int, int) \
     F(void *, CreateDataType, Context *, const char *, int, Methods *)                 \
     F(Text *, CreateString, Context *, const char *, size_t)                           \
@@ -50,6 +51,7 @@ typedef struct {
     F(void, SetModuleAttribs, Context *, const char *, int, int)                       \
     F(int, StringAppendBuffer, Context *, Text *, const char *, size_t)                \
     F(const char *, StringPtrLen, Text *, size_t *)                                    \
+    F(int, UnblockClient, void *, void *)                                              \
     F(int, WrongArity, Context *)
 
 #define DECLARE(result, name, ...) static result (*name)(__VA_ARGS__);
@@ -159,14 +161,32 @@ COMMAND(add_chance, 2) { return append(context, words[1], number(context, getpid
 
 COMMAND(count_keys, 1) { return ReplyWithLongLong(context, DbSize(context)); }
 
+static void *searches[1024];
+static int open_searches;
+
+// key. Like a search in a thread, it blocks only its own connection. It reads its key at the next TEXT.RELEASE.
+COMMAND(search, 2) {
+    if (open_searches == sizeof searches / sizeof *searches) return ReplyWithError(context, "ERR too many searches");
+    searches[open_searches++] = BlockClient(context, get, NULL, NULL, 0);
+    return 0;
+}
+
+COMMAND(end_searches, 1) {
+    int ended = open_searches;
+    while (open_searches) UnblockClient(searches[--open_searches], NULL);
+    return ReplyWithLongLong(context, ended);
+}
+
 int RedisModule_OnLoad(Context *context) {
     int (*find)(const char *, void *) = *(int (**)(const char *, void *))context;
 #define FIND(result, name, ...) \
     if (find("RedisModule_" #name, &name)) return 1;
     FUNCTIONS(FIND)
-    SetModuleAttribs(context, "json", 1, 1);
+    SetModuleAttribs(context, "json", VERSION, 1);
     Methods methods = {.version = 1, .load = load, .save = SaveString, .digest = digest, .free = release};
     type = CreateDataType(context, "ReJSON-RL", 0, &methods);
+    // Redis 8 has this command already.
+    CreateCommand(context, "VSIM", search, "readonly", 1, 1, 1);
     return !type || CreateCommand(context, "JSON.SET", set, "write deny-oom", 1, 1, 1) ||
            CreateCommand(context, "JSON.MSET", set, "write deny-oom", 1, -1, 3) ||
            CreateCommand(context, "JSON.GET", get, "readonly", 1, 1, 1) ||
@@ -177,5 +197,7 @@ int RedisModule_OnLoad(Context *context) {
            CreateCommand(context, "TOPK.ADD", add_chance, "write deny-oom", 1, 1, 1) ||
            CreateCommand(context, "TS.CREATERULE", join, "write", 1, 1, 1) ||
            CreateCommand(context, "FT.SUGADD", add_chance, "write", 1, 1, 1) ||
+           CreateCommand(context, "BF.LOAD", add_chance, "write", 1, 1, 1) ||
+           CreateCommand(context, "TEXT.RELEASE", end_searches, "readonly", 0, 0, 0) ||
            CreateCommand(context, "TS.MGET", count_keys, "readonly", 0, 0, 0);
 }

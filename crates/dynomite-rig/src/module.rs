@@ -2,6 +2,7 @@
 //!
 //! Stores take it for the module JSON. Its commands have the names of real commands, declare their keys as those
 //! do, and reach replicas as they were sent. Only `TEXT.JOIN source destination` is unknown to the engine.
+//! `VSIM key` waits until the store is sent `TEXT.RELEASE`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -15,10 +16,15 @@ pub struct TestModule(Dir);
 
 impl TestModule {
     pub fn build() -> Self {
+        Self::of_version(1)
+    }
+
+    pub fn of_version(version: u32) -> Self {
         let module = Self(Dir::fresh());
         let source = module.0.join("module.c");
         fs::write(&source, include_str!("module.c")).unwrap();
         let mut compile = Command::new("cc");
+        compile.arg(format!("-DVERSION={version}"));
         compile.args(["-shared", "-fPIC", "-Wall", "-Wextra", "-Werror", "-o"]);
         assert!(
             compile

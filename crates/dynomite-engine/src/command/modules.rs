@@ -12,6 +12,8 @@ use super::{Command, Gather, Refusal};
 
 const RULES: &str = "a rule writes to a key that no command names, and is lost when its key is repaired or moved; \
     use the option AGGREGATION when you read";
+const LOADS: &str = "followers would get an almost empty filter; use DUMP and RESTORE";
+
 const BLOCKS: &str = "it would hold up every other request to the store; use TS.RANGE";
 
 const fn writes(name: &'static str) -> Command {
@@ -35,10 +37,12 @@ const COMMANDS: &[Command] = &[
     reads_all("ts.mget"), reads_all("ts.mrange"), reads_all("ts.mrevrange"), reads_all("ts.queryindex"),
     row("ts.createrule", -1, Write, Refused(Refusal::OfModule(RULES))),
     row("ts.read", -1, Read, Refused(Refusal::OfModule(BLOCKS))),
+    // valkey-bloom sends it to replicas as an insertion of the whole payload.
+    row("bf.load", -1, Write, Refused(Refusal::OfModule(LOADS))),
     // The main table has the further writes of JSON that Netflix's engine knows.
     writes("json.arrpop"), writes("json.arrtrim"), writes("json.clear"), writes("json.forget"), writes("json.merge"),
     writes("json.numincrby"), writes("json.nummultby"), writes("json.numpowby"), writes("json.strappend"),
-    writes("json.toggle"), writes("bf.add"), writes("bf.insert"), writes("bf.load"), writes("bf.loadchunk"),
+    writes("json.toggle"), writes("bf.add"), writes("bf.insert"), writes("bf.loadchunk"),
     writes("bf.madd"), writes("bf.reserve"), writes("cf.add"), writes("cf.addnx"), writes("cf.del"),
     writes("cf.insert"), writes("cf.insertnx"), writes("cf.loadchunk"), writes("cf.reserve"), writes("cms.incrby"),
     writes("cms.initbydim"), writes("cms.initbyprob"), writes("topk.add"), writes("topk.incrby"),

@@ -43,7 +43,9 @@ pub(crate) use self::kind::StoreProfile;
 pub(crate) use self::out_of_step::OutOfStep;
 pub(crate) use self::own::{ChangedKeys, OwnStore, commands, is_any};
 pub(crate) use self::pipe::StorePipe;
-pub(crate) use self::redis::order::faults::library_corrections;
+pub(crate) use self::redis::order::faults::{
+    CORRECTION_BEGINS, CORRECTION_ENDS, library_corrections,
+};
 pub use self::redis::order::writes::{Write, writes};
 pub(crate) use self::selection::select;
 pub(crate) use self::side_connection::{SideConnection, SideEvent, StoreValue};

@@ -1,6 +1,6 @@
 //! Messages of clients, transactions, scripts and stores, to subscribers at every node.
 
-use dynomite_rig::{Connection, eventually};
+use dynomite_rig::{Connection, eventually, stores, strings};
 
 use crate::clients::grid::Grid;
 
@@ -139,4 +139,32 @@ fn a_subscriber_in_resp3_gets_messages_in_order_while_it_is_blocked() {
         publisher.expect("RPUSH q v", ":1");
         assert_eq!(subscriber.answer(), "*[\"q\" \"v\"]");
     }
+}
+
+#[test]
+fn a_correction_of_a_stores_fault_causes_no_event() {
+    let Some(program) = stores::release("9.1") else {
+        return;
+    };
+    let grid = Grid::start(&program, (3, 1));
+    grid.configure_stores("notify-keyspace-events", "KA");
+    let (mut writer, mut subscriber) = (grid.client(0), grid.client(1));
+    writer.ask_text("HSETEX other EX 1000 FIELDS 1 f v; SADD s 1 2");
+    subscriber.ask_text("SUBSCRIBE __keyspace@0__:k");
+    for (requests, events) in [
+        ("HSET k a 1 b 2 c 3; HDEL k a b", "hset hdel"),
+        ("SORT s BY w* STORE k", "sortstore"),
+        ("DEL k; BITFIELD k OVERFLOW FAIL SET u2 80 9", "del"),
+        (
+            "EVAL return~redis.call('BITFIELD',KEYS[1],'OVERFLOW','FAIL','SET','u2',800,9) 1 k",
+            "",
+        ),
+        ("PEXPIRE k 1", "expire expired"),
+    ] {
+        writer.ask_text(requests);
+        for event in events.split_whitespace() {
+            assert_eq!(strings(&subscriber.answer())[2], event, "{requests}");
+        }
+    }
+    grid.wait_until_equal();
 }

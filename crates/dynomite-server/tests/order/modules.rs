@@ -71,6 +71,11 @@ fn what_a_ring_cannot_keep_safe_is_refused() {
                 "EVAL return~redis.call('TS.CREATERULE',KEYS[1],KEYS[2]) 2 {a} {a}b",
                 "option AGGREGATION",
             ),
+            ("BF.LOAD a payload", "almost empty filter"),
+            (
+                "EVAL return~redis.call('bf.load',KEYS[1],'x') 1 a",
+                "use DUMP and RESTORE",
+            ),
             ("FT.SUGADD a b 1", "a ring has no search"),
             ("TS.MGET FILTER a=b", "needs all keys on one node"),
             (
@@ -91,6 +96,37 @@ fn what_a_ring_cannot_keep_safe_is_refused() {
             .client(1)
             .expect(count, "+OK; :3");
     });
+}
+
+#[test]
+fn a_repeated_document_is_refused_only_where_it_could_crash_the_store() {
+    const CALL: &str = "redis.call('JSON.MSET','k','$','[1]','k','.a',9)";
+    let Some(store) = stores::first() else { return };
+    for (version, is_refused) in [(10_002, true), (10_003, false)] {
+        let module = TestModule::of_version(version);
+        let grid = Grid::start(&module.within(&store), (3, 1));
+        let mut client = grid.client(1);
+        let library =
+            format!("#!lua~name=l\nredis.register_function('f',function()~return~{CALL}~end)");
+        client.expect(&format!("FUNCTION LOAD {library}"), "\"l\"");
+        for request in [
+            "JSON.MSET k $ [1] k .a 9",
+            "MULTI; JSON.MSET j $ 1 k $ [1] k .a 9; EXEC",
+            &format!("EVAL return~{CALL} 1 k"),
+            &format!("EVAL redis.setresp(3)~return~{CALL} 1 k"),
+            "FCALL f 1 k",
+        ] {
+            let answer = client.ask_text(&format!("DEL k; {request}"));
+            assert_eq!(
+                answer.contains("repeated key"),
+                is_refused,
+                "{request}: {answer}"
+            );
+            client.expect("EXISTS k", if is_refused { ":0" } else { ":1" });
+        }
+        client.expect("JSON.MSET a $ 1 b $ 2", "+OK");
+        grid.wait_until_equal();
+    }
 }
 
 #[test]

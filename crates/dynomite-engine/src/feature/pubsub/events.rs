@@ -101,6 +101,14 @@ impl<'a> EventChannel<'a> {
         }
     }
 
+    pub(super) fn is_expiry(self, payload: &[u8]) -> bool {
+        match self.key_place {
+            KeyPlace::Subject => payload == b"expired",
+            KeyPlace::Payload => self.subject == b"expired",
+            _ => false,
+        }
+    }
+
     /// The clients' name for the channel, if it differs from the store's name.
     pub(super) fn renumbered(self) -> Option<Bytes> {
         let database = self.database().filter(|it| it.is_renumbered())?;

@@ -6,10 +6,11 @@ use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::resp::{Request, reply};
 
+use super::events::EventChannel;
 use crate::interface::{Attempt, LinkId};
 use crate::limits::MAX_LINK_IN_FLIGHT;
 use crate::link::{Asker, Publication, Topic, TopicKind};
-use crate::store::{OutOfStep, SideConnection, SideEvent};
+use crate::store::{CORRECTION_BEGINS, CORRECTION_ENDS, OutOfStep, SideConnection, SideEvent};
 
 #[derive(Debug)]
 pub(super) struct Listener {
@@ -21,7 +22,11 @@ pub(super) struct Listener {
     names: VecDeque<Option<Bytes>>,
     /// Engines that want to know when so many commands are answered, each with its number.
     syncs: VecDeque<(u64, Asker, u64)>,
+    /// Whether the present events come from the engine's correction of a store's fault.
+    is_correcting: bool,
 }
+
+const CORRECTION_CHANNELS: [&[u8]; 2] = [CORRECTION_BEGINS, CORRECTION_ENDS];
 
 fn publication(answer: &Bytes) -> Option<Publication> {
     let parts = reply::elements(answer)?;
@@ -50,12 +55,17 @@ impl Listener {
             answered: 0,
             names: VecDeque::new(),
             syncs: VecDeque::new(),
+            is_correcting: false,
         }
     }
 
     pub(super) fn open<'a>(&mut self, topics: impl Iterator<Item = &'a Topic>) {
         self.store.open();
         self.names.clear();
+        self.is_correcting = false;
+        for channel in CORRECTION_CHANNELS {
+            self.send("subscribe", &Topic::new(TopicKind::Channel, channel));
+        }
         topics.for_each(|topic| self.send("subscribe", topic));
     }
 
@@ -66,7 +76,8 @@ impl Listener {
 
     /// Sends `subscribe` or `unsubscribe`. Without a connection, `open` makes up for it.
     pub(super) fn send(&mut self, verb: &str, topic: &Topic) {
-        if self.store.is_open() && topic.kind != TopicKind::Monitor {
+        let is_kept = verb == "unsubscribe" && CORRECTION_CHANNELS.contains(&&topic.name[..]);
+        if self.store.is_open() && topic.kind != TopicKind::Monitor && !is_kept {
             let request = Request::from_args(&[&topic.kind.word(verb), &topic.name]);
             self.store.send_unpaired(request.raw());
             self.names.push_back(Some(topic.name.clone()));
@@ -105,6 +116,7 @@ impl Listener {
         let mut heard = Vec::new();
         while let Some(answer) = self.store.next_message() {
             match publication(&answer) {
+                Some(publication) if self.is_correction(&publication) => {}
                 Some(publication) => heard.push(publication),
                 None => self.take_answer(&answer),
             }
@@ -114,6 +126,24 @@ impl Listener {
         }
         self.store.shrink();
         Some(heard)
+    }
+
+    /// A key may expire while a correction reads it, and that event is real.
+    fn is_correction(
+        &mut self,
+        Publication {
+            channel, payload, ..
+        }: &Publication,
+    ) -> bool {
+        if CORRECTION_CHANNELS.contains(&&channel[..]) {
+            self.is_correcting = channel == CORRECTION_BEGINS;
+        }
+        self.is_correcting && EventChannel::parse(channel).is_some_and(|it| !it.is_expiry(payload))
+    }
+
+    /// The messages of a correction arrive together. So one without an end has failed, or a client has made it up.
+    pub(super) fn tick(&mut self) {
+        self.is_correcting &= self.store.unparsed_bytes() > 0;
     }
 
     fn take_answer(&mut self, answer: &Bytes) {

@@ -207,6 +207,7 @@ impl Topics {
                 self.change(&Topic::new(kind, name), |it| it.has_engine = true);
             }
         }
+        self.listener.tick();
         self.connect_if_needed();
         self.flush_listener(cx);
         self.expire_subscribing(cx);

@@ -53,7 +53,9 @@ pub(super) fn rewrite(guards: Guards<'_>, payload: &[u8]) -> Option<Request> {
     let guard = format!("local redis=redis {statements}local server=redis; ");
     let request = commands(payload).next()?;
     if own.is_some() {
-        let script = guard + "return redis.pcall(unpack(ARGV))";
+        // A boolean passes through Lua only in RESP3. But then a null would end a list.
+        let protocol = if is("vadd") { "redis.setresp(3) " } else { "" };
+        let script = guard + protocol + "return redis.pcall(unpack(ARGV))";
         let head = [b"EVAL", script.as_bytes(), b"0"].into_iter();
         return Some(Request::from_args(
             &head.chain(request.args_from(0)).collect::<Vec<_>>(),

@@ -7,6 +7,9 @@
 //! An effect seldom says enough to be corrected alone, and the leader's own append-only file has it
 //! already. So the leader's store *restates* the doubtful data: it writes that data again, with
 //! commands that every replica and every file repeats correctly.
+//!
+//! Those commands cause keyspace events like any others. So a message on [`CORRECTION_BEGINS`] precedes them, and one on
+//! [`CORRECTION_ENDS`] follows, and the engine passes on no event in between.
 
 mod call_guard;
 mod doubts;
@@ -26,10 +29,17 @@ use crate::store::is_any;
 use crate::store::own::StoreLinks;
 use crate::store::pipe::Adapter;
 
+/// The Lua files have these names too. Subscribers get no message `x` on a channel that begins like them.
+pub(crate) const CORRECTION_BEGINS: &[u8] = b"dynomite:correcting";
+pub(crate) const CORRECTION_ENDS: &[u8] = b"dynomite:corrected";
+
 /// Lua statements that guard the table `redis` in `variable`, if a library needs that.
 pub(crate) fn library_corrections(code: &[u8], variable: &str) -> Option<String> {
     call_guard::statements(
-        [table::LIBRARY_GUARDS, table::MODULE_GUARDS],
+        [
+            table::LIBRARY_GUARDS,
+            table::MODULE_GUARDS[table::WITH_CRASHING_JSON],
+        ],
         code,
         variable,
     )
@@ -124,11 +134,15 @@ impl Corrector {
 }
 
 fn request_correction(info: &Info<'_>) -> Option<table::Rewrite> {
-    if info.modules().has(Module::TimeSeries) {
-        info.release().map(table::request_correction::<true>)
-    } else {
-        info.release().map(table::request_correction::<false>)
-    }
+    let json = info.module_version("json");
+    info.release()
+        .map(if info.modules().has(Module::TimeSeries) {
+            table::request_correction::<{ table::WITH_TIME_SERIES }>
+        } else if json.is_some_and(|it| table::CRASHING_JSON.contains(&it)) {
+            table::request_correction::<{ table::WITH_CRASHING_JSON }>
+        } else {
+            table::request_correction::<{ table::WITH_OTHER_MODULES }>
+        })
 }
 
 impl Redis {
@@ -227,7 +241,9 @@ mod tests {
             ("XADD s MINID ~ 5 * f v", false),
             ("XADD s MAXLEN 5 * adminId acked", false),
         ] {
-            let script = table::request_correction::<false>(release)(request(text).raw());
+            let script = table::request_correction::<{ table::WITH_OTHER_MODULES }>(release)(
+                request(text).raw(),
+            );
             assert_eq!(script.is_some(), is_script, "{text}");
         }
     }

@@ -62,13 +62,27 @@ function restate.value(key)
   end
 end
 
-local at = 1
-while at < #ARGV do
-  local write, key, last = restate[ARGV[at]], ARGV[at + 1], at + 2 + ARGV[at + 2]
-  if last == at + 2 then
-    write(key)
-  elseif is_hash(key) then
-    for field = at + 3, last do write(key, ARGV[field]) end
+local function restate_all()
+  local at = 1
+  while at < #ARGV do
+    local write, key, last = restate[ARGV[at]], ARGV[at + 1], at + 2 + ARGV[at + 2]
+    if last == at + 2 then
+      write(key)
+    elseif is_hash(key) then
+      for field = at + 3, last do write(key, ARGV[field]) end
+    end
+    at = last + 1
   end
-  at = last + 1
 end
+
+-- The engine hides the keyspace events between these two messages. No replica needs the messages.
+local function announce(channel)
+  redis.set_repl(redis.REPL_NONE)
+  call('PUBLISH', channel, 'x')
+  redis.set_repl(redis.REPL_ALL)
+end
+
+announce('dynomite:correcting')
+local has_succeeded, failure = pcall(restate_all)
+announce('dynomite:corrected')
+if not has_succeeded then error(failure) end

@@ -217,30 +217,17 @@ pub(super) const FAULTS: &[Fault] = &[
 ];
 
 /// The faults that leave no usable effect, by release.
-pub(super) fn request_correction<const HAS_TIME_SERIES: bool>(release: Release) -> Rewrite {
+pub(super) fn request_correction<const MODULES: usize>(release: Release) -> Rewrite {
     if release.is_at_least(Redis, (8, 0)) {
-        |it| {
-            rewrite(
-                [LIBRARY_GUARDS, const { module_guards(HAS_TIME_SERIES) }],
-                it,
-            )
-        }
+        |it| rewrite([LIBRARY_GUARDS, MODULE_GUARDS[MODULES]], it)
     } else if release.is_at_least(Valkey, (9, 1)) {
-        |it| {
-            rewrite(
-                [
-                    &[SILENT_GROWTH, KEY_WITH_NUL],
-                    const { module_guards(HAS_TIME_SERIES) },
-                ],
-                it,
-            )
-        }
+        |it| rewrite([&[SILENT_GROWTH, KEY_WITH_NUL], MODULE_GUARDS[MODULES]], it)
     } else if release.is_at_least(Valkey, (9, 0)) {
         |it| {
             rewrite(
                 [
                     &[SILENT_GROWTH, KEY_WITH_NUL, SHORT_ANSWER],
-                    const { module_guards(HAS_TIME_SERIES) },
+                    MODULE_GUARDS[MODULES],
                 ],
                 it,
             )
@@ -250,7 +237,7 @@ pub(super) fn request_correction<const HAS_TIME_SERIES: bool>(release: Release) 
             rewrite(
                 [
                     &[SILENT_GROWTH, EXACT_TRIM, EXACTLY_TRIMMING_ADD],
-                    const { module_guards(HAS_TIME_SERIES) },
+                    MODULE_GUARDS[MODULES],
                 ],
                 it,
             )
@@ -260,7 +247,7 @@ pub(super) fn request_correction<const HAS_TIME_SERIES: bool>(release: Release) 
             rewrite(
                 [
                     &[EMPTY_HASH, EXACT_TRIM, EXACTLY_TRIMMING_ADD],
-                    const { module_guards(HAS_TIME_SERIES) },
+                    MODULE_GUARDS[MODULES],
                 ],
                 it,
             )
@@ -278,30 +265,22 @@ pub(super) const LIBRARY_GUARDS: &[CallGuard] = &[
     SILENT_RELEASE,
 ];
 
-/// The faults of modules, which any release may load.
-pub(super) const MODULE_GUARDS: &[CallGuard] = &[
-    TIMED_INCREMENT,
-    TIMED_DECREMENT,
-    COMPACTION_RULE,
-    ITEM_WITH_NUL,
-    COUNTED_ITEM_WITH_NUL,
+/// The faults of modules, which any release may load. The guards for `COPY` and `JSON.MSET` make scripts of common
+/// requests, which other rings need not pay for.
+#[rustfmt::skip]
+pub(super) const MODULE_GUARDS: [&[CallGuard]; 3] = [
+    &[TIMED_INCREMENT, TIMED_DECREMENT, COMPACTION_RULE, ITEM_WITH_NUL, COUNTED_ITEM_WITH_NUL, LOADED_FILTER],
+    &[TIMED_INCREMENT, TIMED_DECREMENT, COMPACTION_RULE, ITEM_WITH_NUL, COUNTED_ITEM_WITH_NUL, COPIED_SERIES],
+    &[
+        TIMED_INCREMENT, TIMED_DECREMENT, COMPACTION_RULE, ITEM_WITH_NUL, COUNTED_ITEM_WITH_NUL, LOADED_FILTER,
+        REPEATED_DOCUMENT,
+    ],
 ];
 
-/// The guard for `COPY` makes a script of each such request, which other rings need not pay for.
-const fn module_guards(has_time_series: bool) -> &'static [CallGuard] {
-    if has_time_series {
-        &[
-            TIMED_INCREMENT,
-            TIMED_DECREMENT,
-            COMPACTION_RULE,
-            ITEM_WITH_NUL,
-            COUNTED_ITEM_WITH_NUL,
-            COPIED_SERIES,
-        ]
-    } else {
-        MODULE_GUARDS
-    }
-}
+/// The places in [`MODULE_GUARDS`].
+pub(super) const WITH_OTHER_MODULES: usize = 0;
+pub(super) const WITH_TIME_SERIES: usize = 1;
+pub(super) const WITH_CRASHING_JSON: usize = 2;
 
 pub(super) type Rewrite = fn(&[u8]) -> Option<Request>;
 
@@ -481,6 +460,35 @@ const COMPACTION_RULE: CallGuard = CallGuard {
     is_needed: |it| contains(it, ".createrule"),
     takes_requests: false,
     body: "return fail('ERR Dynomite: TS.CREATERULE is not supported: use the option AGGREGATION when you read')",
+};
+
+/// `command/modules.rs` says why a ring refuses this command.
+// Test: what_a_ring_cannot_keep_safe_is_refused, in `modules.rs`
+const LOADED_FILTER: CallGuard = CallGuard {
+    command: "bf.load",
+    is_needed: |it| contains(it, ".load"),
+    takes_requests: false,
+    body: "return fail('ERR Dynomite: BF.LOAD is not supported: use DUMP and RESTORE')",
+};
+
+/// The numbers by which valkey-json 1.0.0, 1.0.1 and 1.0.2 name themselves.
+pub(super) const CRASHING_JSON: [u64; 3] = [10_000, 10_010, 10_002];
+
+/// Those releases check all paths of a `JSON.MSET` first, and abort the store if an earlier write to the same key has
+/// removed a path. A library outlives the module, so the guard asks for the version itself.
+// Test: a_repeated_document_is_refused_only_where_it_could_crash_the_store, in `modules.rs`
+const REPEATED_DOCUMENT: CallGuard = CallGuard {
+    command: "json.mset",
+    is_needed: |it| {
+        let repeats_key = |request: Request| {
+            let mut keys = BTreeSet::new();
+            !request.args_from(1).step_by(3).all(|key| keys.insert(key))
+        };
+        contains(it, ".mset")
+            && (!name_in(it).eq_ignore_ascii_case(b"json.mset") || commands(it).any(repeats_key))
+    },
+    takes_requests: true,
+    body: include_lua!("calls/repeated_document.lua"),
 };
 
 /// Nothing says which key was lost, so the fields are restated in every key with such a name.
