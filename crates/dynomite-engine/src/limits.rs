@@ -130,6 +130,10 @@ pub const BOOKKEEPING_BYTES: usize = 160;
 /// Watches at one store, each with a connection; beyond, the `EXEC` of the oldest watch fails.
 pub const MAX_WATCHES: u32 = 1024;
 
+/// Searches that a store runs at once, each on a connection of its own, and further searches that may wait.
+pub const MAX_SIDE_READS: u32 = 32;
+pub const MAX_WAITING_SIDE_READS: usize = 4096;
+
 /// How long a planned step waits for an open transaction.
 pub const SHORT_TRANSACTION: Duration = Duration::from_secs(1);
 

@@ -128,8 +128,8 @@ pub use output::{Ending, Output, VolumeCondition, VolumeEvent, VolumeJob};
 pub use replica::Replica;
 pub use request::{Ancestry, Holding, TermStart};
 pub use store::{
-    AbsentHome, Dialect, EffectFormat, Failure, Marking, Outcome, Outcomes, ReadTicket, Requester,
-    Store, StoreCut, StoreEvent, StoreHealth, StorePhase, Syncing, Ticket, Unit,
+    AbsentHome, Dialect, DumpLimit, EffectFormat, Failure, Marking, Outcome, Outcomes, ReadTicket,
+    Requester, Store, StoreCut, StoreEvent, StoreHealth, StorePhase, Syncing, Ticket, Unit,
 };
 
 #[cfg(test)]

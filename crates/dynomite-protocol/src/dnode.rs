@@ -22,6 +22,7 @@
 //!      │◀────────────────────── Numbers, data k<count> ─│   "so many clients are connected to me"
 //!      │ Numbers, data s<time> ────────────────────────▶│   "by your clock, the next messages leave
 //!      │                                                │   at this time or later"
+//!      │ Numbers, data x<bits> ────────────────────────▶│   the hints for the next request
 //! ```
 //!
 //! Between datacenters the first message asks for the peer's datacenter, because a list of seeds
@@ -125,6 +126,37 @@ pub enum Tag {
     /// The accepting node knows the order of writes. It says this before its `Offer`, and after
     /// each change.
     Order(OrderState),
+    /// They are for the next request.
+    Hints(ExecutionHints),
+}
+
+/// What a coordinator allows for one request. Each engine on the request's path passes the hints on. An earlier
+/// release drops them, and the request then runs as it would without them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ExecutionHints {
+    /// The store may answer in RESP3. Such an answer [says so](crate::resp::reply::mark_as_resp3).
+    pub takes_resp3: bool,
+    /// It is a read that may run on a side connection, so that later requests overtake it. Its client has no other
+    /// open request.
+    pub runs_aside: bool,
+}
+
+impl ExecutionHints {
+    pub const NONE: Self = Self {
+        takes_resp3: false,
+        runs_aside: false,
+    };
+
+    fn from_bits(bits: u64) -> Self {
+        Self {
+            takes_resp3: bits & 1 != 0,
+            runs_aside: bits & 2 != 0,
+        }
+    }
+
+    fn bits(self) -> u64 {
+        u64::from(self.takes_resp3) | u64::from(self.runs_aside) << 1
+    }
 }
 
 /// Whether a replica takes requests for the order of its token.
@@ -160,6 +192,7 @@ impl Tag {
             Some(b's') => number(&data[1..]).map(Self::Sent),
             Some(b'k') => number(&data[1..]).map(Self::Clients),
             Some(b'm') => number(&data[1..]).map(Self::Missing),
+            Some(b'x') => number(&data[1..]).map(|it| Self::Hints(ExecutionHints::from_bits(it))),
             Some(b'o') => match &data[1..] {
                 b"0" => Some(Self::Order(OrderState::Off)),
                 b"2" => Some(Self::Order(OrderState::Serving)),
@@ -326,6 +359,7 @@ impl HeaderLine {
             Tag::Clients(count) => self.counted(b'k', *count),
             Tag::Missing(count) => self.counted(b'm', *count),
             Tag::Order(state) => self.counted(b'o', *state as u64),
+            Tag::Hints(hints) => self.counted(b'x', hints.bits()),
             Tag::Where => self.put(b"1 h"),
             Tag::Ring(ring) => self.named(b" r", ring),
             Tag::Here(datacenter) => self.named(b" h", datacenter),

@@ -18,9 +18,10 @@ struct Shared {
     data: HashMap<String, String>,
     sessions: Vec<UnixStream>,
     stopped: bool,
+    closes_at_unknown: bool,
 }
 
-/// Knows PING, GET, SET and INFO as Redis 6.0 does. It ends, with its connections, when it is dropped.
+/// Knows PING, ECHO, GET, SET and INFO as Redis 6.0 does. It ends, with its connections, when it is dropped.
 pub struct FakeStore {
     path: PathBuf,
     shared: Arc<Mutex<Shared>>,
@@ -47,6 +48,12 @@ impl FakeStore {
             path: path.to_owned(),
             shared,
         }
+    }
+
+    /// The store closes a connection after any command that it does not know, as ARDB does.
+    pub fn closing_at_unknown_commands(self) -> Self {
+        self.shared.lock().unwrap().closes_at_unknown = true;
+        self
     }
 
     pub fn get(&self, key: &str) -> Option<String> {
@@ -88,6 +95,10 @@ fn serve(mut stream: UnixStream, shared: &Mutex<Shared>) {
             if stream.write_all(&reply).is_err() {
                 return;
             }
+            if reply.starts_with(b"-ERR unknown") && shared.lock().unwrap().closes_at_unknown {
+                let _ = stream.shutdown(std::net::Shutdown::Both);
+                return;
+            }
         }
     }
 }
@@ -96,6 +107,7 @@ fn execute(data: &mut HashMap<String, String>, request: &Request) -> bytes::Byte
     let word = |at: usize| String::from_utf8_lossy(request.arg(at)).into_owned();
     match word(0).to_ascii_lowercase().as_str() {
         "ping" => write::status_reply("PONG"),
+        "echo" => write::bulk_reply(request.arg(1)),
         "get" => match data.get(&word(1)) {
             Some(value) => write::bulk_reply(value.as_bytes()),
             None => bytes::Bytes::from_static(b"$-1\r\n"),

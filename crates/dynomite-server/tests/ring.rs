@@ -30,6 +30,39 @@ fn one_node() -> (Dir, FakeStore, Node) {
 }
 
 #[test]
+fn a_store_that_closes_at_unknown_commands_gets_none() {
+    let dir = Dir::fresh();
+    let _store = FakeStore::start(&dir.join("a.sock")).closing_at_unknown_commands();
+    let node = start_node(&dir, "a", "r1", "");
+    wait_until_it_serves(&node);
+    let mut client = node.client();
+    client.expect("SET k v; GET k", "+OK; \"v\"");
+    for request in [
+        "GETDEL k",
+        "EVAL return~1 1 k",
+        "SCRIPT LOAD x",
+        "BLPOP k 1",
+        "TIME",
+    ] {
+        client.expect_error(request, "would close its connection");
+    }
+    client.ask_text("HELLO 3; CONFIG GET save; COMMAND COUNT; INFO");
+    assert!(
+        client
+            .ask_text("MULTI; GETDEL k; EXEC")
+            .contains("-EXECABORT")
+    );
+    client.expect("GET k", "\"v\"");
+    let log = node.log();
+    assert_eq!(
+        log.matches("closes its connection at an unknown").count(),
+        1,
+        "{log}"
+    );
+    assert!(!log.contains("link disconnected"), "{log}");
+}
+
+#[test]
 fn two_racks_replicate_over_sockets_and_follow_their_seeds() {
     let dir = Dir::fresh();
     let stores = [

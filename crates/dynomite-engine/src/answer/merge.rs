@@ -69,6 +69,8 @@ pub(crate) enum AnswerSource {
 pub(crate) struct ExecLayout {
     pub answers: Vec<(AnswerSource, Shape)>,
     pub resp3: bool,
+    /// Whether the store gets a command that is not [frequent](super::resp3::is_frequent).
+    pub has_rare_command: bool,
 }
 
 impl ExecLayout {
@@ -76,6 +78,13 @@ impl ExecLayout {
     pub(crate) fn has_own_commands(&self) -> bool {
         let mut sources = self.answers.iter();
         sources.any(|(source, _)| matches!(source, AnswerSource::Engine(..)))
+    }
+
+    /// The store has one protocol for a whole transaction, and the engine reads `INFO` and libraries only in RESP2.
+    pub(crate) fn takes_store_resp3(&self) -> bool {
+        let is_passed_on =
+            |it: &(_, _)| matches!(it.0, AnswerSource::Store | AnswerSource::Engine(..));
+        self.resp3 && self.has_rare_command && self.answers.iter().all(is_passed_on)
     }
 }
 

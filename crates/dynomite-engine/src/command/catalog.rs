@@ -14,6 +14,7 @@ use super::{
     Access, Class, Command, Greeting, Keys, MAX_NAME, Vocabulary, Wording, in_table, is_of_module,
     lookup,
 };
+use crate::error_text;
 use crate::limits::MAX_LEARNED_COMMANDS;
 
 /// Clients would take "unknown command" for a lasting error.
@@ -33,6 +34,19 @@ pub(crate) enum StoreAbility {
     Descriptions,
     /// Its limits for clients can be lifted, so that the engine enforces them.
     LiftedLimits,
+    /// It gives Redis' types after `HELLO 3`.
+    Resp3,
+}
+
+impl StoreAbility {
+    const ALL: [Self; 6] = [
+        Self::AbsoluteExpiry,
+        Self::MultiPop,
+        Self::Tracking,
+        Self::Descriptions,
+        Self::LiftedLimits,
+        Self::Resp3,
+    ];
 }
 
 /// Flags of commands that could disturb the shared connection, or have no fixed places for keys.
@@ -44,6 +58,8 @@ pub(crate) struct Catalog {
     by_name: HashMap<Vec<u8>, &'static Command>,
     /// A store that does not list its commands is presumed to lack nothing.
     lacks: Vec<StoreAbility>,
+    /// See [`Greeting::fatal_commands`].
+    fatal_commands: Option<Vec<&'static str>>,
     wording: Wording,
     has_touch: bool,
     has_redis_modules: bool,
@@ -120,6 +136,7 @@ impl Catalog {
             vocabulary,
             by_name: HashMap::new(),
             lacks: Vec::new(),
+            fatal_commands: None,
             wording: Wording::default(),
             has_touch: false,
             has_redis_modules: false,
@@ -134,6 +151,17 @@ impl Catalog {
     pub(crate) fn take_greeting(&mut self, greeting: &Greeting) {
         self.lacks.clear();
         self.is_greeted = true;
+        let known = std::mem::replace(&mut self.fatal_commands, greeting.fatal_commands.clone());
+        if let Some(fatal) = &self.fatal_commands {
+            if known.is_none() {
+                tracing::warn!(
+                    lacking = fatal.len(),
+                    "the store closes its connection at an unknown command, as ARDB does: the ring stays classical, \
+                     and refuses scripts, blocking commands and the commands that the store lacks"
+                );
+            }
+            self.lacks.extend(StoreAbility::ALL);
+        }
         let Some(commands) = reply::elements(&greeting.commands) else {
             return;
         };
@@ -210,6 +238,17 @@ impl Catalog {
         self.has_touch
     }
 
+    /// Whether the store would close the connection of all clients. A script has a fence, which is an unknown command.
+    pub(crate) fn is_fatal(&self, command: &Command) -> bool {
+        self.fatal_commands.as_ref().is_some_and(|fatal| {
+            let needs_script = matches!(
+                command.class,
+                Class::Script | Class::Function | Class::Everywhere | Class::Blocking(_)
+            );
+            needs_script || fatal.contains(&command.name)
+        })
+    }
+
     pub(crate) fn command_of(&self, request: &Request) -> Result<&'static Command, Bytes> {
         let Some(command) = self.find(request.arg(0)) else {
             if !self.is_greeted && is_of_module(request.arg(0)) {
@@ -217,6 +256,10 @@ impl Catalog {
             }
             return Err(self.wording.unknown(request));
         };
+        if self.is_fatal(command) && command.class != Class::Own {
+            let text = "is not supported by this ring's store, which would close its connection";
+            return Err(error_text::about(command.name, text));
+        }
         if (!command.subcommands.is_empty() || matches!(command.class, Class::Refused(_)))
             && let Some(error) = self.wording.objection(command, request)
         {

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use super::{Class, all};
+
 pub(super) const UNKNOWN_NAME: &str = "dyno_unknown";
 
 /// The store's answers. A store gives them even while it loads, but any of them may be an error.
@@ -12,6 +14,9 @@ pub struct Greeting {
     pub server: Bytes,
     pub switches: Bytes,
     pub unknown: Bytes,
+    /// Present if the store closes its connection at an unknown command: those of the [trials](Self::trials) at
+    /// which it does so. Such a store gives no other answer.
+    pub fatal_commands: Option<Vec<&'static str>>,
 }
 
 impl Greeting {
@@ -23,6 +28,24 @@ impl Greeting {
         &[UNKNOWN_NAME],
     ];
 
+    /// No store has this command.
+    pub const UNKNOWN: &str = UNKNOWN_NAME;
+
+    /// The commands that a store may get from clients, and that change nothing without arguments.
+    pub fn trials() -> impl Iterator<Item = &'static str> {
+        let of_store = all().filter(|it| {
+            matches!(
+                it.class,
+                Class::Keyed(_)
+                    | Class::Split(_)
+                    | Class::WholeRing(_)
+                    | Class::Scan(_)
+                    | Class::Store
+            )
+        });
+        of_store.map(|it| it.name).chain(["config", "acl"])
+    }
+
     /// Takes the answers to [`QUESTIONS`](Self::QUESTIONS), in their order.
     pub fn new(answers: impl IntoIterator<Item = Bytes>) -> Self {
         let mut answers = answers.into_iter();
@@ -33,6 +56,7 @@ impl Greeting {
             server: next(),
             switches: next(),
             unknown: next(),
+            fatal_commands: None,
         }
     }
 }

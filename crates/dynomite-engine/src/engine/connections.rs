@@ -133,12 +133,14 @@ impl Engine {
         attempt: Attempt,
         event: SideEvent,
     ) -> bool {
-        let is_wanted = if id >= LinkId::FIRST_ORDER_WATCH {
+        let is_wanted = if id >= LinkId::FIRST_ORDER_READ {
             self.replication
                 .replica_io()
                 .handle_store_link(now, id, attempt, event)
         } else if id >= LinkId::FIRST_WATCH {
             self.links.handle_watch(id, attempt, event)
+        } else if id >= LinkId::FIRST_READ {
+            self.links.handle_side_read(id, attempt, event)
         } else if id == LinkId::MOVER {
             self.rescale.handle_store(attempt, event)
         } else if id == LinkId::URGENT {

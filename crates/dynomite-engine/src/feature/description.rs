@@ -31,6 +31,7 @@ pub(super) fn store_question(
 ) -> Option<StoreQuestion> {
     let is = |word: &str| request.arg_is(1, word);
     let asked = match command.name {
+        _ if cx.catalog.is_fatal(command) => return None,
         "config" if is("get") && request.len() > 2 => Asked::Settings,
         "config" if is("set") && has_pairs(request) => Asked::Change {
             request: request.copy_from(0),

@@ -4,7 +4,6 @@ use bytes::BytesMut;
 use dynomite_protocol::dnode::Header;
 use dynomite_protocol::resp::{Request, RequestParser};
 
-use super::Features;
 use super::client_list::asks_other_nodes;
 use super::context::Context;
 use super::description::store_question;
@@ -13,12 +12,14 @@ use super::refusals::refuse_other_protocol;
 use super::refused_requests::name_for_status;
 use super::script::{is_digest, note_refused_debugger, plan_function};
 use super::wait::is_wait;
+use super::{Features, hints};
 use crate::command;
 use crate::command::{Access, Class, Command, Gather, may_send, split_database};
 use crate::error_text::not_for_netflix;
 use crate::interface::SessionId;
 use crate::job::{JobOrAnswer, RequestPlan};
 use crate::route::{Reach, plan_question, store_only};
+use crate::session::Peer;
 use crate::store::{command_of_block, is_block};
 
 fn uses_database(command: &Command) -> bool {
@@ -63,7 +64,11 @@ impl Features {
             }
         };
         cx.database = cx.sessions.database(id);
-        match self.plan_command(cx, id, command, request) {
+        let mut plan = self.plan_command(cx, id, command, request);
+        if let RequestPlan::Ask(job) = &mut plan {
+            hints::give(cx, id, command, job);
+        }
+        match plan {
             RequestPlan::Ask(plan) if !cx.database.is_zero() && uses_database(command) => {
                 RequestPlan::Ask(plan.in_database(cx.database))
             }
@@ -245,6 +250,7 @@ impl Features {
         header: &Header,
         request: &Request,
     ) -> JobOrAnswer {
+        let hints = cx.sessions.peer_mut(id).map(Peer::take_hints);
         let (database, inner) = split_database(request.raw());
         let parse = || {
             RequestParser::default().parse(&mut BytesMut::from(inner), &cx.settings.peer_limits())
@@ -260,7 +266,10 @@ impl Features {
         let (replication, mut lower) = cx.replication();
         let number =
             replication.check_arrival(&mut lower, id, header, command.as_deref().ok(), request)?;
-        let planned = command.and_then(|command| self.plan_own_store(cx, command, request));
+        let mut planned = command.and_then(|command| self.plan_own_store(cx, command, request));
+        if let Ok(job) = &mut planned {
+            hints::set(cx, hints.unwrap_or_default(), job);
+        }
         cx.replication
             .with_number(planned.map(|it| it.in_database(database)), number)
     }

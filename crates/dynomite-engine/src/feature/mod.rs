@@ -7,6 +7,7 @@
 //! | `dispatch` | which feature or route takes a RESP request |
 //! | `memcached` | the same in a ring of memcached, which has none of the other features |
 //! | `context` | the lower parts, as a feature may use them |
+//! | `hints` | which requests get the store's own RESP3, or a side connection |
 //! | `refusals` | requests that a client's rights or earlier refusals forbid |
 //! | `refused_requests` | counts of the requests that only a ring refuses |
 //! | `hold`, `separable` | requests that wait for a handover, or that would fail in a larger ring |
@@ -24,6 +25,7 @@ mod connection;
 mod context;
 mod description;
 mod dispatch;
+mod hints;
 mod hold;
 mod identity;
 mod memcached;

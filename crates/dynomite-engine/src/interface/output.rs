@@ -7,7 +7,7 @@ use slotmap::{Key as _, KeyData};
 
 use super::CutId;
 use super::cut::{Cut, CutRefused};
-use crate::limits::MAX_WATCHES;
+use crate::limits::{MAX_SIDE_READS, MAX_WATCHES};
 
 slotmap::new_key_type! {
     /// One accepted connection: a client, or a peer that connected to us.
@@ -27,13 +27,14 @@ impl LinkId {
     /// A third link to the local store, over which a leader reads what it did.
     pub const EFFECTS: Self = Self(u32::MAX - 1);
 
-    /// The first links for watches: of the link [`STORE`](Self::STORE), and of the order.
-    pub(crate) const FIRST_WATCH: Self = Self(Self::FIRST_ORDER_WATCH.0 - MAX_WATCHES);
-
+    /// The order's first links for watches, and for searches.
     pub(crate) const FIRST_ORDER_WATCH: Self = Self(Self::EFFECTS.0 - MAX_WATCHES);
-
+    pub(crate) const FIRST_ORDER_READ: Self = Self(Self::FIRST_ORDER_WATCH.0 - MAX_SIDE_READS);
+    /// The same for the link [`STORE`](Self::STORE).
+    pub(crate) const FIRST_WATCH: Self = Self(Self::FIRST_ORDER_READ.0 - MAX_WATCHES);
+    pub(crate) const FIRST_READ: Self = Self(Self::FIRST_WATCH.0 - MAX_SIDE_READS);
     /// The link on which the store reports changes of keys for which clients wait.
-    pub(crate) const SENSOR: Self = Self(Self::FIRST_WATCH.0 - 1);
+    pub(crate) const SENSOR: Self = Self(Self::FIRST_READ.0 - 1);
 
     /// The link on which the store sends the messages of scripts, and keyspace events.
     pub(crate) const LISTENER: Self = Self(Self::SENSOR.0 - 1);

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::database::Database;
+use dynomite_protocol::dnode::ExecutionHints;
 use dynomite_protocol::resp::reply::is_error;
 use dynomite_protocol::token::Token;
 use smallvec::SmallVec;
@@ -77,6 +78,10 @@ impl JobPlan {
         self
     }
 
+    pub(crate) fn runs_aside(&self) -> bool {
+        matches!(&self.parts[..], [only] if only.hints.runs_aside)
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.parts.iter().map(JobPart::bytes).sum()
     }
@@ -115,6 +120,7 @@ pub(crate) struct JobPart {
     pub needs_decider: bool,
     /// Whether it overtakes a script that the store runs.
     pub is_urgent: bool,
+    pub hints: ExecutionHints,
     /// The error in place of its answer as soon as all nodes that were asked are silent.
     pub if_silent: Option<&'static [u8]>,
 }
@@ -145,6 +151,7 @@ impl JobPart {
             reads_keys: false,
             needs_decider: false,
             is_urgent: false,
+            hints: ExecutionHints::NONE,
             if_silent: None,
         }
     }
@@ -203,6 +210,11 @@ impl JobPart {
             self.question.rule,
             Rule::Level(Consistency::DcOne) | Rule::Everyone
         )
+    }
+
+    /// Whether the reply of a single store is its answer, even without a leader.
+    pub(crate) fn has_one_reply(&self) -> bool {
+        self.targets.len() == 1 || self.question.access == Access::Read && !self.needs_quorum()
     }
 
     /// How many racks get it. Racks outside the quorum need every write, but no read.

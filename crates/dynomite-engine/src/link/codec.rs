@@ -56,9 +56,15 @@ impl Codec {
             .map_or(payload.len(), Envelope::bytes)
     }
 
-    pub(super) fn push(&mut self, payload: &Bytes, is_read: bool, out: &mut Outgoing) {
+    pub(super) fn push(
+        &mut self,
+        payload: &Bytes,
+        is_read: bool,
+        takes_resp3: bool,
+        out: &mut Outgoing,
+    ) {
         match (self.envelope(payload), self) {
-            (_, Self::RespStore(pipe)) => pipe.push(payload, is_read, out),
+            (_, Self::RespStore(pipe)) => pipe.push(payload, is_read, takes_resp3, out),
             (_, Self::MemcachedStore(pipe)) => pipe.push(payload, out),
             (Some(envelope), _) => envelope.write(out),
             (None, _) => out.share(payload),

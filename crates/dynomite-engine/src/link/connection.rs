@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::backoff;
 use dynomite_protocol::config::Endpoint;
-use dynomite_protocol::dnode::{Header, HeaderParser, Kind, OrderState, Tag};
+use dynomite_protocol::dnode::{ExecutionHints, Header, HeaderParser, Kind, OrderState, Tag};
 use dynomite_protocol::resp::ReplyParser;
 use dynomite_protocol::seeds::Seed;
 
@@ -327,9 +327,19 @@ impl Link {
     }
 
     /// Sends a message. `id` and `kind` concern peers only.
-    pub(crate) fn send(&mut self, message: InFlight, kind: Kind, payload: &Bytes) {
+    pub(crate) fn send(
+        &mut self,
+        message: InFlight,
+        kind: Kind,
+        payload: &Bytes,
+        hints: ExecutionHints,
+    ) {
         self.tell_time(message.sent, TICK);
         if self.peer.is_some() {
+            if hints != ExecutionHints::NONE && self.counts() {
+                self.out
+                    .header(0, Kind::Numbers, self.same_dc, Tag::Hints(hints), 0);
+            }
             let tag = match message.tag {
                 Some(tag) if self.counts() => {
                     self.highest_sent = Some(tag.number);
@@ -342,7 +352,8 @@ impl Link {
             let bytes = self.codec.bytes_of(payload);
             self.out.header(message.id, kind, self.same_dc, tag, bytes);
         }
-        self.codec.push(payload, !message.write, &mut self.out);
+        self.codec
+            .push(payload, !message.write, hints.takes_resp3, &mut self.out);
         self.counters.requests += 1;
         self.counters.request_bytes += payload.len() as u64;
         self.in_flight.push_back(message);

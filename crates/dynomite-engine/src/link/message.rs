@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use dynomite_protocol::dnode::Kind;
+use dynomite_protocol::dnode::{ExecutionHints, Kind};
 
 use crate::command::Access;
 use crate::interface::CutId;
@@ -61,6 +61,7 @@ pub(crate) struct Message<'a> {
     pub kind: Kind,
     pub payload: &'a Bytes,
     pub tag: Option<WriteNumber>,
+    pub hints: ExecutionHints,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -82,6 +83,7 @@ impl<'a> Message<'a> {
             kind: Kind::Request,
             payload,
             tag: None,
+            hints: ExecutionHints::NONE,
         }
     }
 }

@@ -46,7 +46,7 @@ use crate::command::split_database;
 use crate::error_text;
 use crate::interface::{Attempt, Conn, Counters, LinkId, Now, Output, Settings};
 use crate::limits::{IDLE_TIME_STEP, PEER_RETRY_MIN, TICK};
-use crate::store::{SideConnection, SideEvent, is_block};
+use crate::store::{SideConnection, SideEvent, SideReads, is_block};
 
 pub(crate) use self::connection::Link;
 pub use self::connection::{LinkCounters, LinkReport};
@@ -78,7 +78,7 @@ pub(crate) enum LinkEvent {
     Lost(LinkId, InFlight),
     /// The answer to a request is overdue.
     Overdue(Leg),
-    /// A store that runs a long script has answered a request, or would have refused it.
+    /// The store has answered a request on a side connection, or would have refused it during a long script.
     Overtaken(Leg, Bytes),
     /// The store has answered `BUSY`, so it is not frozen.
     StoreWorks,
@@ -99,6 +99,7 @@ pub(crate) struct Links {
     next_message: u64,
     load: Load,
     busy: BusyStore,
+    side_reads: SideReads<Leg>,
     /// Further connections to the store that were out of step.
     side_faults: u64,
     deferrals: Deferrals,
@@ -119,6 +120,7 @@ impl Links {
             next_message: 1,
             load: Load::default(),
             busy: BusyStore::new(settings.store.clone()),
+            side_reads: SideReads::new(settings.store.clone(), LinkId::FIRST_READ),
             side_faults: 0,
             deferrals: Deferrals::new(settings.deferral),
             watchers: Watchers::default(),
@@ -214,7 +216,15 @@ impl Links {
             counters.forward_error += 1;
             return Err(error_text::PEER_NOT_CONNECTED);
         };
-        link.send(in_flight, message.kind, message.payload);
+        if let Some(leg) =
+            (message.purpose.leg()).filter(|_| message.hints.runs_aside && target == LinkId::STORE)
+        {
+            self.side_reads
+                .push(leg, message.payload.clone(), message.hints.takes_resp3);
+            self.flush_side_reads();
+            return Ok(());
+        }
+        link.send(in_flight, message.kind, message.payload, message.hints);
         let waiting = link.in_flight.len() as u64;
         if let Some(group) = self.group_of(target) {
             group.queue.record(waiting);
@@ -317,7 +327,9 @@ impl Links {
 
     /// How many connections to the store were out of step, apart from those of the order.
     pub(crate) fn store_faults(&self) -> u64 {
-        self.side_faults + self.get(LinkId::STORE).map_or(0, |it| it.codec.faults())
+        self.side_faults
+            + self.side_reads.faults()
+            + self.get(LinkId::STORE).map_or(0, |it| it.codec.faults())
     }
 
     /// Sends what the pipe of the store's link has written on its own.
@@ -348,6 +360,25 @@ impl Links {
         });
         self.flush_store_pipe();
         is_wanted
+    }
+
+    /// An event on the connection of a search. Returns whether that connection is still wanted.
+    pub(crate) fn handle_side_read(
+        &mut self,
+        id: LinkId,
+        attempt: Attempt,
+        event: SideEvent,
+    ) -> bool {
+        let is_wanted = self.side_reads.handle(id, attempt, event);
+        self.flush_side_reads();
+        is_wanted
+    }
+
+    fn flush_side_reads(&mut self) {
+        self.outputs.extend(self.side_reads.take_outputs());
+        while let Some((leg, answer)) = self.side_reads.pop_answer() {
+            self.events.push_back(LinkEvent::Overtaken(leg, answer));
+        }
     }
 
     pub(crate) fn poll_output(&mut self) -> Option<Output> {
@@ -628,6 +659,14 @@ impl Links {
         self.flush_store_pipe();
         self.events.push_back(LinkEvent::Down(id));
         self.lose(id, lost);
+        // A waiting search must not reach a store that has restarted empty.
+        if id == LinkId::STORE {
+            let failed =
+                |leg| LinkEvent::Overtaken(leg, error_text::reply(error_text::STORE_REFUSED));
+            self.events
+                .extend(self.side_reads.abandon().into_iter().map(failed));
+            self.flush_side_reads();
+        }
     }
 
     fn lose(&mut self, id: LinkId, lost: VecDeque<InFlight>) {

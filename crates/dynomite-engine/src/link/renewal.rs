@@ -10,7 +10,7 @@
 //! The link stays up for all who use it. Messages of the order are not held but dropped, as when a
 //! connection breaks: the order sends them again. If the new connection fails, the old one stays.
 
-use dynomite_protocol::dnode::Kind;
+use dynomite_protocol::dnode::{ExecutionHints, Kind};
 
 use super::connection::{Link, Speaks};
 use super::health::PROBE;
@@ -137,7 +137,7 @@ impl Links {
         // lowest id, as on every new connection.
         let (mut held, highest_with_held) =
             (std::mem::take(&mut link.out), link.highest_sent.take());
-        link.send(probe, Kind::Request, &PROBE);
+        link.send(probe, Kind::Request, &PROBE, ExecutionHints::NONE);
         link.in_flight.rotate_right(1);
         link.highest_sent = Some(highest_before_held);
         if link.is_counted() && link.speaks == Speaks::Numbers {

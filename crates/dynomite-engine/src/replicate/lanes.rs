@@ -7,6 +7,9 @@
 //! later write of its own connection, so that write waits too, as does a transaction. A connection that mixes reads and writes
 //! in its pipelines waits only once: its next reads are logged like writes.
 //!
+//! A search runs on a side connection of the store, where later requests would overtake it. So it is the only open job
+//! of its connection.
+//!
 //! With local writes, each change between the local way and the home waits for a round trip. A connection that
 //! mixes both in its pipelines would fall behind, so its plain requests follow an open request to the home.
 
@@ -53,6 +56,8 @@ struct Lane {
     repeatable_read: Option<bool>,
     /// Whether a write has started since no job was open.
     has_write: bool,
+    /// Whether the last job that has started runs aside.
+    runs_aside: bool,
     /// How many more reads are logged.
     logged_reads: u16,
     /// Jobs that wait for the open jobs.
@@ -62,7 +67,9 @@ struct Lane {
 
 impl Lane {
     fn may_start(&self, plan: &JobPlan, way: Way) -> bool {
-        let overtakes = self.repeatable_read == Some(true) && runs_once(plan);
+        let overtakes = self.repeatable_read == Some(true) && runs_once(plan)
+            || self.runs_aside
+            || plan.runs_aside();
         // A peer's connection carries the requests of many clients.
         self.open == 0 || self.way == way && !overtakes || !self.is_client
     }
@@ -194,7 +201,7 @@ impl Lanes {
         };
         lane.has_write = lane.has_write && lane.open > 0 || plan.access == Access::Write;
         lane.open += 1;
-        lane.way = way;
+        (lane.way, lane.runs_aside) = (way, plan.runs_aside());
         lane.plain = if plan.may_be_local {
             lane.plain.saturating_add(1)
         } else {
@@ -203,7 +210,8 @@ impl Lanes {
         if way != Way::Leader || plan.access == Access::Write {
             return false;
         }
-        let repeatable = lane.logged_reads == 0 || lane.repeatable_read == Some(true);
+        let repeatable =
+            lane.logged_reads == 0 || lane.repeatable_read == Some(true) || lane.runs_aside;
         lane.logged_reads = lane.logged_reads.saturating_sub(1);
         lane.repeatable_read = Some(repeatable);
         repeatable

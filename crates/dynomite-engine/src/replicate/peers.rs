@@ -70,6 +70,11 @@ impl Replication {
                 self.classical.note_given(WriteNumber { source, number });
             }
             (Tag::Sent(sent), Some(PeerSpeaks::Source(_))) => take_time(cx, id, sent),
+            (Tag::Hints(hints), _) => {
+                if let Some(peer) = cx.sessions.peer_mut(id) {
+                    peer.note_hints(hints);
+                }
+            }
             _ => {}
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dynomite_protocol::dnode::{Header, HeaderParser};
+use dynomite_protocol::dnode::{ExecutionHints, Header, HeaderParser};
 use dynomite_protocol::resp::ReplyParser;
 
 use crate::interface::Now;
@@ -33,6 +33,8 @@ pub(crate) struct Peer {
     /// The earliest send time of the next messages, by our clock; `None` if the peer does not
     /// report it.
     sent: Option<Duration>,
+    /// They are for the next request.
+    hints: ExecutionHints,
     pub(super) heard: Duration,
 }
 
@@ -53,6 +55,14 @@ impl Peer {
 
     pub(crate) fn note_sent(&mut self, sent: Duration) {
         self.sent = Some(sent);
+    }
+
+    pub(crate) fn note_hints(&mut self, hints: ExecutionHints) {
+        self.hints = hints;
+    }
+
+    pub(crate) fn take_hints(&mut self) -> ExecutionHints {
+        std::mem::take(&mut self.hints)
     }
 
     pub(crate) fn silence(&self, now: Now) -> Duration {

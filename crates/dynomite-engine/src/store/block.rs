@@ -62,6 +62,7 @@ pub(crate) struct Block {
 pub(super) struct BlockContent {
     pub(super) requests: u64,
     pub(super) needs_fence: bool,
+    pub(super) takes_resp3: bool,
 }
 
 pub(crate) fn is_block(payload: &[u8]) -> bool {

@@ -161,7 +161,7 @@ fn as_one_frame(mut answer: BytesMut) -> Result<Bytes, OutOfStep> {
         parsed => parsed.ok().flatten().unwrap_or_default(),
     };
     // A client can forge any frame in a line of text, and must not close the connection of all clients.
-    let has_text = reply::pieces(&first).any(|it| matches!(it, [b'+' | b'-', ..]));
+    let has_text = reply::pieces(&first).any(|it| matches!(it, [b'+' | b'-' | b'(', ..]));
     if !has_text && (first == answer || memmem::find(&first, ECHO_PREFIX.as_bytes()) == Some(5)) {
         return Err(OutOfStep::Marker);
     }

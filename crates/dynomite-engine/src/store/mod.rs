@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `kind`, `redis/`, `kvrocks/`, `memcached/` | what differs between the kinds of store |
 //! | `greeting` | whether the store is of the expected kind |
-//! | `pipe`, `block`, `watches`, `selection` | transactions and databases over a connection that all clients share |
+//! | `pipe`, `block`, `watches`, `selection`, `protocol` | transactions, databases and RESP3 over a connection that all clients share |
+//! | `side_reads` | searches, which would hold up that connection |
 //! | `effect_request` | a write that is answered together with its effects |
 //! | `carrier` | a key on its way to another store, which may have another release |
 //! | `stamp` | a write that is valid only in one epoch of the ring map |
@@ -26,10 +27,12 @@ mod out_of_step;
 mod own;
 mod pairing;
 mod pipe;
+mod protocol;
 mod redis;
 mod request_keys;
 mod selection;
 mod side_connection;
+mod side_reads;
 mod stamp;
 mod watches;
 
@@ -49,4 +52,5 @@ pub(crate) use self::redis::order::faults::{
 pub use self::redis::order::writes::{Write, writes};
 pub(crate) use self::selection::select;
 pub(crate) use self::side_connection::{SideConnection, SideEvent, StoreValue};
+pub(crate) use self::side_reads::SideReads;
 pub(crate) use self::stamp::Stamp;

@@ -28,6 +28,7 @@ use super::block::{Block, BlockContent, Verb, is_block, outcome};
 use super::fence::{Fence, needs_fence};
 use super::out_of_step::OutOfStep;
 use super::pairing::Pairing;
+use super::protocol::Protocol;
 use super::selection::{Selection, select};
 use super::side_connection::SideEvent;
 use super::watches::WatchConnections;
@@ -116,8 +117,14 @@ impl Exception {
 /// How a request is sent.
 #[derive(Debug, Clone, Copy)]
 enum Sending {
-    Alone { is_fenced: bool, is_read: bool },
-    Transaction { commands: u64 },
+    Alone {
+        is_fenced: bool,
+        is_read: bool,
+        takes_resp3: bool,
+    },
+    Transaction {
+        commands: u64,
+    },
     Echo,
 }
 
@@ -125,6 +132,7 @@ impl Sending {
     const PLAIN: Self = Self::Alone {
         is_fenced: false,
         is_read: false,
+        takes_resp3: false,
     };
 
     fn needs_database(self, payload: &[u8]) -> bool {
@@ -148,6 +156,7 @@ pub(crate) struct StorePipe {
     pairing: Pairing,
     exceptions: VecDeque<Exception>,
     selection: Selection,
+    protocol: Protocol,
     detour: Option<Detour>,
     /// Requests behind the detour, or behind a `SELECT`.
     waiting: VecDeque<(Database, Bytes, Sending)>,
@@ -181,7 +190,7 @@ impl StorePipe {
     pub(crate) fn reset(&mut self) {
         self.pairing.reset();
         self.waiting_bytes = 0;
-        self.selection = Selection::default();
+        (self.selection, self.protocol) = Default::default();
         self.detour = None;
         self.exceptions.clear();
         self.waiting.clear();
@@ -226,7 +235,13 @@ impl StorePipe {
         self.enqueue(Database::ZERO, &Bytes::new(), Sending::Echo, out);
     }
 
-    pub(crate) fn push(&mut self, payload: &Bytes, is_read: bool, out: &mut Outgoing) {
+    pub(crate) fn push(
+        &mut self,
+        payload: &Bytes,
+        is_read: bool,
+        takes_resp3: bool,
+        out: &mut Outgoing,
+    ) {
         let (database, payload) = unpacked(payload);
         let (payload, is_fenced) = match self.adapter {
             Some(adapter) => adapter.adapt(&payload),
@@ -235,7 +250,11 @@ impl StorePipe {
         self.enqueue(
             database,
             &payload,
-            Sending::Alone { is_fenced, is_read },
+            Sending::Alone {
+                is_fenced,
+                is_read,
+                takes_resp3,
+            },
             out,
         );
     }
@@ -270,20 +289,28 @@ impl StorePipe {
 
     fn send(&mut self, payload: &Bytes, how: Sending, out: &mut Outgoing) {
         match how {
-            Sending::Alone { .. } if is_block(payload) => self.push_block(payload, out),
+            Sending::Alone { takes_resp3, .. } if is_block(payload) => {
+                self.push_block(payload, takes_resp3, out);
+            }
             Sending::Alone {
-                is_fenced: true, ..
+                is_fenced,
+                takes_resp3,
+                ..
             } => {
-                self.pairing.push_echo(out);
+                self.protocol.switch(takes_resp3, &mut self.pairing, out);
+                if is_fenced {
+                    self.pairing.push_echo(out);
+                }
                 self.pairing.expect(1);
                 out.share(payload);
-                self.pairing.push_fence(out);
+                if is_fenced {
+                    self.pairing.push_fence(out);
+                }
             }
-            Sending::Alone { .. } => {
-                self.pairing.expect(1);
-                out.share(payload);
+            Sending::Transaction { commands } => {
+                self.protocol.switch(false, &mut self.pairing, out);
+                self.send_transaction(payload, commands, out);
             }
-            Sending::Transaction { commands } => self.send_transaction(payload, commands, out),
             Sending::Echo => self.pairing.push_echo(out),
         }
     }
@@ -295,7 +322,7 @@ impl StorePipe {
         self.expect(commands + 2, None);
     }
 
-    fn push_block(&mut self, payload: &Bytes, out: &mut Outgoing) {
+    fn push_block(&mut self, payload: &Bytes, takes_resp3: bool, out: &mut Outgoing) {
         let Some((mut block, mut content)) = Block::read(payload) else {
             return self.substitute(write::error_reply(INVALID), out);
         };
@@ -303,6 +330,8 @@ impl StorePipe {
             adapter.adapt_block(&mut block, &mut content);
         }
         if block.verb == Verb::Exec && block.watch.is_empty() {
+            // A `HELLO` inside the transaction would be lost if the store discards that.
+            self.protocol.switch(takes_resp3, &mut self.pairing, out);
             if content.needs_fence {
                 self.pairing.push_echo(out);
             }
@@ -314,6 +343,7 @@ impl StorePipe {
             self.watches.end(&block.watch);
             self.substitute(write::OK, out);
         } else {
+            content.takes_resp3 = takes_resp3;
             self.detour = Some(Detour::Due(block, content));
             self.begin_detour(out);
         }
@@ -359,14 +389,17 @@ impl StorePipe {
                 self.send(&select(database), Sending::PLAIN, out);
                 self.selection.note_select(self.pairing.sent(), database);
             }
-            if needs_database && self.selection.is_pending() {
-                if !matches!(how, Sending::Alone { is_read: true, .. }) || is_block(&payload) {
-                    return self.waiting.push_front((database, payload, how));
-                }
-                self.selection.note_early_read(self.pairing.sent() + 1);
+            let is_early = needs_database && self.selection.is_pending();
+            if is_early
+                && (!matches!(how, Sending::Alone { is_read: true, .. }) || is_block(&payload))
+            {
+                return self.waiting.push_front((database, payload, how));
             }
             self.waiting_bytes -= payload.len();
             self.send(&payload, how, out);
+            if is_early {
+                self.selection.note_early_read(self.pairing.sent());
+            }
         }
     }
 
@@ -386,9 +419,12 @@ impl StorePipe {
         let answer = self.pairing.read(inbox)?;
         let number = self.pairing.received();
         let exception = self.exceptions.front().filter(|it| it.first <= number);
-        let fits = |answer: &Bytes| match exception {
-            Some(exception) => exception.admits(number, answer),
-            None => self.selection.admits(number, answer),
+        let fits = |answer: &Bytes| {
+            self.protocol.admits(number, answer)
+                && match exception {
+                    Some(exception) => exception.admits(number, answer),
+                    None => self.selection.admits(number, answer),
+                }
         };
         if answer.as_ref().is_none_or(fits) {
             Ok(answer)
@@ -406,6 +442,9 @@ impl StorePipe {
     /// is complete now.
     pub(crate) fn take(&mut self, answer: Bytes, out: &mut Outgoing) -> Option<Bytes> {
         let number = self.pairing.received();
+        if self.protocol.take_hello(number, &answer) {
+            return None;
+        }
         let Some(answer) = self.selection.take(number, answer) else {
             self.resume_after_select(out);
             return None;
@@ -416,7 +455,7 @@ impl StorePipe {
         }
         let front = self.exceptions.front_mut();
         let Some(exception) = front.filter(|it| it.first <= number) else {
-            return Some(answer);
+            return Some(self.protocol.mark(answer));
         };
         if number < exception.last {
             if reply::is_error(&answer) {
@@ -427,7 +466,7 @@ impl StorePipe {
         let Exception {
             substitute, error, ..
         } = self.exceptions.pop_front()?;
-        Some(substitute.unwrap_or_else(|| outcome(answer, error)))
+        Some(substitute.unwrap_or_else(|| self.protocol.mark(outcome(answer, error))))
     }
 
     /// An event on the connection of a watch. Returns whether that connection is still wanted.
@@ -479,18 +518,22 @@ mod tests {
 
         fn push(&mut self, verb: Verb, watch: &str, count: u64, requests: &[&str]) {
             let block = of(verb, watch, count, requests);
-            self.0.push(&block.write(), false, &mut self.1);
+            self.0.push(&block.write(), false, false, &mut self.1);
         }
 
         fn push_in(&mut self, database: u8, payload: Bytes) {
             let is_read = is_named(&payload, &["get"]);
             let payload = in_database(Database::new(database).unwrap(), payload);
-            self.0.push(&payload, is_read, &mut self.1);
+            self.0.push(&payload, is_read, false, &mut self.1);
         }
 
         fn get(&mut self) {
-            self.0
-                .push(Request::from_args(&["GET", "k"]).raw(), true, &mut self.1);
+            self.0.push(
+                Request::from_args(&["GET", "k"]).raw(),
+                true,
+                false,
+                &mut self.1,
+            );
         }
 
         fn shared(&mut self) -> String {
@@ -589,6 +632,30 @@ mod tests {
             assert_eq!((&*rig.answer("+OK"), &*rig.aside()), ("", "SELECT ECHO"));
             rig.event(SideEvent::Bytes(selected.into()));
             assert_eq!(rig.aside(), sent);
+        }
+    }
+
+    #[test]
+    fn only_the_requests_that_take_resp3_get_it() {
+        let search = write::strings_reply(["VSIM", "k"]);
+        let transaction = of(Verb::Exec, "", 0, &["VSIM k"]).write();
+        for (answers, passed, faults) in [
+            ("%0 #t +OK +QUEUED *1 _ *0 :1", "|0;#t;|0;*1;_;:1;", 0),
+            ("%0 -ERR +OK -OOM -EXECABORT *0 :1", "-ERR;-OOM;:1;", 0),
+            // A store without RESP3.
+            ("-ERR :1 +OK +QUEUED *1 $-1 -ERR :1", ":1;*1;$-1;:1;", 0),
+            // A store that stays in RESP3, has lost an answer, or sends RESP3 unasked.
+            ("%0 #t +OK +QUEUED *1 _ -ERR :1", "|0;#t;|0;*1;_;", 1),
+            ("#t +OK +QUEUED *1 _ *0 :1", "", 1),
+            ("%0 #t +OK +QUEUED *1 _ *0 #t", "|0;#t;|0;*1;_;", 1),
+        ] {
+            let mut rig = Rig::new();
+            for payload in [&search, &transaction] {
+                rig.0.push(payload, false, true, &mut rig.1);
+            }
+            rig.get();
+            assert_eq!(rig.shared(), "HELLO VSIM MULTI VSIM EXEC HELLO GET");
+            assert_eq!((&*rig.answer(answers), rig.0.faults()), (passed, faults));
         }
     }
 

@@ -16,6 +16,7 @@ use super::fence::Fence;
 use super::out_of_step::OutOfStep;
 use super::pairing::Pairing;
 use super::pipe::{EXEC, MULTI};
+use super::protocol::Protocol;
 use super::selection::select;
 use super::side_connection::{SideEvent, SideLink};
 use crate::buffer::inbox;
@@ -36,6 +37,7 @@ struct Connection {
     inbox: BytesMut,
     pairing: Pairing,
     database: Database,
+    protocol: Protocol,
     /// The name of its watch, and how many `WATCH` commands that has had.
     watch: Option<(Bytes, u64)>,
     /// The value of `WatchConnections::uses` at its last use.
@@ -104,7 +106,7 @@ impl WatchConnections {
         connection.link.disconnect(&mut self.outputs);
         connection.inbox = BytesMut::new();
         connection.pairing.reset();
-        connection.database = Database::ZERO;
+        (connection.database, connection.protocol) = Default::default();
     }
 
     /// Keeps a connection that watches nothing for the next watch, if there are few.
@@ -222,6 +224,13 @@ impl WatchConnections {
 
     fn send_block(&mut self, place: usize, block: &Block, content: BlockContent) {
         if block.verb == Verb::Exec {
+            let Connection {
+                protocol,
+                pairing,
+                link,
+                ..
+            } = &mut self.connections[place];
+            protocol.switch(content.takes_resp3, pairing, &mut link.out);
             self.send(
                 place,
                 &[&MULTI, &block.requests, &EXEC],
@@ -273,6 +282,14 @@ impl WatchConnections {
                 Ok(None) => return inbox::release_if_empty(&mut connection.inbox),
                 Err(fault) => return self.fail(place, Some(fault)),
             };
+            let number = connection.pairing.received();
+            if !connection.protocol.admits(number, &answer) {
+                let fault = connection.pairing.record(OutOfStep::Misfit);
+                return self.fail(place, Some(fault));
+            }
+            if connection.protocol.take_hello(number, &answer) {
+                continue;
+            }
             let is_last = !connection.pairing.owes_answers();
             if let Some(running) = self
                 .running
@@ -290,12 +307,14 @@ impl WatchConnections {
             }
             let is_error = reply::is_error(&answer);
             if let Some(running) = self.running.take_if(|it| it.place == place && is_last) {
+                let mut answer = outcome(answer, running.error);
                 if is_error || running.unsent.is_some() {
                     self.close(place);
                 } else if running.verb == Verb::Exec {
+                    answer = connection.protocol.mark(answer);
                     self.free(place);
                 }
-                self.finished = Some(outcome(answer, running.error));
+                self.finished = Some(answer);
             } else if let Some(running) = &mut self.running
                 && running.place == place
                 && is_error

@@ -11,7 +11,7 @@ use super::receipts::Receipts;
 use crate::interface::Now;
 use crate::log::{Log, Span};
 use crate::rejection::shortcut;
-use crate::store::{EffectFormat, Marking, Store};
+use crate::store::{DumpLimit, EffectFormat, Marking, Store};
 
 const BETWEEN_WARNINGS: Duration = Duration::from_secs(5);
 
@@ -184,7 +184,8 @@ impl<S: Store> Driver<S> {
             "the leader is gone before its repair: the next leader's values of these keys count"
         );
         damage.enter(Stage::Salvaging(ticket));
-        self.store.dump(ticket, damage.keys().iter().cloned());
+        self.store
+            .dump(ticket, damage.keys().iter().cloned(), DumpLimit::Full);
         true
     }
 

@@ -1,6 +1,7 @@
 //! The requests of coordinators, and the replies to them.
 
 use bytes::Bytes;
+use dynomite_protocol::dnode::ExecutionHints;
 
 use super::id::CallerId;
 use crate::limits::MESSAGE_BYTES;
@@ -30,6 +31,8 @@ pub struct Operation {
     /// Grows whenever a write at `DC_ONE` is sent again. If both sides of a partition have executed the write, the
     /// higher number shows which side has answered its client.
     pub retries: u64,
+    /// They are for the store. An operation that runs aside is repeatable, and holds up no other operation.
+    pub hints: ExecutionHints,
 }
 
 impl Operation {

@@ -6,14 +6,14 @@ use dynomite_protocol::order::LogIndex;
 use super::Leader;
 use super::progress::Progress;
 use crate::driver::Driver;
-use crate::group::Peer;
+use crate::group::{Group, Peer};
 use crate::interface::{Attempt, Incarnation, Now, PeerId, Protection, Protections};
 use crate::log::{Entry, Log};
 use crate::merge::{self, Hints, Step, Suffix};
 use crate::message::{Body, Join, Welcome};
 use crate::output::Outbox;
 use crate::repair;
-use crate::store::{Dialect as _, EffectFormat, Failure, Store};
+use crate::store::{Dialect as _, DumpLimit, EffectFormat, Failure, Store};
 
 /// A request to join that needs the leader's store.
 #[derive(Debug, Clone)]
@@ -92,7 +92,7 @@ impl Leader {
     /// needs a log that has all effects of the store.
     pub(crate) fn prepare_repairs<S: Store>(
         &mut self,
-        now: Now,
+        (now, group): (Now, &Group),
         log: &Log,
         driver: &mut Driver<S>,
         tickets: &mut Incarnation,
@@ -111,12 +111,17 @@ impl Leader {
         });
         let is_due = |it: &Repair| it.dumped_at.is_none() && !it.awaits_values;
         if !self.repairs.iter().any(is_due) {
-            return true;
+            return self.repairs.iter().all(|it| it.dumped_at.is_none());
         }
         if !driver.store().is_idle() {
             return false;
         }
         let hints = self.hints::<S>(protections);
+        let limit = if self.is_recently_heard(now, group) {
+            DumpLimit::Quick
+        } else {
+            DumpLimit::Full
+        };
         for repair in self.repairs.iter_mut().filter(|it| is_due(it)) {
             let (attempt, common) = (repair.join.attempt, repair.join.common);
             if driver.store().is_idle()
@@ -139,9 +144,11 @@ impl Leader {
             }
             let damaged = repair::damaged_keys(format, log, &repair.join);
             repair.dumped_at = Some(log.last());
-            driver.store_mut().dump(attempt.0, damaged.into_iter());
+            driver
+                .store_mut()
+                .dump(attempt.0, damaged.into_iter(), limit);
         }
-        true
+        self.repairs.iter().all(|it| it.dumped_at.is_none())
     }
 
     fn hints<S: Store>(&self, protections: Protections) -> Hints {

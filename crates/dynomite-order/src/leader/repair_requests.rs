@@ -11,7 +11,7 @@ use crate::log::{Entry, Log, Span};
 use crate::message::{Body, RepairRequest};
 use crate::output::Outbox;
 use crate::rejection;
-use crate::store::Store;
+use crate::store::{DumpLimit, Store};
 
 /// The values that the store is reading.
 #[derive(Debug, Clone, Copy)]
@@ -78,7 +78,7 @@ impl RepairRequests {
                 continue;
             };
             let ticket = tickets.unique();
-            store.dump(ticket, keys.into_iter());
+            store.dump(ticket, keys.into_iter(), DumpLimit::Full);
             self.dump = Some(Dump {
                 ticket,
                 sender,

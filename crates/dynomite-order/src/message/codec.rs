@@ -1,6 +1,7 @@
 //! The layout of each message. All releases share it, so fields are only added at the end.
 
 use bytes::Bytes;
+use dynomite_protocol::dnode::ExecutionHints;
 use dynomite_protocol::token::Token;
 
 use super::peer_state::{Availability, Majority, PeerRole, Voting};
@@ -12,7 +13,8 @@ use crate::interface::{Delays, Operation};
 use crate::wire::{Field, Sink, Truncated, fields, later};
 
 fields! {
-    Operation { origin id quorum write payload } (apart repeatable local in_rack retries)
+    Operation { origin id quorum write payload } (apart repeatable local in_rack retries hints)
+    ExecutionHints { takes_resp3 runs_aside }
     DirectAnswer { origin id reply }
     Join { term attempt common has_suffix keys acknowledged copied_at } [later origins executed lacks entries unanswered]
     Welcome { attempt history too_large origins entries values } [later earlier]
@@ -186,7 +188,8 @@ impl Operation {
                 .map_or(0, |last| last + 1)
         };
         let before = |next: usize, own: usize| if next > 0 { operations.len() } else { own };
-        let retries = flagged(|it| it.retries > 0);
+        let hints = flagged(|it| it.hints != ExecutionHints::NONE);
+        let retries = before(hints, flagged(|it| it.retries > 0));
         let in_rack = before(retries, flagged(|it| it.in_rack));
         let local = before(in_rack, flagged(|it| it.local));
         let to = operations[..local]
@@ -195,9 +198,12 @@ impl Operation {
         let to = operations[..in_rack]
             .iter()
             .fold(to, |to, it| to.field(&it.in_rack));
-        operations[..retries]
+        let to = operations[..retries]
             .iter()
-            .fold(to, |to, it| to.field(&it.retries))
+            .fold(to, |to, it| to.field(&it.retries));
+        operations[..hints]
+            .iter()
+            .fold(to, |to, it| to.field(&it.hints))
     }
 
     /// Decodes what [`write_list`](Self::write_list) has encoded.
@@ -214,6 +220,9 @@ impl Operation {
         }
         for operation in &mut operations {
             operation.retries = later(from);
+        }
+        for operation in &mut operations {
+            operation.hints = later(from);
         }
         Some(operations)
     }
@@ -277,6 +286,10 @@ mod tests {
             local: false,
             in_rack: false,
             retries: u64::from(!repeatable),
+            hints: ExecutionHints {
+                takes_resp3: !repeatable,
+                runs_aside: repeatable,
+            },
             origin: 1,
             id: 2,
             quorum: true,

@@ -39,7 +39,7 @@ use crate::report::Observations;
 use crate::request::{Ancestry, Pending};
 use crate::rules::{announcement, election, merging, slowness};
 use crate::state::{Admission, Life, Resume, Role, Source};
-use crate::store::{Store, StoreEvent};
+use crate::store::{DumpLimit, Store, StoreEvent};
 use crate::view::View;
 use crate::volume::Volume;
 use crate::workload::Workload;
@@ -290,7 +290,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             (Body::Wanted(attempt, keys), Role::Follower(follower))
                 if follower.awaits_welcome(attempt).is_some() =>
             {
-                self.driver.store_mut().dump(attempt.0, keys.into_iter());
+                self.driver
+                    .store_mut()
+                    .dump(attempt.0, keys.into_iter(), DumpLimit::Full);
             }
             (Body::Values(attempt, values), Role::Leader(leader)) => {
                 leader.handle_values(self.driver.store().effect_format(), peer, attempt, &values);

@@ -125,7 +125,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if !is_open
             || driver.waiting_cuts() > 0
             || !leader.prepare_repairs(
-                self.now,
+                (self.now, &self.group),
                 log,
                 driver,
                 &mut self.incarnation,

@@ -111,7 +111,7 @@ impl Queue {
         let reads = self
             .requests
             .range_mut(first..)
-            .filter(|it| it.operation.repeatable);
+            .filter(|it| it.operation.repeatable && !it.operation.hints.runs_aside);
         for read in reads.take(count) {
             let is_at_leader = read.own.take().is_none() && read.operation.id <= forwarded;
             read.outdated_answers += u32::from(is_at_leader && read.outcome.is_none());

@@ -18,6 +18,7 @@
 //! The store need not have the latest entries, so a follower goes on confirming them on receipt.
 
 use bytes::Bytes;
+use dynomite_protocol::dnode::ExecutionHints;
 use dynomite_protocol::order::LogIndex;
 
 use super::recent_writes::RecentWrites;
@@ -166,6 +167,7 @@ impl RackReads {
             self.credit -= COST_BESIDE_WRITES;
         }
         Some(Operation {
+            hints: ExecutionHints::NONE,
             origin: READ_INDEX,
             id: self.read,
             quorum: true,

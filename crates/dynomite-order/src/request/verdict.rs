@@ -173,7 +173,7 @@ impl Situation {
             return Verdict::Failed(Failure::UnknownOutcome);
         }
         // An operation that lacks only its commit must not hold up later operations at `DC_ONE`.
-        if confirmed.is_some() || self.may_overtake {
+        if confirmed.is_some() || self.may_overtake || operation.hints.runs_aside {
             Verdict::Waits
         } else {
             Verdict::Blocks
@@ -191,6 +191,7 @@ impl Situation {
 
 #[cfg(test)]
 mod tests {
+    use dynomite_protocol::dnode::ExecutionHints;
 
     use super::Prospect::{Commit, Ended, NoMajority};
     use super::Verdict::{Blocks, Failed, Final, Tentative, Waits};
@@ -241,6 +242,7 @@ mod tests {
             let outcome = entry.map(|number| (LogIndex(number), reply.clone()));
             let verdicts = [true, false].map(|quorum| {
                 let operation = Operation {
+                    hints: ExecutionHints::NONE,
                     local: false,
                     in_rack: false,
                     retries: 0,

@@ -96,6 +96,9 @@ pub trait Store {
 
     /// While it leads: adds an operation to the open batch. A batch must not mix writes that need a
     /// quorum with other writes, because a merge repeats only the latter, and repeats whole entries.
+    ///
+    /// A read that runs aside joins the batch that is open when its answer is there. So its entry follows all writes
+    /// that it can have seen.
     fn execute(&mut self, operation: &Operation, requester: Requester);
 
     /// While it leads and has no open batch: executes another replica's effects as one batch, even if they are none.
@@ -105,8 +108,9 @@ pub trait Store {
     fn end_batch(&mut self);
 
     /// Reads the present values of these keys, for [`StoreEvent::Dumped`]. A following store is asked only
-    /// if its effects are not [physical](EffectFormat::is_physical).
-    fn dump(&mut self, ticket: u64, keys: impl Iterator<Item = Bytes>);
+    /// if its effects are not [physical](EffectFormat::is_physical). The store asks for their sizes first, so it
+    /// must get no operation until that event.
+    fn dump(&mut self, ticket: u64, keys: impl Iterator<Item = Bytes>, limit: DumpLimit);
 
     /// Whether a leading store may hide expired data from a read, without an effect that deletes that data.
     fn hides_expired_data(&self) -> bool {
@@ -129,6 +133,15 @@ pub trait Store {
 
     /// While it is idle at `position`: finds the point for a copy, for [`StoreEvent::Cut`].
     fn cut(&mut self, id: CutId, position: OrderPosition);
+}
+
+/// How much a dump may read. All requests of the token wait for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DumpLimit {
+    /// A refusal costs only the copy of a replica that the majority does not need.
+    Quick,
+    /// A refusal may cost the majority, or writes.
+    Full,
 }
 
 /// What becomes of a store's applied position with some effects.
@@ -218,6 +231,7 @@ pub struct Requester {
     pub id: u64,
     write: bool,
     pub repeatable: bool,
+    pub takes_resp3: bool,
     /// The [retries](Operation::retries) of a write at `DC_ONE`.
     retries: Option<u64>,
     /// The attempt of the follower that has forwarded it; `None` for the leader's own request.
@@ -231,6 +245,7 @@ impl Requester {
             id: operation.id,
             write: operation.write,
             repeatable: operation.repeatable,
+            takes_resp3: operation.hints.takes_resp3,
             retries: operation.is_write_at_one().then_some(operation.retries),
             attempt,
         }

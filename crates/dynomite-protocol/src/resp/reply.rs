@@ -11,13 +11,17 @@ use crate::limits::MAX_LENGTH_LINE;
 pub const TOO_LARGE: &[u8] = b"-ERR Dynomite: The request was executed, but its answer is too \
     large to be passed on: ask for less at once\r\n";
 
+/// Precedes a reply in RESP3 on its way from a store to a client. It is an attribute without content, so the two are
+/// one valid reply.
+const RESP3_MARK: &[u8] = b"|0\r\n";
+
 /// The part of a reply at the parser's position.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Inside {
     /// The first byte of an element.
     #[default]
     Head,
-    /// The text of a status or an error.
+    /// The text of a status, an error, or another value of one line.
     Text,
     /// So many bytes of a string.
     String(usize),
@@ -25,7 +29,7 @@ enum Inside {
     End,
 }
 
-/// Finds the end of replies in a stream. It accepts any shape, so that no reply of a store costs
+/// Finds the end of replies in RESP2 or RESP3. It accepts any shape, so that no reply of a store costs
 /// the connection. It reads each byte once, and its memory does not grow with the number or depth
 /// of elements.
 #[derive(Debug, Default)]
@@ -96,7 +100,7 @@ impl ReplyParser {
             match self.inside {
                 Inside::Head => match rest.first() {
                     None => return Ok(false),
-                    Some(b'+' | b'-') => {
+                    Some(b'+' | b'-' | b'_' | b'#' | b',' | b'(') => {
                         self.position += 1;
                         self.inside = Inside::Text;
                     }
@@ -165,8 +169,8 @@ fn head(kind: u8, bytes: &[u8]) -> Result<Option<ElementHead>, ProtocolError> {
         }));
     }
     let wrong = match kind {
-        b'*' => ProtocolError::ArrayLength,
-        b'$' | b':' => ProtocolError::BulkLength,
+        b'*' | b'~' | b'%' | b'|' => ProtocolError::ArrayLength,
+        b'$' | b':' | b'=' | b'!' => ProtocolError::BulkLength,
         other => return Err(ProtocolError::ReplyType(char::from(other))),
     };
     let Some(found) = line::find(bytes, 1, MAX_LENGTH_LINE, &wrong)? else {
@@ -182,7 +186,11 @@ fn head(kind: u8, bytes: &[u8]) -> Result<Option<ElementHead>, ProtocolError> {
         (b':', Some(_)) | (_, Some(-1)) => {}
         // Kvrocks answers with unsigned sizes, which wrap around in a damaged key.
         (b':', None) if !digits.is_empty() && digits.iter().all(u8::is_ascii_digit) => {}
-        (b'*', Some(count)) => head.children = u64::try_from(count).map_err(|_| wrong)?,
+        (b'*' | b'~', Some(count)) => head.children = u64::try_from(count).map_err(|_| wrong)?,
+        // The value that an attribute describes follows its pairs.
+        (b'%' | b'|', Some(pairs)) => {
+            head.children = 2 * u64::try_from(pairs).map_err(|_| wrong)? + u64::from(kind == b'|');
+        }
         (_, Some(length)) => head.string = Some(usize::try_from(length).map_err(|_| wrong)?),
         (_, None) => return Err(wrong),
     }
@@ -191,6 +199,22 @@ fn head(kind: u8, bytes: &[u8]) -> Result<Option<ElementHead>, ProtocolError> {
 
 pub fn is_error(reply: &[u8]) -> bool {
     reply.first() == Some(&b'-')
+}
+
+/// Says that a store has written this reply in RESP3. An error is the same in both protocols, and stays as it is.
+pub fn mark_as_resp3(reply: Bytes) -> Bytes {
+    if is_error(&reply) {
+        reply
+    } else {
+        [RESP3_MARK, &reply].concat().into()
+    }
+}
+
+/// The reverse of [`mark_as_resp3`]; `None` for a reply without the mark.
+pub fn marked_resp3(reply: &Bytes) -> Option<Bytes> {
+    reply
+        .starts_with(RESP3_MARK)
+        .then(|| reply.slice(RESP3_MARK.len()..))
 }
 
 pub fn integer(reply: &[u8]) -> Option<i64> {

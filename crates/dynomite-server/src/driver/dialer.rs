@@ -34,31 +34,76 @@ pub(super) async fn store(
             let to = ClearLinkTo::Store;
             return Ok(DriverEvent::ClearLinkUp(link, attempt, socket, to));
         }
-        let socket = AsyncSocket::new(socket)?;
-        let mut limits = None;
-        if lifts_limits {
-            // Protects the shared connection until a new `maxmemory-clients` is noticed.
-            ask(
-                &socket,
-                Request::from_args(&["CLIENT", "NO-EVICT", "on"]).raw(),
-            )
-            .await?;
-            limits = store_limits::take_over(&socket, &mut RejectedLifts::new()).await?;
+        let greeted = greet(attempt, AsyncSocket::new(socket)?, lifts_limits).await;
+        if greeted.is_err() && is_fatal(&endpoint, Greeting::UNKNOWN).await? {
+            return try_commands(attempt, &endpoint).await;
         }
-        let mut answers = Vec::new();
-        for words in Greeting::QUESTIONS {
-            answers.push(ask(&socket, Request::from_args(words).raw()).await?);
-        }
-        Ok(DriverEvent::StoreUp(
-            attempt,
-            socket.into_socket()?,
-            Greeting::new(answers).into(),
-            limits,
-        ))
+        greeted
     });
     dialled.await.unwrap_or_else(|error| {
         DriverEvent::LinkFailed(link, attempt, unreachable(&endpoint, &error))
     })
+}
+
+async fn greet(
+    attempt: Attempt,
+    socket: AsyncSocket,
+    lifts_limits: bool,
+) -> io::Result<DriverEvent> {
+    let mut limits = None;
+    if lifts_limits {
+        // Protects the shared connection until a new `maxmemory-clients` is noticed.
+        ask(
+            &socket,
+            Request::from_args(&["CLIENT", "NO-EVICT", "on"]).raw(),
+        )
+        .await?;
+        limits = store_limits::take_over(&socket, &mut RejectedLifts::new()).await?;
+    }
+    let mut answers = Vec::new();
+    for words in Greeting::QUESTIONS {
+        answers.push(ask(&socket, Request::from_args(words).raw()).await?);
+    }
+    let greeting = Greeting::new(answers).into();
+    Ok(DriverEvent::StoreUp(
+        attempt,
+        socket.into_socket()?,
+        greeting,
+        limits,
+    ))
+}
+
+/// Greets a store that closes its connection at an unknown command. Only a trial shows which commands it has.
+async fn try_commands(attempt: Attempt, endpoint: &Endpoint) -> io::Result<DriverEvent> {
+    let mut fatal = Vec::new();
+    for name in Greeting::trials() {
+        if is_fatal(endpoint, name).await? {
+            fatal.push(name);
+        }
+    }
+    // The first trial may have met another store at the moment of its end.
+    if !is_fatal(endpoint, Greeting::UNKNOWN).await? {
+        return Err(io::ErrorKind::ConnectionReset.into());
+    }
+    let greeting = Greeting {
+        fatal_commands: Some(fatal),
+        ..Greeting::default()
+    };
+    let socket = Socket::connect(endpoint).await?;
+    Ok(DriverEvent::StoreUp(attempt, socket, greeting.into(), None))
+}
+
+/// Whether a store that works closes its connection after this command.
+async fn is_fatal(endpoint: &Endpoint, name: &str) -> io::Result<bool> {
+    let socket = AsyncSocket::new(Socket::connect(endpoint).await?)?;
+    let ping = Request::from_args(&["PING"]);
+    if ask(&socket, ping.raw()).await? != "+PONG\r\n" {
+        return Err(io::Error::other(
+            "the store has closed its connection, and refuses PING",
+        ));
+    }
+    let answered = ask(&socket, Request::from_args(&[name]).raw()).await;
+    Ok(answered.is_err() || ask(&socket, ping.raw()).await.is_err())
 }
 
 /// The engine needs meta commands, so the store must answer the simplest of them.

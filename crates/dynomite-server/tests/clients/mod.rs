@@ -4,7 +4,7 @@
 
 pub(crate) mod grid;
 
-mod blocking;
+pub(crate) mod blocking;
 mod compared;
 mod connecting;
 mod databases;
@@ -18,6 +18,7 @@ mod moving_in;
 mod one_server;
 mod own_answers;
 mod pubsub;
+mod resp3;
 mod scan;
 mod script_guard;
 mod small_inputs;

@@ -1,4 +1,8 @@
-//! Converts the stores' RESP2 answers to RESP3 types, for clients that asked for RESP3.
+//! The answers for clients that asked for RESP3.
+//!
+//! Most commands get the store's own RESP3. This folder converts the answers that come in RESP2: those of frequent
+//! commands, merged answers, and those of earlier engines, classical replication, Kvrocks and local writes. Its table
+//! of forms gets no new rows.
 //!
 //! `form` describes and writes the types. `answer_forms`, `module_forms` and `series` say which command has which form.
 
@@ -8,10 +12,12 @@ mod module_forms;
 mod series;
 
 use bytes::{Bytes, BytesMut};
+use dynomite_protocol::resp::reply;
 
 pub(crate) use self::answer_forms::shape_of;
 use self::form::{Form, has_null};
 use self::series::Series;
+use crate::command::Command;
 
 /// The conversion that an answer needs before a RESP3 client gets it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,9 +31,27 @@ pub(crate) enum Shape {
     Finished,
 }
 
+/// Whether the table serves a command even where the store could. Each switch of the protocol costs the store about as
+/// much as one of these commands.
+#[rustfmt::skip]
+pub(crate) fn is_frequent(command: &Command) -> bool {
+    matches!(
+        command.name,
+        "get" | "set" | "setex" | "psetex" | "setnx" | "getdel" | "getex" | "mget" | "mset" | "incr" | "incrby"
+            | "decr" | "decrby" | "strlen" | "del" | "unlink" | "exists" | "expire" | "pexpire" | "expireat"
+            | "pexpireat" | "ttl" | "pttl" | "type" | "hget" | "hset" | "hmget" | "hmset" | "hgetall" | "hdel"
+            | "hexists" | "hincrby" | "hlen" | "lpush" | "rpush" | "lpop" | "rpop" | "lrange" | "llen" | "lindex"
+            | "ltrim" | "lrem" | "sadd" | "srem" | "sismember" | "smembers" | "scard" | "zadd" | "zrem" | "zscore"
+            | "zcard" | "zincrby" | "zrank" | "zrange" | "zrangebyscore" | "xadd" | "xack" | "xlen" | "ping"
+    )
+}
+
 /// Converts an answer to RESP3. In a part that has another form than expected (an error, a null),
 /// only the nulls are rewritten.
 pub(crate) fn convert(answer: &Bytes, shape: Shape) -> Bytes {
+    if let Some(answer) = reply::marked_resp3(answer) {
+        return answer;
+    }
     let form = match shape {
         // In a transaction, the real answer comes with that of `EXEC`.
         Shape::Typed(_) if answer.as_ref() == b"+QUEUED\r\n" => return answer.clone(),

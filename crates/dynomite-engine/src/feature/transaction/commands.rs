@@ -129,6 +129,8 @@ pub(crate) fn exec_answer(
             answer.clone()
         }
     };
+    let in_resp3 = reply::marked_resp3(answer);
+    let answer = in_resp3.as_ref().unwrap_or(answer);
     let Some(elements) = reply::elements(answer) else {
         return in_protocol(answer, Shape::Plain);
     };
@@ -138,6 +140,10 @@ pub(crate) fn exec_answer(
     write::array(&mut out, layout.answers.len());
     for (source, shape) in layout.answers {
         let element = match source {
+            AnswerSource::Store if in_resp3.is_some() => {
+                out.extend_from_slice(&next());
+                continue;
+            }
             AnswerSource::Store => next(),
             AnswerSource::Libraries => without_guards(&next()),
             AnswerSource::Info | AnswerSource::InfoWithoutCounts => {

@@ -290,6 +290,7 @@ impl Transactions {
         if !matches!(source, AnswerSource::Engine(..)) {
             queued.requests.extend_from_slice(raw);
             queued.writes |= command.access == Access::Write;
+            queued.layout.has_rare_command |= !resp3::is_frequent(command);
         }
         queued
             .layout

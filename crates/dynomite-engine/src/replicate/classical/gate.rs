@@ -103,6 +103,7 @@ impl Classical {
             payload: message.payload.clone(),
             since: cx.now.since_start,
             tag: message.tag,
+            hints: message.hints,
         };
         if self.held.push(write).is_ok() {
             return Vote::Doubtful;
@@ -125,6 +126,7 @@ impl Classical {
                 kind: Kind::Request,
                 payload: &write.payload,
                 tag: write.tag,
+                hints: write.hints,
             };
             self.send_to_store(cx, replica, message);
         }

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynomite_protocol::dnode::ExecutionHints;
 
 use crate::limits::{MAX_HELD_BYTES, MAX_HELD_WRITES};
 use crate::link::{Purpose, WriteNumber};
@@ -14,6 +15,7 @@ pub(crate) struct HeldWrite {
     pub(super) payload: Bytes,
     pub(super) since: Duration,
     pub(super) tag: Option<WriteNumber>,
+    pub(super) hints: ExecutionHints,
 }
 
 /// The writes held back, oldest first.

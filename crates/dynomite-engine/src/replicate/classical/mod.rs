@@ -22,7 +22,7 @@ mod staleness;
 use bytes::Bytes;
 use dynomite_order::{Ending, identify};
 use dynomite_protocol::consistency::Consistency;
-use dynomite_protocol::dnode::{Introduction, Kind};
+use dynomite_protocol::dnode::{ExecutionHints, Introduction, Kind};
 use dynomite_protocol::received::{Received, Source};
 use dynomite_protocol::token::Token;
 
@@ -163,6 +163,12 @@ impl Classical {
             kind: Kind::Request,
             payload: &payload,
             tag,
+            // Replies are compared, so they must have one protocol.
+            hints: if part.has_one_reply() {
+                part.hints
+            } else {
+                ExecutionHints::NONE
+            },
         };
         let vote = if target != LinkId::STORE {
             self.transmit(cx, replica, target, message)

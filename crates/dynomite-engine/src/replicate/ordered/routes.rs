@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use dynomite_order::{Operation, Reply, Waiter, in_messages};
-use dynomite_protocol::dnode::OrderState;
+use dynomite_protocol::dnode::{ExecutionHints, OrderState};
 use dynomite_protocol::token::Token;
 
 use super::Replica;
@@ -145,6 +145,10 @@ impl Routes {
                 && found.needs_quorum()
                 && !found.needs_decider,
             retries: 0,
+            hints: ExecutionHints {
+                runs_aside: found.hints.runs_aside && repeatable,
+                ..found.hints
+            },
             payload: if found.needs_effects() {
                 ask_for_effects(&found.payload)
             } else {

@@ -1,7 +1,7 @@
 //! Which node of another datacenter gets a copy, and when a write counts as missed there.
 
 use bytes::Bytes;
-use dynomite_protocol::dnode::Kind;
+use dynomite_protocol::dnode::{ExecutionHints, Kind};
 use dynomite_protocol::resp::reply;
 
 use crate::answer::{is_lost_write, is_unknown_outcome};
@@ -23,6 +23,7 @@ pub(super) fn send_everywhere(
         kind: Kind::Forward,
         payload,
         tag: None,
+        hints: ExecutionHints::NONE,
     };
     for owners in &cx.ring.topology().segment(segment).remote {
         send(cx, owners, message);

@@ -19,6 +19,7 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
         StoreAbility::Tracking,
         StoreAbility::Descriptions,
         StoreAbility::LiftedLimits,
+        StoreAbility::Resp3,
     ],
     review: Some(review),
 };

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use bytes::{Bytes, BytesMut};
-use dynomite_order::{CutId, EffectFormat, LocalFormat, Marking, StorePhase, Syncing};
+use dynomite_order::{CutId, DumpLimit, EffectFormat, LocalFormat, Marking, StorePhase, Syncing};
 use dynomite_protocol::order::OrderPosition;
 
 use super::{ChangedKeys, ReadingRules, StoreLinks, WrittenKeys};
@@ -60,7 +60,7 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn feed(&mut self, links: &mut StoreLinks, effects: Vec<Bytes>, number: u64, marking: Marking);
     fn read_position(&mut self, links: &mut StoreLinks);
     fn rewind_to(&mut self, number: u64);
-    fn dump(&mut self, links: &mut StoreLinks, ticket: u64, keys: Vec<Bytes>);
+    fn dump(&mut self, links: &mut StoreLinks, ticket: u64, keys: Vec<Bytes>, limit: DumpLimit);
     fn cut(&mut self, links: &mut StoreLinks, id: CutId, position: OrderPosition);
 
     /// The error for a write that the stores have no memory for.

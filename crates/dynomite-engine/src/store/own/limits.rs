@@ -11,3 +11,9 @@ pub(super) const STORE_REQUESTS: usize = 512;
 pub(super) const ANSWER_BYTES: usize = 256 << 20;
 /// Bytes of the values of one repair; beyond, the store is copied.
 pub(in crate::store) const REPAIR_BYTES: usize = 128 << 20;
+
+/// The store's memory for the keys of one repair. A collection takes several times as much as its dump.
+pub(in crate::store) const REPAIR_MEMORY: u64 = 4 * REPAIR_BYTES as u64;
+
+/// The same for one key, if a copy is no risk. A store dumps so much in about a tenth of a second.
+pub(in crate::store) const QUICK_REPAIR_KEY_MEMORY: u64 = 16 << 20;

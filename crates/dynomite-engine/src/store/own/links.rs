@@ -119,6 +119,7 @@ impl StoreLinks {
         self.pipe.push(
             request,
             expected.is_write() == Some(false),
+            expected.takes_resp3(),
             &mut self.commands.out,
         );
         self.expected.push_back(expected);

@@ -44,6 +44,7 @@ use crate::interface::{Attempt, LinkId, Now, Output, SessionId, StoreTraffic};
 use crate::store::StoreProfile;
 use crate::store::fence::Fence;
 use crate::store::side_connection::SideEvent;
+use crate::store::side_reads::SideReads;
 
 pub(super) use self::backend::{Backend, Strays};
 pub(crate) use self::changed_keys::ChangedKeys;
@@ -62,6 +63,9 @@ pub(crate) struct OwnStore {
     window: RequestWindow,
     /// It keeps its batch open, and all later requests wait.
     backlog_read: Option<BacklogRead>,
+    side_reads: SideReads<Requester>,
+    /// The value of `ticks` at the last demotion.
+    demoted_at: u32,
     /// How often entries that the store had executed may have been dropped.
     rewinds: u64,
     ticks: u32,
@@ -89,6 +93,8 @@ pub(crate) struct OwnStore {
 impl OwnStore {
     pub(crate) fn new(kind: StoreKind, endpoint: Endpoint, id: u64, fence: Fence) -> Self {
         Self {
+            side_reads: SideReads::new(endpoint.clone(), LinkId::FIRST_ORDER_READ),
+            demoted_at: 0,
             links: StoreLinks::new(kind, endpoint, id, fence),
             backend: StoreProfile::of(kind).new_backend(),
             batches: Batches::default(),
@@ -160,7 +166,7 @@ impl OwnStore {
 
     /// How many connections were out of step.
     pub(crate) fn faults(&self) -> u64 {
-        self.links.faults()
+        self.links.faults() + self.side_reads.faults()
     }
 
     pub(crate) fn traffic(&self) -> StoreTraffic {
@@ -186,7 +192,7 @@ impl OwnStore {
     }
 
     fn lose(&mut self, why: String) {
-        let overrun = !self.batches.is_empty();
+        let overrun = !self.batches.is_empty() || !self.side_reads.is_empty();
         self.reset();
         self.links.report(StoreEvent::Lost { why, overrun });
     }
@@ -197,6 +203,22 @@ impl OwnStore {
             return Some(error_text::VOLUME_FULL);
         }
         self.backend.refusal_of(write)
+    }
+
+    fn refuse(&mut self, requester: Requester, error: &'static [u8]) {
+        let answer = error_text::reply(error);
+        self.links.ping(Expected::Substitute(requester, answer));
+    }
+
+    /// Adds the finished side reads to the open batch. Its marker follows the effects of all writes that they can have
+    /// seen, and the commit of its entry shows that this replica still leads.
+    fn join_side_reads(&mut self) {
+        while let Some((requester, answer)) = self.side_reads.pop_answer() {
+            self.batches
+                .add(b"read", None, self.backend.reads_have_effects());
+            self.window.note_request();
+            self.links.ping(Expected::Substitute(requester, answer));
+        }
     }
 
     /// Executes a write in a batch of its own, whose effects go into the write's answer.
@@ -223,6 +245,9 @@ impl OwnStore {
         attempt: Attempt,
         event: SideEvent,
     ) -> bool {
+        if self.side_reads.owns(link) {
+            return self.side_reads.handle(link, attempt, event);
+        }
         let arrival = self.links.handle(link, attempt, event);
         let is_answer = !matches!(&arrival, Arrival::Effects(it) if self.backend.is_keep_alive(it));
         let read = match arrival {
@@ -269,6 +294,8 @@ impl OwnStore {
     }
 
     pub(crate) fn take_outputs(&mut self) -> Vec<Output> {
-        self.links.take_outputs()
+        let mut outputs = self.links.take_outputs();
+        outputs.extend(self.side_reads.take_outputs());
+        outputs
     }
 }

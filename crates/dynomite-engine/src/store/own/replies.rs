@@ -8,9 +8,7 @@ use dynomite_protocol::resp::reply;
 use super::OwnStore;
 use super::deletion::Deletion;
 use super::transaction::Commands;
-use crate::error_text;
 use crate::interface::Now;
-use crate::store::carrier::Unfit;
 
 #[derive(Debug)]
 pub(super) enum Expected {
@@ -26,10 +24,8 @@ pub(super) enum Expected {
     Databases,
     /// The answer to a piece of a client's `XREADGROUP`.
     Piece(Requester),
-    /// `PING` in place of a request that gets this error.
-    Refused(Requester, &'static [u8]),
-    /// `PING` in place of a write of a move.
-    Unfit(Requester, Box<Unfit>),
+    /// `PING` in place of a request that gets this answer.
+    Substitute(Requester, Bytes),
     /// The reply to a write from the other side of a partition.
     Repeated,
     /// The end of a batch.
@@ -51,6 +47,11 @@ impl Expected {
             Self::Transaction(..) => Some(true),
             _ => None,
         }
+    }
+
+    /// The engine reads the other answers itself.
+    pub(super) fn takes_resp3(&self) -> bool {
+        matches!(self, Self::Answer(it) | Self::AnswerWithEffects(it) if it.takes_resp3)
     }
 }
 
@@ -97,11 +98,8 @@ impl OwnStore {
                 }
                 Expected::Databases => self.note_databases(answer),
                 Expected::Piece(requester) => self.take_piece(requester, &answer),
-                Expected::Refused(requester, error) => {
-                    self.take_answer(requester, error_text::reply(error), false);
-                }
-                Expected::Unfit(requester, unfit) => {
-                    self.take_answer(requester, unfit.reply(), false);
+                Expected::Substitute(requester, answer) => {
+                    self.take_answer(requester, answer, false);
                 }
                 Expected::Marker => self.batches.note_last_answer(),
                 Expected::Health => self.cannot_save = answer.starts_with(b"-MISCONF"),

@@ -2,14 +2,15 @@
 
 use bytes::Bytes;
 use dynomite_order::{
-    CutId, EffectFormat, LocalFormat, LocalStore, Marking, Now, Operation, ReadTicket, Requester,
-    Store, StoreEvent, StoreHealth, StorePhase, Ticket, Transaction, Unit,
+    CutId, DumpLimit, EffectFormat, LocalFormat, LocalStore, Marking, Now, Operation, ReadTicket,
+    Requester, Store, StoreEvent, StoreHealth, StorePhase, Ticket, Transaction, Unit,
 };
 use dynomite_protocol::order::{LogIndex, OrderPosition};
 
 use super::backlog_read::BacklogRead;
 use super::deletion::Deletion;
 use super::dialect::Resp;
+use super::limits::SECOND;
 use super::replies::Expected;
 use super::{OwnStore, Strays};
 use crate::command::split_database;
@@ -87,10 +88,18 @@ impl Store for OwnStore {
 
     fn promote(&mut self) {
         self.declines = false;
+        // A leader's store follows for a moment when it takes a new position. After a longer time, the reads have
+        // gone to another leader.
+        if self.ticks.wrapping_sub(self.demoted_at) <= SECOND {
+            self.side_reads.restart();
+        } else {
+            self.side_reads.abandon();
+        }
         self.backend.promote(&mut self.links);
     }
 
     fn demote(&mut self) {
+        self.demoted_at = self.ticks;
         // A demoted store would not execute the next piece.
         if self.backlog_read.is_none() {
             self.end_batch();
@@ -113,6 +122,7 @@ impl Store for OwnStore {
     fn reset(&mut self) {
         self.links.reset();
         self.backend.reset(&mut self.links);
+        self.side_reads.abandon();
         (
             self.batches,
             self.window,
@@ -168,6 +178,7 @@ impl Store for OwnStore {
     }
 
     fn prepare_for(&mut self, next: Option<&Operation>) -> bool {
+        self.join_side_reads();
         let is_due = || {
             self.links.has_databases()
                 || next.is_some_and(|it| !split_database(&it.payload).0.is_zero())
@@ -189,6 +200,11 @@ impl Store for OwnStore {
 
     fn execute(&mut self, operation: &Operation, requester: Requester) {
         let payload = &operation.payload;
+        if operation.hints.runs_aside {
+            self.side_reads
+                .push(requester, payload.clone(), requester.takes_resp3);
+            return self.join_side_reads();
+        }
         // An entry has the writes of one level only: after a partition, those at `DC_ONE` are
         // repeated as a whole, and the others are sent again by their coordinators.
         if operation.write && self.batches.open_level() == Some(!operation.quorum) {
@@ -201,11 +217,10 @@ impl Store for OwnStore {
         if operation.write
             && let Some(error) = self.refusal_of(payload)
         {
-            return self.links.ping(Expected::Refused(requester, error));
+            return self.refuse(requester, error);
         }
         if self.defers_watches && is_deferrable(split_database(payload).1) {
-            let later = Expected::Refused(requester, error_text::WATCH_LATER);
-            return self.links.ping(later);
+            return self.refuse(requester, error_text::WATCH_LATER);
         }
         if operation.write {
             self.backend.note_write(payload);
@@ -232,12 +247,12 @@ impl Store for OwnStore {
             Some((stamp, write)) if self.moves.accepts(stamp) => {
                 match self.backend.recipient().adapt_move(write) {
                     Ok(write) => self.links.send(&write, Expected::Answer(requester)),
-                    Err(unfit) => self.links.ping(Expected::Unfit(requester, Box::new(unfit))),
+                    Err(unfit) => self
+                        .links
+                        .ping(Expected::Substitute(requester, unfit.reply())),
                 }
             }
-            Some(_) => self
-                .links
-                .ping(Expected::Refused(requester, error_text::OLD_STAMP)),
+            Some(_) => self.refuse(requester, error_text::OLD_STAMP),
         }
     }
 
@@ -275,8 +290,9 @@ impl Store for OwnStore {
         }
     }
 
-    fn dump(&mut self, ticket: u64, keys: impl Iterator<Item = Bytes>) {
-        self.backend.dump(&mut self.links, ticket, keys.collect());
+    fn dump(&mut self, ticket: u64, keys: impl Iterator<Item = Bytes>, limit: DumpLimit) {
+        self.backend
+            .dump(&mut self.links, ticket, keys.collect(), limit);
     }
 
     fn cut(&mut self, id: CutId, position: OrderPosition) {

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use dynomite_protocol::dnode::ExecutionHints;
 use dynomite_protocol::order::{EntryId, LossCause, Term};
 
 use super::extension::Inert;
@@ -159,6 +160,7 @@ impl Judge {
             .chain(write.then_some(self.last_id))
             .collect();
         Operation {
+            hints: ExecutionHints::NONE,
             origin,
             id,
             quorum,

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use dynomite_protocol::order::{LogIndex, OrderPosition};
 
 use crate::{
-    CutId, Dialect, EffectFormat, Failure, Marking, Now, Operation, ReadTicket, Requester, Store,
-    StoreEvent, StoreHealth, StorePhase, Unit,
+    CutId, Dialect, DumpLimit, EffectFormat, Failure, Marking, Now, Operation, ReadTicket,
+    Requester, Store, StoreEvent, StoreHealth, StorePhase, Unit,
 };
 
 pub(super) type Lists = [Vec<u8>; 2];
@@ -335,7 +335,7 @@ impl Store for ListStore {
         }
     }
 
-    fn dump(&mut self, ticket: u64, keys: impl Iterator<Item = Bytes>) {
+    fn dump(&mut self, ticket: u64, keys: impl Iterator<Item = Bytes>, _: DumpLimit) {
         self.jobs.push(Job::Dump(ticket, keys.collect()));
     }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynomite_protocol::dnode::ExecutionHints;
 use dynomite_protocol::home::DatacenterId;
 use dynomite_protocol::order::{DesiredOrder, OrderFacts, OrderRole};
 
@@ -190,6 +191,7 @@ impl Ring {
             changes: 0,
         });
         let operation = Operation {
+            hints: ExecutionHints::NONE,
             origin: index as u64 + 1,
             id: u64::from(item) + 1,
             quorum: false,

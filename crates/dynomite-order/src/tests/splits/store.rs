@@ -6,8 +6,8 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use dynomite_protocol::order::{LogIndex, OrderPosition};
 
 use crate::{
-    CutId, Dialect, EffectFormat, Failure, Marking, Now, Operation, ReadTicket, Requester, Store,
-    StoreEvent, StoreHealth, StorePhase, Unit,
+    CutId, Dialect, DumpLimit, EffectFormat, Failure, Marking, Now, Operation, ReadTicket,
+    Requester, Store, StoreEvent, StoreHealth, StorePhase, Unit,
 };
 
 /// The items of each key, by their ids.
@@ -364,7 +364,7 @@ impl Store for StreamStore {
         }
     }
 
-    fn dump(&mut self, ticket: u64, keys: impl Iterator<Item = Bytes>) {
+    fn dump(&mut self, ticket: u64, keys: impl Iterator<Item = Bytes>, _: DumpLimit) {
         self.jobs.push(Job::Dump(ticket, keys.collect()));
     }
 

@@ -4,17 +4,6 @@
 
 use self::Likeness::{AnyOrder, Equal, Outline, OwnWording, Shape};
 
-/// Commands without a syntax, and the reason.
-pub(super) const NOT_COMPARED: &[(&str, &str)] = &[
-    (
-        "dyno_config:conn_consistency dyno_rescale:obstacles",
-        "no store has these commands",
-    ),
-    ("monitor", "its lines have times and addresses"),
-    ("readonly readwrite", "Redis refuses them outside a cluster"),
-    ("wait waitaof", "a bare store has no replicas"),
-];
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Likeness {
     Equal,
@@ -55,7 +44,7 @@ pub(super) const fn data(likeness: Likeness, syntaxes: &'static [&'static str]) 
     }
 }
 
-const fn random_write(likeness: Likeness, syntaxes: &'static [&'static str]) -> Group {
+pub(super) const fn random_write(likeness: Likeness, syntaxes: &'static [&'static str]) -> Group {
     Group {
         same_data: false,
         ..data(likeness, syntaxes)

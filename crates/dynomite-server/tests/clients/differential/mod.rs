@@ -3,26 +3,31 @@
 //! `DYNOMITE_TEST_LONG=1` runs more rounds, and each kind of ring with each store.
 //!
 //! - `commands`: the syntax of each command, and how alike its answers must be
-//! - `kvrocks`: the same for Kvrocks
+//! - `newest`, `kvrocks`: the same for the newest stores, and for Kvrocks
+//! - `differences`: what is meant to differ
 //! - `databases`: the database of each case, and the commands that cross databases
 //! - `syntax`, `words`: random requests from a syntax
-//! - `pair`: sends one case to both servers, and compares answers and data
+//! - `pair`: sends one case to both servers, and compares answers, events and data
+//! - `wake_ups`: whether a request ends the same waits
 //! - `rules`: whether users may send the same requests
 
 pub(crate) mod commands;
 mod databases;
+mod differences;
 pub(crate) mod kvrocks;
+mod newest;
 mod pair;
 mod rules;
 pub(crate) mod syntax;
+mod wake_ups;
 pub(crate) mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use dynomite_rig::{stores, strings};
+use dynomite_rig::{Connection, stores, strings};
 
-use self::commands::{GROUPS, Group, NOT_COMPARED, name_of};
+use self::commands::{GROUPS, Group, name_of};
 use self::databases::Stage;
 use self::pair::Pair;
 use self::syntax::Generator;
@@ -36,23 +41,68 @@ struct Rounds {
     long: usize,
 }
 
+fn newest_stores() -> impl Iterator<Item = PathBuf> {
+    ["8.8", "9.1"].into_iter().filter_map(stores::release)
+}
+
+fn newest_syntaxes() -> impl Iterator<Item = (Group, &'static str)> {
+    [GROUPS, databases::GROUPS, newest::GROUPS]
+        .into_iter()
+        .flat_map(commands::all)
+}
+
 #[test]
-fn every_command_of_the_table_has_a_syntax_or_a_reason() {
-    for program in stores::release("8.8").into_iter().chain(stores::kvrocks()) {
+fn every_command_has_a_syntax_or_a_reason() {
+    for program in newest_stores().chain(stores::kvrocks()) {
         let grid = Grid::start(&program, (1, 1));
-        let syntaxes = GROUPS
-            .iter()
-            .chain(kvrocks::GROUPS)
-            .chain(databases::GROUPS)
-            .flat_map(|group| group.syntaxes);
-        let mut known: BTreeSet<&str> = syntaxes.map(|syntax| name_of(syntax)).collect();
-        known.extend(NOT_COMPARED.iter().flat_map(|(names, _)| names.split(' ')));
-        let mut table = table(&grid);
-        table.retain(|name| !known.contains(name.as_str()));
+        let syntaxes = newest_syntaxes().chain(commands::all(kvrocks::GROUPS));
+        let known: BTreeSet<&str> = syntaxes.map(|(_, syntax)| name_of(syntax)).collect();
+        let mut names = table(&grid);
+        if !stores::is_kvrocks(&program) {
+            names.extend(commands_of(&mut grid.store(0)));
+        }
+        names.retain(|name| !known.contains(name.as_str()) && !differences::is_not_compared(name));
+        assert!(names.is_empty(), "add {names:?} to differential/newest.rs");
+    }
+}
+
+fn commands_of(store: &mut Connection) -> Vec<String> {
+    let names = strings(&store.ask_text("COMMAND LIST")).into_iter();
+    names
+        .filter(|it| !it.contains('|'))
+        .map(|it| it.to_ascii_lowercase())
+        .collect()
+}
+
+#[test]
+fn the_newest_stores_have_the_same_types_and_events_in_a_ring() {
+    let rounds = if is_long() { 60 } else { 6 };
+    for program in newest_stores() {
+        let grid = Grid::start(&program, (3, 1));
+        let (bare, mut client) = grid.bare_store(&program, "bare");
+        let (names, tags) = (commands_of(&mut client), grid.tags());
+        let mut pair = Pair::new(&grid, (3, 1), &bare, 3).with_events();
+        let mut differences = Vec::new();
+        for (group, syntax) in newest_syntaxes() {
+            let mut generator = Generator::new(0, syntax, &tags, Stage::OneNode.neighbours());
+            let rounds = (0..rounds).filter(|_| names.iter().any(|it| it == name_of(syntax)));
+            let mut cases = rounds.map(|_| {
+                let database =
+                    Stage::OneNode.database_of(&group, syntax, generator.lot(Stage::LOTS));
+                generator.case(database.unwrap_or(0), false)
+            });
+            differences.extend(cases.find_map(|case| {
+                let why = pair.compare(&group, &case).err()?;
+                Some(format!("{case}\n{why}"))
+            }));
+        }
         assert!(
-            table.is_empty(),
-            "add {table:?} to differential/commands.rs"
+            differences.is_empty(),
+            "{}\n{}",
+            program.display(),
+            differences.join("\n")
         );
+        grid.wait_until_equal();
     }
 }
 

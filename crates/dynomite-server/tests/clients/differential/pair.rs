@@ -4,21 +4,15 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 use dynomite_protocol::database::StoreDatabase;
-use dynomite_rig::{Answer, Connection, Store, digest};
+use dynomite_rig::{Answer, Connection, Store, digest, strings};
 
 use super::commands::{Group, Likeness};
 use super::databases::DATABASES;
+use super::differences::{has_other_events, is_refusal, is_store_fault, says};
 use super::syntax::Case;
 use super::words::GARBAGE;
 use crate::clients::grid::Grid;
 
-/// The refusals that a ring gives by design in database 0. A damaged request may get one.
-const REFUSALS: &[&str] = &[
-    "Empty keys are not supported",
-    "CROSSSLOT",
-    "Keys in the script cannot span multiple nodes",
-    "undeclared key",
-];
 /// Redis before 7.2 takes an empty or negative cursor.
 const INVALID_CURSOR: &str = "invalid cursor";
 
@@ -32,6 +26,8 @@ struct Side {
     number_in_store: fn(u32) -> u32,
     /// The database of the connections to the stores.
     inspected: u8,
+    /// A subscriber of all keyspace events, if they are compared.
+    subscriber: Option<Connection>,
 }
 
 pub(super) struct Pair<'a> {
@@ -55,6 +51,7 @@ impl<'a> Pair<'a> {
             stores,
             number_in_store,
             inspected: 0,
+            subscriber: None,
         };
         let first = if racks > 1 { grid.leader() } else { 0 };
         let executing = grid.all().filter(|node| racks == 1 || *node == first);
@@ -71,11 +68,26 @@ impl<'a> Pair<'a> {
         }
     }
 
+    /// Compares the keyspace events too. Only a ring with one token has them in one order.
+    pub(super) fn with_events(mut self) -> Self {
+        self.grid.configure_stores("notify-keyspace-events", "KA");
+        self.bare
+            .wire
+            .expect("config set notify-keyspace-events KA", "+OK");
+        for side in [&mut self.ring, &mut self.bare] {
+            let mut subscriber = open(side.address, 2);
+            subscriber.ask_text("psubscribe __keyspace@*");
+            side.subscriber = Some(subscriber);
+        }
+        self
+    }
+
     /// Runs a case on both servers, and describes the difference.
     pub(super) fn compare(&mut self, group: &Group, case: &Case) -> Result<(), String> {
         let result = self.compare_answers(group, case);
         for side in [&mut self.ring, &mut self.bare] {
             side.clean_up(group, case);
+            side.take_events();
         }
         result
     }
@@ -83,8 +95,7 @@ impl<'a> Pair<'a> {
     fn compare_answers(&mut self, group: &Group, case: &Case) -> Result<(), String> {
         let ring = self.ring.run(group, case, self.protocol);
         let is_refused = |answer: &Answer| {
-            says(answer, INVALID_CURSOR)
-                || case.database == 0 && REFUSALS.iter().any(|it| says(answer, it))
+            says(answer, INVALID_CURSOR) || case.database == 0 && is_refusal(answer)
         };
         if case.is_damaged && ring.iter().any(is_refused) {
             return Ok(());
@@ -98,8 +109,7 @@ impl<'a> Pair<'a> {
         if group.own_connection && bare.iter().any(lacks) {
             return Ok(());
         }
-        // Valkey 8.0.1 alone refuses to unsubscribe a client that has no subscription.
-        if bare.iter().any(|it| says(it, "NOSUB")) {
+        if bare.iter().any(is_store_fault) {
             return Ok(());
         }
         // Where the store refuses to queue a command, a ring gives that error to `EXEC`.
@@ -117,6 +127,13 @@ impl<'a> Pair<'a> {
         };
         if alike(&ring) != alike(&bare) {
             return Err(format!("  ring {ring:?}\n  bare {bare:?}"));
+        }
+        let events = [self.ring.take_events(), self.bare.take_events()];
+        if events[0] != events[1] && !case.requests.iter().any(|it| has_other_events(it)) {
+            return Err(format!(
+                "  the ring's events {:?}\n  the store's {:?}",
+                events[0], events[1]
+            ));
         }
         for database in DATABASES {
             let is_used = database == case.database || group.crosses_databases;
@@ -141,10 +158,6 @@ impl<'a> Pair<'a> {
         self.grid.wait_until_equal();
         self.ring.digests(database, keys) == self.bare.digests(database, keys)
     }
-}
-
-fn says(answer: &Answer, words: &str) -> bool {
-    answer.error().is_some_and(|text| text.contains(words))
 }
 
 /// The part of an answer that must be equal.
@@ -183,6 +196,18 @@ impl Side {
         }
         let mut answers = self.ask_in(case.database, &[&case.setup[..], &requests].concat());
         answers.split_off(case.setup.len())
+    }
+
+    /// The events since the last call, each with its channel.
+    fn take_events(&mut self) -> Vec<String> {
+        let Some(subscriber) = &mut self.subscriber else {
+            return Vec::new();
+        };
+        self.wire.expect("set end x; del end", "+OK; :1");
+        let events = std::iter::repeat_with(|| strings(&subscriber.answer())[2..].join(" "));
+        events
+            .take_while(|it| it != "__keyspace@0__:end del")
+            .collect()
     }
 
     /// The connection is in database 0 before and afterwards.
@@ -233,7 +258,7 @@ fn select(database: u8) -> Vec<String> {
     vec!["select".to_owned(), database.to_string()]
 }
 
-fn open(address: SocketAddr, protocol: u8) -> Connection {
+pub(super) fn open(address: SocketAddr, protocol: u8) -> Connection {
     let mut wire = Connection::to(address).unwrap();
     assert!(protocol == 2 || wire.ask_text("hello 3").starts_with('%'));
     wire
@@ -255,7 +280,7 @@ fn next(wire: &mut Connection) -> Option<Answer> {
 }
 
 /// One answer for each request.
-fn ask_all(wire: &mut Connection, requests: &[Vec<String>]) -> Vec<Answer> {
+pub(super) fn ask_all(wire: &mut Connection, requests: &[Vec<String>]) -> Vec<Answer> {
     send_all(wire, requests);
     let answers: Option<_> = requests.iter().map(|_| next(wire)).collect();
     answers.unwrap_or_else(|| panic!("closed after {requests:?}"))

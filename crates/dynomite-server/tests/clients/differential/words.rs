@@ -16,6 +16,8 @@ pub(crate) const CONTENTS: &[(&str, &str)] = &[
     ("bloom", "bf.madd KEY {$member}"),
     ("integers", "siadd KEY 1 [2] [10]"),
     ("sketch", "tdigest.create KEY; tdigest.add KEY {$member}"),
+    ("array", "arset KEY 0 {$member} {$member}"),
+    ("vectors", "vadd KEY values 2 1 0 1 setattr $object; vadd KEY values 2 1 1 2 [; vadd KEY values 2 0 1 3]"),
     ("stream", "xadd KEY 1-1 f $value; xadd KEY 2-1 f $value g $value; xadd KEY 3-1 f v; \
         xgroup create KEY g 0; xreadgroup group g c count 2 streams KEY > [; xdel KEY 2-1]"),
 ];
@@ -89,6 +91,11 @@ pub(crate) const POOLS: &[(&str, &[&str])] = &[
         "redis.call('select',ARGV[2]) return redis.pcall('append',ARGV[1],'x')",
         "return redis.call('move',ARGV[1],ARGV[2])",
         "return redis.call('copy',ARGV[1],ARGV[1],'db',ARGV[2],'replace')",
+    ]),
+    ("typed_script", &[
+        "return {double=1.5}", "return {map={a={set={b=true}}}}", "return {big_number='123'}",
+        "return {verbatim_string={format='txt',string='a'}}", "redis.setresp(3) return {true,false}",
+        "redis.setresp(3) return redis.pcall('zrange',KEYS[1],0,-1,'withscores')",
     ]),
     ("known_script", &["return 1"]),
     ("digest", &[

@@ -177,3 +177,23 @@ pub(super) fn writes_wake_blocked_clients(grid: &Grid) {
         "{attempts} attempts in {ticks} ticks"
     );
 }
+
+pub(super) fn answers_differ_from_redis_as_the_manual_says(grid: &Grid) {
+    let mut client = grid.client(0);
+    client.ask_text(
+        "XGROUP CREATE past g 0 MKSTREAM; XADD past 1-1 f v; XADD past 2-1 f v; XREADGROUP GROUP g c STREAMS past >",
+    );
+    for (rest, ids) in [
+        ("STREAMS past 0", "1-1"),
+        ("COUNT 9 STREAMS past 1-1", "1-1 2-1"),
+        ("COUNT 9 STREAMS past 1-2", "2-1"),
+    ] {
+        let mut found = strings(&client.ask_text(&format!("XREADGROUP GROUP g c {rest}")));
+        found.retain(|it| it.contains('-'));
+        assert_eq!(found.join(" "), ids, "{rest}");
+    }
+    client.expect(
+        "ZADD flat 1 a 2 b; ZMPOP 1 flat MIN COUNT 2",
+        r#":2; *["flat" *["a" "1" "b" "2"]]"#,
+    );
+}

@@ -19,7 +19,7 @@ mod write_batch;
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
-use dynomite_order::{CutId, EffectFormat, Marking, StoreEvent, StorePhase, Syncing};
+use dynomite_order::{CutId, DumpLimit, EffectFormat, Marking, StoreEvent, StorePhase, Syncing};
 use dynomite_protocol::order::{OrderPosition, POSITION_KEY};
 use dynomite_protocol::store::Modules;
 
@@ -208,7 +208,7 @@ impl Backend for Kvrocks {
         }
     }
 
-    fn dump(&mut self, links: &mut StoreLinks, ticket: u64, keys: Vec<Bytes>) {
+    fn dump(&mut self, links: &mut StoreLinks, ticket: u64, keys: Vec<Bytes>, _: DumpLimit) {
         let (dump, words) = Dump::begin(keys, links.marker_channel());
         self.ask(links, &words, Expected::Dumped(ticket));
         self.send_barrier(links, Some(dump));

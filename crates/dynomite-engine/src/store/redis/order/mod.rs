@@ -12,6 +12,7 @@ mod infallible;
 mod info;
 mod local_format;
 mod rejection;
+mod repair_sizes;
 mod repair_values;
 mod replica_buffer;
 mod replies;
@@ -25,7 +26,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use dynomite_order::{CutId, EffectFormat, LocalFormat, Marking, StoreEvent, StorePhase, Syncing};
+use dynomite_order::{
+    CutId, DumpLimit, EffectFormat, LocalFormat, Marking, StoreEvent, StorePhase, Syncing,
+};
 use dynomite_protocol::order::OrderPosition;
 use dynomite_protocol::store::Format;
 use dynomite_protocol::store::lifted_limits::UnreadLimit;
@@ -34,6 +37,7 @@ use self::applied_position::marked;
 use self::effect_stream::EffectStream;
 use self::effects::Commands;
 use self::feed::Feed;
+use self::repair_sizes::{Dump, RepairSizes};
 use self::repair_values::RepairValues;
 use self::replies::Expected;
 use self::syncs::Syncs;
@@ -70,6 +74,7 @@ struct Redis {
     last_offset: Option<u64>,
     /// The store refused the `PING` before a change of role during a long script.
     was_busy: bool,
+    sizes: RepairSizes,
     dumped: RepairValues,
     syncs: Syncs,
     strays: Strays,
@@ -137,7 +142,9 @@ impl Backend for Redis {
     }
 
     fn is_idle(&self) -> bool {
-        self.feed.is_idle() && !matches!(self.expected.front(), Some(Expected::AppliedPosition))
+        self.feed.is_idle()
+            && self.sizes.is_idle()
+            && !matches!(self.expected.front(), Some(Expected::AppliedPosition))
     }
 
     fn applied(&self) -> u64 {
@@ -279,8 +286,15 @@ impl Backend for Redis {
         self.feed.rewind_to(number);
     }
 
-    fn dump(&mut self, links: &mut StoreLinks, ticket: u64, keys: Vec<Bytes>) {
-        self.ask_for_values(links, ticket, keys);
+    fn dump(&mut self, links: &mut StoreLinks, ticket: u64, keys: Vec<Bytes>, limit: DumpLimit) {
+        self.ask_for_sizes(
+            links,
+            Dump {
+                ticket,
+                keys,
+                limit,
+            },
+        );
     }
 
     /// Asks an idle store for its offset. It has exactly the entries up to `position`, apart from

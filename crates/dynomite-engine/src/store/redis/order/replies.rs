@@ -40,6 +40,9 @@ pub(super) enum Expected {
     /// `INFO` after a follower's store has reached this offset.
     Rejections(u64),
     Cut(CutId, Box<OrderPosition>),
+    Size,
+    /// `PING` after the sizes of a dump.
+    Measured,
     Repair(Question),
     Dumped(u64),
 }
@@ -118,6 +121,8 @@ impl Redis {
                 };
                 links.report(StoreEvent::Cut(id, Some(cut)));
             }
+            Expected::Size => self.sizes.take_answer(answer),
+            Expected::Measured => self.dump_if_small(links),
             Expected::Repair(question) => self.dumped.take_answer(now, question, answer),
             Expected::Dumped(ticket) => {
                 let values = std::mem::take(&mut self.dumped).finish();

@@ -1,0 +1,44 @@
+//! Which requests get the store's own RESP3, and which run on a side connection.
+
+use dynomite_protocol::dnode::ExecutionHints;
+
+use super::context::Context;
+use crate::answer::{Merge, resp3};
+use crate::command::{Command, StoreAbility};
+use crate::interface::SessionId;
+use crate::job::JobPlan;
+use crate::session::Mode;
+
+/// Whether a store runs this read in a thread, while it serves other connections. `COMMAND` has no flag for that.
+fn is_threaded(command: &Command) -> bool {
+    command.name == "vsim"
+}
+
+/// Gives the plan of a client's request its hints.
+#[inline]
+pub(super) fn give(cx: &Context<'_>, id: SessionId, command: &Command, plan: &mut JobPlan) {
+    let takes_resp3 = match &plan.merge {
+        Merge::Only => cx.sessions.is_in(id, Mode::Resp3) && !resp3::is_frequent(command),
+        Merge::Transaction(layout) => layout.takes_store_resp3(),
+        // The engine takes the other answers apart.
+        _ => return,
+    };
+    let hints = ExecutionHints {
+        takes_resp3,
+        runs_aside: is_threaded(command),
+    };
+    set(cx, hints, plan);
+}
+
+/// Sets those hints that the store can follow.
+#[inline]
+pub(super) fn set(cx: &Context<'_>, hints: ExecutionHints, plan: &mut JobPlan) {
+    if hints != ExecutionHints::NONE
+        && let [only] = &mut plan.parts[..]
+    {
+        only.hints = ExecutionHints {
+            takes_resp3: hints.takes_resp3 && cx.catalog.has(StoreAbility::Resp3),
+            ..hints
+        };
+    }
+}

@@ -1,0 +1,300 @@
+//! Reads that the store runs in threads of its own, such as a vector search.
+//!
+//! A store executes nothing more for a connection until such a read ends. So each read gets a connection to itself,
+//! and the connection that all clients share goes on.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use dynomite_protocol::config::Endpoint;
+use dynomite_protocol::database::Database;
+use dynomite_protocol::resp::reply;
+
+use super::protocol::hello;
+use super::selection::select;
+use super::side_connection::{SideConnection, SideEvent};
+use crate::command::split_database;
+use crate::error_text;
+use crate::interface::{Attempt, LinkId, Output};
+use crate::limits::{MAX_SIDE_READS, MAX_WAITING_SIDE_READS};
+
+#[derive(Debug)]
+struct Read<T> {
+    asker: T,
+    payload: Bytes,
+    takes_resp3: bool,
+}
+
+#[derive(Debug)]
+struct Connection<T> {
+    store: SideConnection,
+    database: Database,
+    is_in_resp3: bool,
+    /// How many answers to `SELECT` and `HELLO` precede that of the read.
+    preparations: u8,
+    read: Option<Read<T>>,
+}
+
+impl<T> Connection<T> {
+    fn begin(&mut self, read: Read<T>) {
+        if !self.store.is_open() {
+            self.store.open();
+            (self.database, self.is_in_resp3) = (Database::ZERO, false);
+        }
+        let (database, request) = split_database(&read.payload);
+        let preparations = [
+            (self.database != database).then(|| select(database)),
+            (self.is_in_resp3 != read.takes_resp3).then(|| hello(read.takes_resp3)),
+        ];
+        (self.database, self.is_in_resp3, self.preparations) = (database, read.takes_resp3, 0);
+        for command in preparations.iter().flatten() {
+            self.store.send(command);
+            self.preparations += 1;
+        }
+        self.store.send(&read.payload.slice_ref(request));
+        self.read = Some(read);
+    }
+
+    fn next_answer(&mut self) -> Option<Bytes> {
+        while let Some(answer) = self.store.next_reply() {
+            if self.preparations == 0 && self.is_in_resp3 {
+                return Some(reply::mark_as_resp3(answer));
+            } else if self.preparations == 0 {
+                return Some(answer);
+            } else if reply::is_error(&answer) {
+                // The read runs in the wrong database or protocol.
+                self.store.close();
+                return Some(answer);
+            }
+            self.preparations -= 1;
+        }
+        (!self.store.is_open()).then(|| error_text::reply(error_text::NOT_SENT_AGAIN))
+    }
+}
+
+/// `T` names the sender of a read.
+#[derive(Debug)]
+pub(crate) struct SideReads<T> {
+    endpoint: Endpoint,
+    first_link: LinkId,
+    connections: Vec<Connection<T>>,
+    waiting: VecDeque<Read<T>>,
+    answered: VecDeque<(Read<T>, Bytes)>,
+    faults: u64,
+    outputs: VecDeque<Output>,
+}
+
+impl<T> SideReads<T> {
+    /// Its connections have the ids from `first_link` on.
+    pub(crate) fn new(endpoint: Endpoint, first_link: LinkId) -> Self {
+        Self {
+            endpoint,
+            first_link,
+            connections: Vec::new(),
+            waiting: VecDeque::new(),
+            answered: VecDeque::new(),
+            faults: 0,
+            outputs: VecDeque::new(),
+        }
+    }
+
+    pub(crate) fn owns(&self, link: LinkId) -> bool {
+        link.0.wrapping_sub(self.first_link.0) < MAX_SIDE_READS
+    }
+
+    /// Whether every answer has been taken.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.answered.is_empty() && self.connections.iter().all(|it| it.read.is_none())
+    }
+
+    /// How many connections were out of step.
+    pub(crate) fn faults(&self) -> u64 {
+        self.faults
+    }
+
+    pub(crate) fn push(&mut self, asker: T, payload: Bytes, takes_resp3: bool) {
+        let read = Read {
+            asker,
+            payload,
+            takes_resp3,
+        };
+        if self.waiting.len() < MAX_WAITING_SIDE_READS {
+            self.waiting.push_back(read);
+            self.begin_waiting();
+        } else {
+            let error = error_text::reply(error_text::OVERLOADED);
+            self.answered.push_back((read, error));
+        }
+    }
+
+    fn begin_waiting(&mut self) {
+        while !self.waiting.is_empty()
+            && let Some(place) = self.free_connection()
+            && let Some(read) = self.waiting.pop_front()
+        {
+            let connection = &mut self.connections[place];
+            connection.begin(read);
+            connection.store.flush(&mut self.outputs);
+        }
+    }
+
+    fn free_connection(&mut self) -> Option<usize> {
+        let free = self.connections.iter().position(|it| it.read.is_none());
+        free.or_else(|| {
+            let count = u32::try_from(self.connections.len()).ok()?;
+            let link = (count < MAX_SIDE_READS).then_some(LinkId(self.first_link.0 + count))?;
+            self.connections.push(Connection {
+                store: SideConnection::new(link, self.endpoint.clone()),
+                database: Database::ZERO,
+                is_in_resp3: false,
+                preparations: 0,
+                read: None,
+            });
+            Some(self.connections.len() - 1)
+        })
+    }
+
+    /// Returns whether the connection of the event is still wanted.
+    pub(crate) fn handle(&mut self, link: LinkId, attempt: Attempt, event: SideEvent) -> bool {
+        let place = link.0.wrapping_sub(self.first_link.0) as usize;
+        let Some(connection) = self.connections.get_mut(place) else {
+            return false;
+        };
+        if !connection.store.handle(attempt, event) {
+            return false;
+        }
+        if let Some(answer) = connection.next_answer()
+            && let Some(read) = connection.read.take()
+        {
+            self.answered.push_back((read, answer));
+        }
+        connection.store.shrink();
+        connection.store.flush(&mut self.outputs);
+        self.faults += connection.store.take_faults();
+        self.begin_waiting();
+        true
+    }
+
+    pub(crate) fn pop_answer(&mut self) -> Option<(T, Bytes)> {
+        let (read, answer) = self.answered.pop_front()?;
+        Some((read.asker, answer))
+    }
+
+    /// Closes the connections, and returns all reads whose answers have not been taken.
+    fn take_all(&mut self) -> VecDeque<Read<T>> {
+        let mut reads: VecDeque<_> = self.answered.drain(..).map(|(read, _)| read).collect();
+        for connection in &mut self.connections {
+            reads.extend(connection.read.take());
+            connection.store.close();
+            connection.store.flush(&mut self.outputs);
+        }
+        reads.append(&mut self.waiting);
+        reads
+    }
+
+    /// Gives up all reads, and returns their senders.
+    pub(crate) fn abandon(&mut self) -> Vec<T> {
+        self.take_all().into_iter().map(|it| it.asker).collect()
+    }
+
+    /// Executes all reads again, because they may have seen data that no longer counts.
+    pub(crate) fn restart(&mut self) {
+        self.waiting = self.take_all();
+        self.begin_waiting();
+    }
+
+    pub(crate) fn take_outputs(&mut self) -> impl Iterator<Item = Output> {
+        self.outputs.drain(..)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dynomite_protocol::resp::write;
+
+    use super::*;
+    use crate::command::in_database;
+    use crate::interface::Conn;
+    use crate::store::commands;
+
+    const FIRST: LinkId = LinkId(100);
+
+    fn search(key: &str) -> Bytes {
+        write::strings_reply(["VSIM", key])
+    }
+
+    /// Lets the store answer all that it is sent, and returns its commands without the echoes.
+    fn serve(reads: &mut SideReads<u32>, refused: &str) -> Vec<String> {
+        let mut seen = Vec::new();
+        while let Some(output) = reads.outputs.pop_front() {
+            let (link, attempt, event) = match output {
+                Output::Connect { link, attempt, .. } => (link, attempt, SideEvent::Up),
+                Output::Send {
+                    to: Conn::Link(link, attempt),
+                    bytes,
+                } => {
+                    let answers = commands(&bytes).flat_map(|it| {
+                        if !it.arg_is(0, "echo") {
+                            seen.push(String::from_utf8_lossy(it.arg(0)).into_owned());
+                        }
+                        if it.arg_is(0, refused) {
+                            write::error_reply("BUSY")
+                        } else {
+                            write::bulk_reply(it.arg(1))
+                        }
+                    });
+                    (link, attempt, SideEvent::Bytes(answers.collect()))
+                }
+                _ => continue,
+            };
+            reads.handle(link, attempt, event);
+        }
+        seen
+    }
+
+    #[test]
+    fn a_read_gets_no_answer_from_the_wrong_database_or_protocol() {
+        let payload = in_database(Database::new(3).unwrap(), search("k"));
+        let mut reads = SideReads::new(Endpoint::default(), FIRST);
+        for (refused, sent, answer) in [
+            ("select", "SELECT HELLO VSIM", "-BUSY\r\n"),
+            ("hello", "SELECT HELLO VSIM", "-BUSY\r\n"),
+            ("", "SELECT HELLO VSIM", "|0\r\n$1\r\nk\r\n"),
+            ("", "VSIM", "|0\r\n$1\r\nk\r\n"),
+        ] {
+            reads.push(1, payload.clone(), true);
+            assert_eq!(serve(&mut reads, refused).join(" "), sent);
+            assert_eq!(reads.pop_answer(), Some((1, answer.into())));
+            assert!(reads.is_empty());
+        }
+    }
+
+    #[test]
+    fn reads_beyond_the_connections_wait_and_further_reads_are_refused() {
+        let mut reads = SideReads::new(Endpoint::default(), FIRST);
+        let most = MAX_SIDE_READS + u32::try_from(MAX_WAITING_SIDE_READS).unwrap();
+        for asker in 0..=most {
+            reads.push(asker, search(&asker.to_string()), false);
+        }
+        let refusal = error_text::reply(error_text::OVERLOADED);
+        assert_eq!(reads.pop_answer(), Some((most, refusal)));
+        assert_eq!(serve(&mut reads, "").len(), most as usize);
+        assert_eq!(reads.connections.len(), MAX_SIDE_READS as usize);
+        for _ in 0..most {
+            let (asker, answer) = reads.pop_answer().unwrap();
+            assert_eq!(answer, write::bulk_reply(asker.to_string().as_bytes()));
+        }
+    }
+
+    #[test]
+    fn a_restart_drops_the_answers_and_a_broken_connection_fails_its_read() {
+        let mut reads = SideReads::new(Endpoint::default(), FIRST);
+        reads.push(1, search("k"), false);
+        serve(&mut reads, "");
+        reads.restart();
+        assert_eq!(reads.pop_answer(), None);
+        assert!(reads.handle(FIRST, Attempt(2), SideEvent::Down));
+        let error = error_text::reply(error_text::NOT_SENT_AGAIN);
+        assert_eq!(reads.pop_answer(), Some((1, error)));
+    }
+}
