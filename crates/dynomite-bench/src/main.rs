@@ -1,7 +1,7 @@
 //! The benchmarks. Each measures the project beside a baseline, and most write a section of
 //! `docs/reference/performance.md`. `cargo xtask bench` builds and starts this program.
 //!
-//! - `writes`, `durability`, `power_cut`, `order`, `slow_leader`, `engine`, `stores`, `datacenters`, `rescale`, `snapshot`, `archive`: benchmarks on loopback
+//! - `writes`, `durability`, `power_cut`, `order`, `protocols`, `slow_leader`, `engine`, `stores`, `datacenters`, `rescale`, `snapshot`, `archive`: benchmarks on loopback
 //! - `cluster`: benchmarks on Kubernetes
 //! - `programs`: builds and fetches what a benchmark starts; `candidate`, `credentials`: starts it
 //! - `uniform_load`, `redis_benchmark`: the clients; `applied`: waits for the replicas
@@ -23,6 +23,7 @@ mod order;
 mod page;
 mod power_cut;
 mod programs;
+mod protocols;
 mod redis_benchmark;
 mod rescale;
 mod samples;
@@ -88,6 +89,9 @@ enum Benchmark {
     /// One order against the classical mode and an earlier release: rates, processor time, latency, and a
     /// leader's failover.
     Order(order::OrderOptions),
+    /// Processor time in RESP2 and RESP3, and the latency of writes beside vector searches, against an earlier
+    /// release.
+    Protocols(protocols::ProtocolsOptions),
     /// A leader whose engine, store, disk or network is twenty times slower: how soon other racks have half
     /// of their rate again. Then the elections of a healthy ring under a saturating load.
     SlowLeader(slow_leader::SlowLeaderOptions),
@@ -124,6 +128,7 @@ fn main() -> anyhow::Result<()> {
         Benchmark::Durability(options) => durability::run(options, common),
         Benchmark::PowerCut(options) => power_cut::run(options, common),
         Benchmark::Order(options) => order::run(options, common),
+        Benchmark::Protocols(options) => protocols::run(options, common),
         Benchmark::SlowLeader(options) => slow_leader::run(options, common),
         Benchmark::Engine(options) => engine::run(options, common),
         Benchmark::Stores(options) => stores::run(options, common),

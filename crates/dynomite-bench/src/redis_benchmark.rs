@@ -40,6 +40,14 @@ impl RedisBenchmark {
         }
     }
 
+    /// Only the program of Redis 7 or later has this option.
+    pub fn with_resp3(&self) -> Self {
+        Self {
+            flags: &["-3"],
+            ..self.clone()
+        }
+    }
+
     /// Writes every key that the loads use. A `GET` of a missing key would measure no value.
     pub fn fill(&self, candidate: &Candidate, bytes: usize) {
         let (mut client, value) = (candidate.client(), "x".repeat(bytes));
@@ -71,10 +79,13 @@ impl RedisBenchmark {
         let requests = requests.max(1).next_multiple_of(connections * pipeline);
         let (host, port, keys) = (address.ip(), address.port(), self.keys);
         let arguments = format!(
-            "-h {host} -p {port} -c {connections} -n {requests} -P {pipeline} -r {keys} -d {bytes} -t {command} --csv"
+            "-h {host} -p {port} -c {connections} -n {requests} -P {pipeline} -r {keys} -d {bytes} --csv"
         );
         let mut program = Command::new(&self.program);
         program.args(arguments.split(' ')).args(self.flags);
+        // A single word names one of the program's own tests.
+        let choice = (!command.contains(' ')).then_some("-t");
+        program.args(choice).args(command.split(' '));
         // It warns about every proxy that refuses `CONFIG`.
         program.stderr(Stdio::piped());
         let child = program.stdout(Stdio::piped()).spawn().unwrap();
