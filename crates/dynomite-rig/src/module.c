@@ -1,11 +1,13 @@
 // A module whose values are texts. It takes the names and the habits of real modules. See module.rs.
 
+#include <pthread.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <time.h>
 #include <unistd.h>
 
 typedef struct Context Context;
@@ -177,6 +179,21 @@ COMMAND(end_searches, 1) {
     return ReplyWithLongLong(context, ended);
 }
 
+static void *compute(void *end) {
+    while (time(NULL) < *(time_t *)end) continue;
+    return NULL;
+}
+
+// seconds. Like a write to a key that is being searched, it lets the main thread sleep while others compute.
+COMMAND(await_threads, 2) {
+    time_t end = time(NULL) + atoi(StringPtrLen(words[1], NULL));
+    pthread_t threads[4];
+    int started = 0;
+    while (started < 4 && !pthread_create(&threads[started], NULL, compute, &end)) started++;
+    for (int at = 0; at < started; at++) pthread_join(threads[at], NULL);
+    return ReplyWithLongLong(context, started);
+}
+
 int RedisModule_OnLoad(Context *context) {
     int (*find)(const char *, void *) = *(int (**)(const char *, void *))context;
 #define FIND(result, name, ...) \
@@ -198,6 +215,7 @@ int RedisModule_OnLoad(Context *context) {
            CreateCommand(context, "TS.CREATERULE", join, "write", 1, 1, 1) ||
            CreateCommand(context, "FT.SUGADD", add_chance, "write", 1, 1, 1) ||
            CreateCommand(context, "BF.LOAD", add_chance, "write", 1, 1, 1) ||
+           CreateCommand(context, "TEXT.AWAIT", await_threads, "readonly", 0, 0, 0) ||
            CreateCommand(context, "TEXT.RELEASE", end_searches, "readonly", 0, 0, 0) ||
            CreateCommand(context, "TS.MGET", count_keys, "readonly", 0, 0, 0);
 }

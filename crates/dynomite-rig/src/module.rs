@@ -2,7 +2,8 @@
 //!
 //! Stores take it for the module JSON. Its commands have the names of real commands, declare their keys as those
 //! do, and reach replicas as they were sent. Only `TEXT.JOIN source destination` is unknown to the engine.
-//! `VSIM key` waits until the store is sent `TEXT.RELEASE`.
+//! `VSIM key` waits until the store is sent `TEXT.RELEASE`. `TEXT.AWAIT seconds` stalls the store
+//! while its other threads compute.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

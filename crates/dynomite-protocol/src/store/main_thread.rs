@@ -1,12 +1,14 @@
 //! Tells a store that works on a slow request from a store that is frozen.
 //!
 //! Both are silent, but Linux shows the difference in the `stat` file of the store's main thread.
-//! Other threads do not count: they may free memory while the main thread waits for a disk.
+//! Other threads count only while the main thread sleeps, as it does when a write waits for a vector
+//! search. They may also free memory while the main thread waits for a disk.
 
 use std::time::Duration;
 
 /// The socket at which a store's launcher offers the `stat` file, relative to the directory of the
-/// store's socket. Each connection gets the file's text, with the open file attached.
+/// store's socket. Each connection gets the file's text, with the open file attached. The file of
+/// the whole process may follow it.
 pub const STAT_SOCKET: &str = "launch/store.stat";
 
 /// No `stat` file has more bytes.
@@ -22,12 +24,19 @@ pub fn stat_path(pid: i32) -> String {
     format!("/proc/{pid}/task/{pid}/stat")
 }
 
+/// The `stat` file with the main thread's state, and the processor time of all threads.
+pub fn process_stat_path(pid: i32) -> String {
+    format!("/proc/{pid}/stat")
+}
+
 /// One reading of a `stat` file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ThreadSample {
     /// The thread runs, waits for a processor, or is throttled by its CPU limit.
     is_runnable: bool,
+    is_asleep: bool,
     processor_time: Duration,
+    time_of_all_threads: Option<Duration>,
 }
 
 impl ThreadSample {
@@ -35,14 +44,25 @@ impl ThreadSample {
         // The program's name stands in brackets, and may hold any bytes.
         let after_name = stat.rsplit(|byte| *byte == b')').next()?;
         let mut fields = str::from_utf8(after_name).ok()?.split_ascii_whitespace();
-        let is_runnable = fields.next()? == "R";
+        let state = fields.next()?;
         let user: u64 = fields.nth(10)?.parse().ok()?;
         let ticks = user.checked_add(fields.next()?.parse().ok()?)?;
         let nanoseconds = CLOCK_TICK.as_nanos() * u128::from(ticks);
         Some(Self {
-            is_runnable,
+            is_runnable: state == "R",
+            is_asleep: state == "S",
             processor_time: Duration::from_nanos(nanoseconds.try_into().ok()?),
+            time_of_all_threads: None,
         })
+    }
+
+    /// Adds a reading of the whole process to that of its main thread.
+    #[must_use]
+    pub fn within(self, process: Option<Self>) -> Self {
+        Self {
+            time_of_all_threads: process.map(Self::processor_time),
+            ..self
+        }
     }
 
     pub fn processor_time(self) -> Duration {
@@ -53,7 +73,12 @@ impl ThreadSample {
     /// up for its periodic tasks, but briefly, and gives them at most a quarter of its time.
     pub fn has_worked_since(self, earlier: Self, age: Duration) -> bool {
         let used = self.processor_time.saturating_sub(earlier.processor_time);
-        (self.is_runnable && earlier.is_runnable) || used > ROUNDING + age / 4
+        let all_threads = self.time_of_all_threads.zip(earlier.time_of_all_threads);
+        let awaits_others = self.is_asleep
+            && earlier.is_asleep
+            && used.is_zero()
+            && all_threads.is_some_and(|(now, before)| now >= before + ROUNDING);
+        (self.is_runnable && earlier.is_runnable) || used > ROUNDING + age / 4 || awaits_others
     }
 }
 
@@ -80,6 +105,15 @@ mod tests {
             let age = Duration::from_millis(100);
             let found = sample(later).has_worked_since(sample(earlier), age);
             assert_eq!(found, works, "a thread that {what}");
+        }
+    }
+
+    #[test]
+    fn other_threads_count_only_while_the_main_thread_sleeps() {
+        for (state, others, works) in [('S', 5, true), ('S', 1, false), ('D', 5, false)] {
+            let at = |more: u32| sample((state, 3, 3)).within(Some(sample((state, 3 + more, 3))));
+            let found = at(others).has_worked_since(at(0), Duration::from_millis(50));
+            assert_eq!(found, works, "{state}, {others} ticks of others");
         }
     }
 

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::store::main_thread::{
-    MAX_STAT, ROUNDING, STAT_SOCKET, ThreadSample, stat_path,
+    MAX_STAT, ROUNDING, STAT_SOCKET, ThreadSample, process_stat_path, stat_path,
 };
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 use tokio::runtime::Handle;
@@ -29,10 +29,16 @@ const SAMPLE_KEPT: Duration = Duration::from_secs(1);
 
 const SEARCH_PAUSE: Duration = Duration::from_secs(1);
 
+struct StatFiles {
+    main_thread: File,
+    /// The launcher of release 0.5 does not send this file.
+    process: Option<File>,
+}
+
 pub(super) struct StoreActivity {
     store: Endpoint,
     search: Option<AbortHandle>,
-    stat: Arc<OnceLock<File>>,
+    stat: Arc<OnceLock<StatFiles>>,
     last: Option<(ThreadSample, Instant)>,
 }
 
@@ -56,12 +62,15 @@ impl StoreActivity {
     }
 
     pub(super) fn processor_time(&self) -> Option<Duration> {
-        Some(sample(self.stat.get()?)?.processor_time())
+        Some(sample(&self.stat.get()?.main_thread)?.processor_time())
     }
 
     /// Whether the store has worked since the last call.
     pub(super) fn has_worked(&mut self, now: Instant) -> bool {
-        let Some(sample) = self.stat.get().and_then(sample) else {
+        let read = |files: &StatFiles| {
+            Some(sample(&files.main_thread)?.within(files.process.as_ref().and_then(sample)))
+        };
+        let Some(sample) = self.stat.get().and_then(read) else {
             return false;
         };
         self.last.replace((sample, now)).is_some_and(|(last, at)| {
@@ -77,7 +86,7 @@ fn sample(stat: &File) -> Option<ThreadSample> {
     ThreadSample::parse(&text[..count])
 }
 
-async fn search(store: Endpoint, found: Arc<OnceLock<File>>) {
+async fn search(store: Endpoint, found: Arc<OnceLock<StatFiles>>) {
     loop {
         let stat = match stat_from_launcher(&store).await {
             Some(stat) => Ok(Some(stat)),
@@ -100,7 +109,7 @@ async fn search(store: Endpoint, found: Arc<OnceLock<File>>) {
     }
 }
 
-async fn stat_from_launcher(store: &Endpoint) -> Option<File> {
+async fn stat_from_launcher(store: &Endpoint) -> Option<StatFiles> {
     let Endpoint::Unix(path) = store else {
         return None;
     };
@@ -109,13 +118,16 @@ async fn stat_from_launcher(store: &Endpoint) -> Option<File> {
     let launcher = AsyncSocket::new(Socket::connect(&launcher).await.ok()?).ok()?;
     let mut stat = None;
     let received = launcher.read_by(|socket| {
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
         let mut attached = RecvAncillaryBuffer::new(&mut space);
         let mut text = [0; MAX_STAT];
         let text = &mut [IoSliceMut::new(&mut text)];
         let message = recvmsg(socket, text, &mut attached, RecvFlags::CMSG_CLOEXEC)?;
         if let Some(RecvAncillaryMessage::ScmRights(mut files)) = attached.drain().next() {
-            stat = files.next().map(File::from);
+            stat = files.next().map(|first| StatFiles {
+                main_thread: first.into(),
+                process: files.next().map(File::from),
+            });
         }
         Ok(message.bytes)
     });
@@ -125,7 +137,7 @@ async fn stat_from_launcher(store: &Endpoint) -> Option<File> {
 
 /// In another pid namespace, the store's pid names an unrelated process. So the process must also
 /// have the name and the processor time that the store reports.
-async fn stat_by_pid(store: &Endpoint) -> io::Result<Option<File>> {
+async fn stat_by_pid(store: &Endpoint) -> io::Result<Option<StatFiles>> {
     let socket = Socket::connect(store).await?;
     let address = socket.remote().parse::<IpAddr>();
     if address.is_ok_and(|address| !address.is_loopback()) {
@@ -135,7 +147,8 @@ async fn stat_by_pid(store: &Endpoint) -> io::Result<Option<File>> {
     let Some(stat) = open_named_process(&info(&store).await?) else {
         return Ok(None);
     };
-    let (before, info, after) = (sample(&stat), info(&store).await?, sample(&stat));
+    let thread = &stat.main_thread;
+    let (before, info, after) = (sample(thread), info(&store).await?, sample(thread));
     let is_same = match (before, processor_time(&info), after) {
         (Some(before), Some(reported), Some(after)) => {
             let least = before.processor_time().saturating_sub(ROUNDING);
@@ -159,9 +172,12 @@ fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(value)
 }
 
-fn open_named_process(info: &str) -> Option<File> {
+fn open_named_process(info: &str) -> Option<StatFiles> {
     let pid = field(info, "process_id")?.parse().ok()?;
-    let stat = File::open(stat_path(pid)).ok()?;
+    let stat = StatFiles {
+        main_thread: File::open(stat_path(pid)).ok()?,
+        process: File::open(process_stat_path(pid)).ok(),
+    };
     let program = field(info, "executable")?.rsplit('/').next()?;
     let command = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
     let is_named = String::from_utf8_lossy(&command).contains(program);
@@ -238,7 +254,7 @@ mod tests {
             .unwrap();
         });
         let store = Endpoint::Unix(format!("{}/store.sock", dir.display()));
-        let stat = stat_from_launcher(&store).await.unwrap();
+        let stat = stat_from_launcher(&store).await.unwrap().main_thread;
         launcher.join().unwrap();
         fs::remove_dir_all(dir).unwrap();
         assert!(sample(&stat).is_some() && sample(&stat).is_some());

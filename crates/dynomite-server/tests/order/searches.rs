@@ -1,8 +1,9 @@
 //! Reads that a store runs in threads. The `VSIM` of the test module waits until it is released.
 
 use std::path::Path;
+use std::time::{Duration, Instant};
 
-use dynomite_rig::{Connection, Ring, Shape, TestModule, eventually, stores};
+use dynomite_rig::{Connection, Ring, Shape, TestModule, alone, eventually, stores};
 
 use crate::clients::grid::Grid;
 use crate::order::start_ring_with;
@@ -99,5 +100,30 @@ fn the_next_leader_repeats_an_open_search() {
         ring.store(first).ask_text("TEXT.RELEASE");
         ring.store(next).expect("TEXT.RELEASE", ":1");
         assert_eq!(searcher.answers(2), r#"+OK; "new""#);
+    });
+}
+
+#[test]
+fn a_store_keeps_its_lead_while_its_main_thread_waits_for_a_search() {
+    let _alone = alone();
+    with_searches(|program| {
+        let ring = start_ring_with(program, Shape::THREE_AT_QUORUM);
+        // A new leader keeps its lead for one timeout, whatever its store does.
+        for rack in ring.racks() {
+            ring.node(rack).get("/set_timeout/1000").unwrap();
+        }
+        let leader = ring.leader();
+        let mut client = ring.client(ring.racks_without(leader)[0]);
+        client.expect("SET n 0", "+OK");
+        let term = || ring.facts(ring.leader()).position.unwrap().term;
+        let before = term();
+        let mut store = ring.store(leader);
+        store.send_text("TEXT.AWAIT 4");
+        let stalled = Instant::now();
+        while stalled.elapsed() < Duration::from_secs(3) {
+            client.expect("SET n 1", "+OK");
+        }
+        assert_eq!(store.answer(), ":4");
+        assert_eq!(term(), before);
     });
 }

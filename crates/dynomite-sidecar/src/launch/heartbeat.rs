@@ -13,10 +13,10 @@ use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use dynomite_protocol::store::main_thread::ThreadSample;
+use dynomite_protocol::store::main_thread::{ThreadSample, process_stat_path};
 use tokio::sync::oneshot;
 
-use super::thread_stat::{all_threads, stat_field};
+use super::thread_stat::stat_field;
 
 /// Time from a request for a beat to the first check, which sends the next request.
 pub(super) const BEAT: Duration = Duration::from_millis(200);
@@ -48,7 +48,7 @@ impl Activity {
             let stat = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
             match stat_field(&stat, 0) {
                 Some("R") => {
-                    let all = ThreadSample::parse(&fs::read(all_threads(pid)).ok()?)?;
+                    let all = ThreadSample::parse(&fs::read(process_stat_path(pid)).ok()?)?;
                     return Some(Self::Runnable(all.processor_time()));
                 }
                 Some("D") => activity = Self::AwaitsDisk,

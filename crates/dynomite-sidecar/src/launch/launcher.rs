@@ -8,6 +8,7 @@ use std::{fs, io};
 
 use anyhow::Context;
 use dynomite_lifecycle::ProcessName;
+use dynomite_protocol::store::main_thread::process_stat_path;
 use serde::{Deserialize, Serialize};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
@@ -255,13 +256,15 @@ impl Launcher {
 
     fn send_stat(&self, caller: &UnixStream) {
         // Any thread of the engine may serve.
-        let file = if self.options.name == ProcessName::Engine.name() {
-            thread_stat::all_threads
-        } else {
-            thread_stat::serving_thread
+        let files = |pid| {
+            if self.options.name == ProcessName::Engine.name() {
+                vec![process_stat_path(pid).into()]
+            } else {
+                thread_stat::of_store(pid)
+            }
         };
         if let Some(running) = self.machine.status().running
-            && let Err(error) = thread_stat::send(caller, &file(running.pid))
+            && let Err(error) = thread_stat::send(caller, &files(running.pid))
         {
             tracing::debug!(%error, "cannot send the state of the program's main thread");
         }

@@ -6,10 +6,10 @@ use std::io::{self, IoSlice, IoSliceMut, Read};
 use std::mem::MaybeUninit;
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use dynomite_lifecycle::ProcessName;
-use dynomite_protocol::store::main_thread::{MAX_STAT, ThreadSample, stat_path};
+use dynomite_protocol::store::main_thread::{MAX_STAT, ThreadSample, process_stat_path, stat_path};
 use rustix::io::Errno;
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
@@ -19,14 +19,16 @@ use tokio::net::UnixStream;
 
 use crate::site::Site;
 
-/// Sends the text of a `stat` file, and attaches the open file. The caller keeps the
-/// file, because it cannot wait for a launcher that is throttled together with its program.
-pub(crate) fn send(caller: &UnixStream, path: &Path) -> io::Result<()> {
-    let mut stat = File::open(path)?;
+/// Sends the text of the first `stat` file, and attaches all of them open. The caller keeps the
+/// files, because it cannot wait for a launcher that is throttled together with its program.
+pub(crate) fn send(caller: &UnixStream, paths: &[PathBuf]) -> io::Result<()> {
+    let stats: Vec<_> = paths.iter().map(File::open).collect::<io::Result<_>>()?;
     let mut text = Vec::new();
-    stat.read_to_end(&mut text)?;
-    let files = [stat.as_fd()];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    if let Some(mut first) = stats.first() {
+        first.read_to_end(&mut text)?;
+    }
+    let files: Vec<_> = stats.iter().map(File::as_fd).collect();
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
     let mut attached = SendAncillaryBuffer::new(&mut space);
     attached.push(SendAncillaryMessage::ScmRights(&files));
     sendmsg(
@@ -39,7 +41,7 @@ pub(crate) fn send(caller: &UnixStream, path: &Path) -> io::Result<()> {
 }
 
 /// The `stat` file of the thread that runs requests: a worker of Kvrocks or memcached, or else the main thread.
-pub(crate) fn serving_thread(pid: i32) -> PathBuf {
+pub(super) fn serving_thread(pid: i32) -> PathBuf {
     let threads = fs::read_dir(format!("/proc/{pid}/task"))
         .into_iter()
         .flatten()
@@ -52,9 +54,13 @@ pub(crate) fn serving_thread(pid: i32) -> PathBuf {
     worker.map_or_else(|| stat_path(pid).into(), |thread| thread.join("stat"))
 }
 
-/// The `stat` file with the main thread's state, and the processor time of all threads.
-pub(super) fn all_threads(pid: i32) -> PathBuf {
-    format!("/proc/{pid}/stat").into()
+/// The files that show whether a store works. Only a main thread waits for other threads.
+pub(crate) fn of_store(pid: i32) -> Vec<PathBuf> {
+    let mut files = vec![serving_thread(pid)];
+    if files[0] == *stat_path(pid) {
+        files.push(process_stat_path(pid).into());
+    }
+    files
 }
 
 /// A field of a `stat` file, counted from the state, which follows the program's name.
@@ -67,7 +73,8 @@ pub(crate) struct StatReader {
     socket: PathBuf,
     /// The connection on which the launcher has yet to answer.
     request: Option<UnixStream>,
-    file: Option<File>,
+    /// The serving thread, and perhaps the whole process.
+    files: Vec<File>,
 }
 
 impl StatReader {
@@ -75,7 +82,7 @@ impl StatReader {
         Self {
             socket: site.launcher_socket(process).with_extension("stat"),
             request: None,
-            file: None,
+            files: Vec::new(),
         }
     }
 
@@ -86,14 +93,17 @@ impl StatReader {
         if self.request.is_none() {
             self.request = UnixStream::connect(&self.socket).await.ok();
         }
-        let mut text = [0; MAX_STAT];
-        let length = self.file.as_ref()?.read_at(&mut text, 0).ok()?;
-        ThreadSample::parse(&text[..length])
+        let read = |file: &File| {
+            let mut text = [0; MAX_STAT];
+            let length = file.read_at(&mut text, 0).ok()?;
+            ThreadSample::parse(&text[..length])
+        };
+        Some(read(self.files.first()?)?.within(self.files.get(1).and_then(read)))
     }
 
     fn receive(&mut self) {
         let Some(request) = &self.request else { return };
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
         let mut attached = RecvAncillaryBuffer::new(&mut space);
         let mut text = [0; MAX_STAT];
         let pieces = &mut [IoSliceMut::new(&mut text)];
@@ -101,8 +111,8 @@ impl StatReader {
         if !matches!(received, Err(Errno::AGAIN)) {
             self.request = None;
         }
-        if let Some(RecvAncillaryMessage::ScmRights(mut files)) = attached.drain().next() {
-            self.file = files.next().map(File::from);
+        if let Some(RecvAncillaryMessage::ScmRights(files)) = attached.drain().next() {
+            self.files = files.map(File::from).collect();
         }
     }
 }
@@ -114,10 +124,16 @@ mod tests {
     #[test]
     fn a_worker_is_watched_in_place_of_the_main_thread() {
         let pid = i32::try_from(std::process::id()).unwrap();
-        assert_eq!(serving_thread(pid), PathBuf::from(stat_path(pid)));
+        let both = [stat_path(pid), process_stat_path(pid)];
+        assert_eq!(of_store(pid), both.map(PathBuf::from));
         for name in ["worker", "mc-worker"] {
             let worker = std::thread::Builder::new().name(name.to_owned());
-            let stat = worker.spawn(move || fs::read_to_string(serving_thread(pid)).unwrap());
+            let stat = worker.spawn(move || {
+                let [only] = &of_store(pid)[..] else {
+                    panic!("a worker waits for no other thread")
+                };
+                fs::read_to_string(only).unwrap()
+            });
             assert!(stat.unwrap().join().unwrap().contains("worker)"));
         }
     }

@@ -100,7 +100,11 @@ mod tests {
 
         // The launcher answers once, and late.
         enter('R');
-        thread_stat::send(&launcher.accept().await.unwrap().0, &stat).unwrap();
+        thread_stat::send(
+            &launcher.accept().await.unwrap().0,
+            std::slice::from_ref(&stat),
+        )
+        .unwrap();
         let busy = Err(Timeout::Busy(Duration::ZERO));
         assert_eq!(timer.wait(SECOND, pending::<()>()).await, busy);
         assert_eq!(timer.wait(SECOND, sleep(2 * SECOND)).await, Ok(()));

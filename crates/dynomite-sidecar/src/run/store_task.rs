@@ -145,7 +145,7 @@ mod slow_request_tests {
             let launcher = UnixListener::bind(socket).unwrap();
             tokio::spawn(async move {
                 while let Ok((caller, _)) = launcher.accept().await {
-                    let _ = thread_stat::send(&caller, &thread_stat::serving_thread(pid));
+                    let _ = thread_stat::send(&caller, &thread_stat::of_store(pid));
                 }
             });
             let _client = begin(&store, "EVAL", ENDLESS);
