@@ -106,7 +106,8 @@ pub fn troubles(node: &NodeDir, report: Option<&NodeReport>) -> Vec<(String, Str
         let text = format!("its order has not begun, because {}", order.obstacle);
         all.extend((!order.obstacle.is_empty()).then(|| ("Classical".to_owned(), text)));
     } else if order(report).is_some_and(|it| !it.majority) {
-        all = own("NoMajority", NO_MAJORITY);
+        let text = format!("that is normal for a moment in a failover. If it lasts, {NO_MAJORITY}");
+        all = own("NoMajority", &text);
     }
     let findings = report.findings.iter();
     all.extend(findings.map(|it| (it.reason.clone(), it.message.clone())));

@@ -138,11 +138,9 @@ impl Findings {
 
     /// Call this before the observation replaces the last one.
     pub(crate) fn track_refusals(&mut self, cx: &Context, store: &StoreInfo) {
-        if cx
-            .store
-            .last()
-            .is_some_and(|it| it.refused_writes < store.refused_writes)
-        {
+        let has_more = |last: &StoreInfo| last.refused_writes < store.refused_writes;
+        // The store also counts an `OOM` that a script has made up.
+        if cx.store.last().is_some_and(has_more) && store.facts.max_memory_bytes > 0 {
             self.refused_at = Some(cx.now);
         }
     }
