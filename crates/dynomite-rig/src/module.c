@@ -10,6 +10,10 @@
 #include <time.h>
 #include <unistd.h>
 
+#ifndef VERSION
+#define VERSION 1
+#endif
+
 typedef struct Context Context;
 typedef struct Text Text;
 typedef struct Key Key;
