@@ -176,7 +176,7 @@ fn replies_are_found_however_the_stream_is_cut() {
 fn invalid_replies_are_refused() {
     for bytes in [
         &b"hello\r\n"[..],
-        b"%-1\r\n",
+        b"%-2\r\n",
         b">1\r\n",
         b"$-2\r\n",
         b"*-2\r\n",
