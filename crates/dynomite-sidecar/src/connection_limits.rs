@@ -1,12 +1,13 @@
 //! How many connections each port allows, in total and from one address.
 
-use std::collections::HashMap;
+use std::cmp::Reverse;
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Notify;
 
 /// Pause after a failed accept. File descriptors have run out, so an immediate retry would only
 /// burn processor time.
@@ -35,25 +36,24 @@ pub(crate) struct LimitedListener {
     listener: TcpListener,
     limit: usize,
     limit_per_address: usize,
-    taken: Arc<Mutex<HashMap<IpAddr, usize>>>,
+    prefers_new: bool,
+    taken: Taken,
 }
+
+/// The open connections, oldest first, each with the signal that ends it.
+type Taken = Arc<Mutex<Vec<(IpAddr, Arc<Notify>)>>>;
 
 /// Counts one connection against the limits of its [`LimitedListener`] until it is dropped.
 #[derive(Debug)]
 struct ConnectionSlot {
-    taken: Arc<Mutex<HashMap<IpAddr, usize>>>,
-    from: IpAddr,
+    taken: Taken,
+    displaced: Arc<Notify>,
 }
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(count) = taken.get_mut(&self.from) {
-            *count -= 1;
-            if *count == 0 {
-                taken.remove(&self.from);
-            }
-        }
+        taken.retain(|(_, signal)| !Arc::ptr_eq(signal, &self.displaced));
     }
 }
 
@@ -64,7 +64,17 @@ impl LimitedListener {
             listener,
             limit,
             limit_per_address,
+            prefers_new: false,
             taken: Arc::default(),
+        }
+    }
+
+    /// At a limit, a new connection ends the oldest one of the address that has most. Behind a mesh's
+    /// proxy, probes have the same address as all other callers.
+    pub(crate) fn preferring_new(self) -> Self {
+        Self {
+            prefers_new: true,
+            ..self
         }
     }
 
@@ -80,7 +90,10 @@ impl LimitedListener {
             // Boxed, because the task would hold room for this large future twice.
             let served = Box::pin(serve(stream, from));
             tokio::spawn(async move {
-                served.await;
+                tokio::select! {
+                    () = served => {}
+                    () = slot.displaced.notified() => {}
+                }
                 drop(slot);
             });
         }
@@ -107,14 +120,19 @@ impl LimitedListener {
 
     fn slot(&self, from: IpAddr) -> Option<ConnectionSlot> {
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        let here = taken.get(&from).copied().unwrap_or_default();
-        if taken.values().sum::<usize>() >= self.limit || here >= self.limit_per_address {
-            return None;
+        let count = |address| taken.iter().filter(|it| it.0 == address).count();
+        let has_share = count(from) >= self.limit_per_address;
+        if has_share || taken.len() >= self.limit {
+            let rivals = (0..taken.len()).filter(|at| !has_share || taken[*at].0 == from);
+            let rivals = rivals.filter(|_| self.prefers_new);
+            let oldest = rivals.min_by_key(|at| Reverse(count(taken[*at].0)))?;
+            taken.remove(oldest).1.notify_one();
         }
-        taken.insert(from, here + 1);
+        let displaced = Arc::default();
+        taken.push((from, Arc::clone(&displaced)));
         Some(ConnectionSlot {
             taken: Arc::clone(&self.taken),
-            from,
+            displaced,
         })
     }
 }
@@ -123,7 +141,7 @@ impl LimitedListener {
 mod tests {
     use std::net::Ipv4Addr;
 
-    use tokio::io::AsyncReadExt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
     use crate::http::listen;
@@ -146,6 +164,27 @@ mod tests {
         let third = TcpStream::connect(address).await.unwrap();
         let (_, from, _) = listener.next().await;
         assert_eq!(from, third.local_addr().unwrap());
+    }
+
+    #[tokio::test]
+    async fn a_probe_gets_through_when_idle_callers_have_its_address() {
+        let listener = listen(IpAddr::V4(Ipv4Addr::LOCALHOST), 0).unwrap();
+        let address = listener.local_addr().unwrap();
+        let listener = LimitedListener::new(listener, 3, 2).preferring_new();
+        let stranger = listener.slot([10, 0, 0, 1].into()).unwrap();
+        tokio::spawn(listener.run(|mut stream, _| async move {
+            stream.write_u8(1).await.unwrap();
+            let _ = stream.read_u8().await;
+        }));
+        let mut callers = Vec::new();
+        for _ in 0..3 {
+            let mut caller = TcpStream::connect(address).await.unwrap();
+            assert_eq!(caller.read_u8().await.unwrap(), 1);
+            callers.push(caller);
+        }
+        assert!(callers[0].read_u8().await.is_err(), "the oldest has gone");
+        let taken = stranger.taken.lock().unwrap();
+        assert!(taken.len() == 3 && Arc::ptr_eq(&taken[0].1, &stranger.displaced));
     }
 
     #[tokio::test]

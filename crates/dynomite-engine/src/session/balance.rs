@@ -49,6 +49,13 @@ fn leaving(own: u64, fewest: u64) -> u64 {
     more.div_ceil(16)
 }
 
+/// A mesh's proxy passes the connections of all programs on from one address of the pod.
+fn is_proxy(host: &str, own_host: &str) -> bool {
+    let host = host.trim_matches(['[', ']']);
+    // Istio takes `::6` for IPv6.
+    host == own_host || host.starts_with("127.") || ["::1", "::6"].contains(&host)
+}
+
 impl Session {
     /// Ends the connection of a client that is to leave, when it has all its answers.
     pub(super) fn leave_if_answered(&mut self) {
@@ -90,7 +97,7 @@ impl Sessions {
         let serves = has_grown && state == RunState::Normal && Protocol::may_move_clients(settings);
         let own = self.outside_clients() as u64;
         let count = fewest.filter(|_| serves).map_or(0, |few| leaving(own, few));
-        let leaving = self.choose_leaving(count);
+        let leaving = self.choose_leaving(count, &settings.host);
         for (id, session) in &mut self.by_id {
             let answered = session.answered();
             if let Some(client) = session.client_mut() {
@@ -103,15 +110,15 @@ impl Sessions {
     }
 
     /// Picks the busiest connections of pools, because they are the surest to be a pool's.
-    fn choose_leaving(&self, count: u64) -> Vec<SessionId> {
+    fn choose_leaving(&self, count: u64, own_host: &str) -> Vec<SessionId> {
         let mut pools: BTreeMap<&str, Vec<(u64, SessionId, &Client)>> = BTreeMap::new();
         for (id, session) in self.by_id.iter().filter(|_| count > 0) {
             let Some(client) = session.client().filter(|it| !it.is_in(Mode::Trusted)) else {
                 continue;
             };
             let requests = session.answered() - client.answered_before_round;
-            if requests >= BUSY_REQUESTS {
-                let host = client.address().rsplit_once(':').unwrap_or_default().0;
+            let host = client.address().rsplit_once(':').unwrap_or_default().0;
+            if requests >= BUSY_REQUESTS && !is_proxy(host, own_host) {
                 pools.entry(host).or_default().push((requests, id, client));
             }
         }

@@ -95,6 +95,24 @@ fn a_quiet_connection_stays_and_so_do_a_few_busy_connections_of_one_address() {
 }
 
 #[test]
+fn the_connections_of_a_meshs_proxy_are_no_pool() {
+    let mut world = ring(1, 2).grown();
+    let own = world.nodes[0].engine.settings_mut().host.clone();
+    let hosts = ["127.0.0.6", "[::6]", &own];
+    let addresses = hosts
+        .iter()
+        .flat_map(|host| (0..20).map(move |port| format!("{host}:{port}")));
+    let clients: Vec<usize> = addresses.map(|it| world.connect_from(0, &it)).collect();
+    for _ in 0..300 {
+        for client in &clients {
+            assert_eq!(world.ask(*client, "PING"), "+PONG\r\n");
+            assert!(!world.is_closed(*client));
+        }
+        world.pass(Duration::from_millis(200));
+    }
+}
+
+#[test]
 fn the_target_of_a_redirect_stays() {
     let mut world = ring(1, 2).grown();
     let clients: Vec<usize> = (0..20).map(|_| world.connect(0)).collect();

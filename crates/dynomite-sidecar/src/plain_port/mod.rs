@@ -1,7 +1,7 @@
 //! The plain port: probes, metrics, seeds, and the read-only part of Dynomite-manager's REST API.
 //!
 //! This port has no TLS, and its bearer tokens are optional. So it changes nothing: it allows only
-//! GET and refuses the manager's mutating paths. It answers `get_seeds` only on loopback.
+//! GET and refuses the manager's mutating paths. It answers `get_seeds` only to the pod's containers.
 
 mod forwarded_metrics;
 mod manager_api;
@@ -98,7 +98,7 @@ impl PlainServer {
 
     /// Serves for as long as the task lives.
     pub(crate) async fn run(self, listener: TcpListener) {
-        let listener = LimitedListener::new(listener, PLAIN, PLAIN_EACH);
+        let listener = LimitedListener::new(listener, PLAIN, PLAIN_EACH).preferring_new();
         let serve = |stream, from| {
             let server = self.clone();
             http::serve(stream, move |request| server.clone().answer(request, from))
@@ -168,8 +168,7 @@ impl PlainServer {
             client_port: self.site.ports.client,
             feed: self.site.feed(),
         };
-        // Behind a dual-stack listener IPv4 comes as a mapped address.
-        admin.answer(&ring, from.ip().to_canonical().is_loopback())
+        admin.answer(&ring, is_own_container(from))
     }
 
     /// Delays a readiness probe while a restarted sidecar takes over the node.
@@ -223,11 +222,18 @@ impl PlainServer {
             PlainRoute::Startup | PlainRoute::Ready | PlainRoute::Live => &None,
             PlainRoute::Metrics => &access.metrics_token,
             // The engine has no token.
-            PlainRoute::Admin(Admin::Seeds) if from.ip().to_canonical().is_loopback() => &None,
+            PlainRoute::Admin(Admin::Seeds) if is_own_container(from) => &None,
             PlainRoute::Admin(_) | PlainRoute::Mutating => &access.description_token,
         };
         refusal(needed.as_ref()?, request.headers())
     }
+}
+
+/// Istio's proxy passes every caller on from 127.0.0.6, so not every loopback address counts.
+fn is_own_container(from: SocketAddr) -> bool {
+    // Behind a dual-stack listener IPv4 comes as a mapped address.
+    let address = from.ip().to_canonical();
+    address == std::net::Ipv4Addr::LOCALHOST || address == std::net::Ipv6Addr::LOCALHOST
 }
 
 /// Whether the node has a proof, and its sidecar has yet to confirm that the node serves.

@@ -374,6 +374,10 @@ async fn tokens_close_every_path_but_the_probes() {
             !is_refused(&path, &format!("bearer {right}"), ELSEWHERE),
             "{path}"
         );
+        assert!(
+            is_refused(&path, "", "127.0.0.6:40000"),
+            "{path} through Istio"
+        );
         assert_eq!(
             is_refused(&path, "", HERE),
             !path.ends_with("get_seeds"),
