@@ -382,6 +382,11 @@ fn ensure_directory(path: &str, volume: Option<&str>) -> Result<(), BucketError>
     let why = match volume.filter(|volume| File::new(volume).is_dir()) {
         Some(_) => match std::fs::create_dir_all(path) {
             Ok(()) => return Ok(()),
+            Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
+                return Err(BucketError::of_file_permissions(&format!(
+                    "{path} cannot be made: {error}"
+                )));
+            }
             Err(error) => format!(", and it cannot be made: {error}"),
         },
         None => String::new(),

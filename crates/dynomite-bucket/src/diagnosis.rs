@@ -67,6 +67,10 @@ fn of_answer(error: &object_store::Error, text: &str) -> BucketError {
             None => text.to_owned(),
         },
     };
+    let is_local = matches!(error, object_store::Error::Generic { .. });
+    if is_local && io_of(error) == Some(ErrorKind::PermissionDenied) {
+        return BucketError::of_file_permissions(&words);
+    }
     let reason = reason_of(error, text, code);
     if reason == FailureReason::WrongRegion
         && let Some(region) = between(text, "<Region>", "</Region>")
@@ -374,6 +378,22 @@ mod tests {
             assert_eq!(explained.reason, want, "{explained}");
             assert!(!explained.what.contains("identities"), "{explained}");
         }
+    }
+
+    #[test]
+    fn a_directory_of_another_user_names_the_user_and_the_field() {
+        let error = object_store::Error::Generic {
+            store: "LocalFileSystem",
+            source: Box::new(std::io::Error::from(ErrorKind::PermissionDenied)),
+        };
+        let explained = of_answer(&error, &chain(&error));
+        let user = std::os::unix::fs::MetadataExt::uid(&std::fs::metadata("/proc/self").unwrap());
+        let said = explained.to_string();
+        assert_eq!(explained.reason, FailureReason::Forbidden);
+        assert!(
+            said.contains(&format!("user id is {user}:")) && said.contains("spec.pod.runAsUser"),
+            "{said}"
+        );
     }
 
     #[test]

@@ -121,6 +121,17 @@ impl BucketError {
         }
     }
 
+    /// A directory has no credentials. A network share ignores `fsGroup`, so only its owner may write.
+    pub(crate) fn of_file_permissions(what: &str) -> Self {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let ids = status.lines().find_map(|it| it.strip_prefix("Uid:"));
+        let user = ids.and_then(|it| it.split_whitespace().next());
+        let what = format!("{what}; the user id is {}", user.unwrap_or("unknown"));
+        Self::new(FailureReason::Forbidden, what).with_remedy(
+            "let that user write there, or set spec.pod.runAsUser to the directory's owner",
+        )
+    }
+
     /// The same failure with a more exact remedy than its reason has.
     #[must_use]
     pub fn with_remedy(self, remedy: &'static str) -> Self {
