@@ -201,6 +201,8 @@ pub struct VolumeUse {
     pub percent: u64,
     pub free_bytes: u64,
     pub capacity_bytes: u64,
+    /// The size of the node's own files, if they were counted.
+    pub own_bytes: Option<u64>,
 }
 
 /// A replica's view of its donor.

@@ -41,6 +41,22 @@ impl DataVolume {
         Some(self.used?.percent)
     }
 
+    /// What makes room. Some provisioners give a directory on the machine's disk, whatever size is asked for.
+    pub(crate) fn remedy(&self) -> String {
+        let shared = self.used.and_then(|used| {
+            let taken = used.capacity_bytes.saturating_sub(used.free_bytes);
+            let is_shared = |own: &u64| taken.saturating_sub(*own) > used.capacity_bytes / 4;
+            used.own_bytes.filter(is_shared)
+        });
+        shared.map_or_else(
+            || "raise spec.storage.size".to_owned(),
+            |own| format!(
+                "the volume shares a disk with other files, and this node has only {} there, so free space on that disk",
+                mebibytes(own)
+            ),
+        )
+    }
+
     pub(crate) fn has_flaw(&self) -> bool {
         self.flaw.is_some()
     }

@@ -11,7 +11,7 @@ pub struct SmallVolume(PathBuf);
 
 impl SmallVolume {
     /// Skips the test if this process may not mount.
-    pub(crate) fn mount(path: &Path, mebibytes: u64) -> Option<Self> {
+    pub fn mount(path: &Path, mebibytes: u64) -> Option<Self> {
         fs::create_dir_all(path).unwrap();
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &format!("size={mebibytes}m"), "tmpfs"]);
@@ -19,6 +19,28 @@ impl SmallVolume {
         test_tier::or_skip(
             is_mounted.then(|| Self(path.to_owned())),
             "it needs root to mount a volume",
+        )
+    }
+
+    /// A volume with a real file system, in a sparse file beside `path`.
+    pub fn of_kind(kind: &str, path: &Path, mebibytes: u64) -> Option<Self> {
+        let image = path.with_extension("image");
+        fs::create_dir_all(path).unwrap();
+        File::create(&image)
+            .unwrap()
+            .set_len(mebibytes << 20)
+            .unwrap();
+        let succeeds = |it: &mut Command| it.output().is_ok_and(|it| it.status.success());
+        let is_mounted = succeeds(Command::new(format!("mkfs.{kind}")).arg(&image))
+            && succeeds(
+                Command::new("mount")
+                    .args(["-o", "loop"])
+                    .arg(&image)
+                    .arg(path),
+            );
+        test_tier::or_skip(
+            is_mounted.then(|| Self(path.to_owned())),
+            &format!("it needs root, a loop device and mkfs.{kind}"),
         )
     }
 

@@ -2,13 +2,14 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dynomite_engine::VolumeCondition;
-use dynomite_protocol::store::volume::reserve;
+use dynomite_protocol::store::volume::{GROWING_FOLDERS, STORE_FOLDER, XFS, preallocated, reserve};
 
 /// No store writes faster, so the next look comes before the reserve is reached.
 const BYTES_PER_MILLISECOND: u64 = 256 << 10;
@@ -54,8 +55,20 @@ fn try_write(dir: &Path) -> io::Result<()> {
 pub(crate) fn measure(path: &Path) -> Option<[u64; 2]> {
     let facts = path
         .ancestors()
-        .find_map(|it| rustix::fs::statvfs(it).ok())?;
-    Some([facts.f_bavail, facts.f_blocks].map(|it| it.saturating_mul(facts.f_frsize)))
+        .find_map(|it| rustix::fs::statfs(it).ok())?;
+    let unit = u64::try_from(facts.f_frsize).ok()?;
+    let [free, capacity] = [facts.f_bavail, facts.f_blocks].map(|it| it.saturating_mul(unit));
+    let volume = path.ancestors().find(|it| it.join(STORE_FOLDER).is_dir());
+    let volume = volume.filter(|_| u32::try_from(facts.f_type) == Ok(XFS));
+    Some([free + volume.map_or(0, set_aside), capacity])
+}
+
+fn set_aside(volume: &Path) -> u64 {
+    let folders = GROWING_FOLDERS
+        .iter()
+        .flat_map(|it| fs::read_dir(volume.join(it)));
+    let files = folders.flatten().flatten().flat_map(|it| it.metadata());
+    files.map(|it| preallocated(it.len(), it.blocks())).sum()
 }
 
 /// Reports each change, until the sender of `closing` is dropped.
@@ -85,6 +98,41 @@ pub(crate) fn watch(
             });
         if closing.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
             return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dynomite_rig::{Dir, SmallVolume};
+
+    use super::*;
+
+    #[test]
+    fn a_growing_file_takes_only_its_size_in_long_runs() {
+        if test_tier::only_long().is_none() {
+            return;
+        }
+        for kind in ["ext4", "xfs"] {
+            let dir = Dir::fresh();
+            let Some(volume) = SmallVolume::of_kind(kind, &dir.join("data"), 400) else {
+                return;
+            };
+            let (folder, log) = (
+                volume.path().join(GROWING_FOLDERS[1]),
+                volume.path().join("log"),
+            );
+            fs::create_dir_all(&folder).unwrap();
+            let [before, _] = measure(&log).unwrap();
+            let mut file = File::create(folder.join("appendonly.aof")).unwrap();
+            for written in 1..=200 {
+                file.write_all(&vec![1; 1 << 20]).unwrap();
+                let taken = (before - measure(&log).unwrap()[0]) >> 20;
+                assert!(
+                    taken.abs_diff(written) <= 4,
+                    "{kind}: {written} MiB take {taken}"
+                );
+            }
         }
     }
 }

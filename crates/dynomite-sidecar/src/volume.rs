@@ -2,11 +2,13 @@
 
 use std::fs::DirEntry;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use dynomite_lifecycle::VolumeUse;
 use dynomite_protocol::order::{BACKLOG_FOLDER, JOURNAL_PREFIX, LOG_FOLDER};
-use rustix::fs::{StatVfs, statvfs};
+use dynomite_protocol::store::volume::{GROWING_FOLDERS, STORE_FOLDER, XFS, preallocated};
+use rustix::fs::{StatVfs, statfs, statvfs};
 
 use crate::job_failure::{JobFailure, unwritable};
 use crate::site::Site;
@@ -16,12 +18,34 @@ pub(crate) const SPARE: u64 = 64 << 20;
 
 /// How full the volume of `path` is.
 pub(crate) fn measure(path: &Path) -> io::Result<VolumeUse> {
-    let volume = statvfs(path)?;
+    let mut volume = statvfs(path)?;
+    if u32::try_from(statfs(path)?.f_type) == Ok(XFS) {
+        let blocks = set_aside(path) / volume.f_frsize.max(1);
+        volume.f_bavail += blocks;
+        volume.f_bfree += blocks;
+    }
     Ok(VolumeUse {
         percent: used_percent(&volume),
         free_bytes: volume.f_bavail.saturating_mul(volume.f_frsize),
         capacity_bytes: volume.f_blocks.saturating_mul(volume.f_frsize),
+        own_bytes: None,
     })
+}
+
+/// As [`measure`], and counts the node's own files once the volume is half full.
+pub(crate) fn measure_share(data_dir: &Path) -> io::Result<VolumeUse> {
+    let used = measure(data_dir)?;
+    let own_bytes = (used.percent >= 50).then(|| bytes_below(data_dir));
+    Ok(VolumeUse { own_bytes, ..used })
+}
+
+fn set_aside(path: &Path) -> u64 {
+    let volume = path.ancestors().find(|it| it.join(STORE_FOLDER).is_dir());
+    let folders = GROWING_FOLDERS
+        .iter()
+        .filter_map(|it| std::fs::read_dir(volume?.join(it)).ok());
+    let files = folders.flatten().flatten().flat_map(|it| it.metadata());
+    files.map(|it| preallocated(it.len(), it.blocks())).sum()
 }
 
 /// Counts as `df` does: the reserve for root is neither used nor available.
@@ -113,6 +137,24 @@ mod tests {
         for (inodes, free, expected) in [(0, 0, 80), (100, 90, 80), (100, 3, 97)] {
             (volume.f_files, volume.f_ffree, volume.f_favail) = (inodes, free, free);
             assert_eq!(used_percent(&volume), expected);
+        }
+    }
+
+    #[test]
+    fn nodes_on_one_disk_each_count_their_own_files_as_root() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let Some(disk) = dynomite_rig::SmallVolume::mount(directory.path(), 20) else {
+            return;
+        };
+        let nodes = [1, 2, 3].map(|size| (disk.path().join(size.to_string()), size << 20));
+        for (node, size) in &nodes {
+            create_dir_all(node).expect("can be made");
+            std::fs::write(node.join("data"), vec![1; *size]).expect("has room");
+        }
+        disk.fill(1 << 20);
+        for (node, size) in nodes {
+            let used = measure_share(&node).expect("has a volume");
+            assert_eq!((used.percent, used.own_bytes), (95, Some(size as u64)));
         }
     }
 

@@ -48,14 +48,16 @@ impl View<'_> {
                 .percent()
                 .map(|it| format!(" (this one is at {it} %)"));
             let message = format!(
-                "writes that add data are refused, because the data volumes are nearly full{}: raise spec.storage.size. Reads go on, and so do deletions while there is room for them",
-                own.unwrap_or_default()
+                "writes that add data are refused, because the data volumes are nearly full{}: {}. Reads go on, and so do deletions while there is room for them",
+                own.unwrap_or_default(),
+                volume.remedy()
             );
             return Some(Symptom::new(reason::VOLUME_FULL, message));
         }
         let message = format!(
-            "the data volume is at {} % of its space or inodes, and a ring with nearly full volumes refuses writes: raise spec.storage.size",
-            volume.high_percent()?
+            "the data volume is at {} % of its space or inodes, and a ring with nearly full volumes refuses writes: {}",
+            volume.high_percent()?,
+            volume.remedy()
         );
         Some(Symptom::new(reason::VOLUME_NEARLY_FULL, message))
     }
@@ -88,8 +90,9 @@ impl View<'_> {
         let remedy = match cx.lack_for_rewrite() {
             _ if !is_proven => "a copy or a rewrite replaces them".to_owned(),
             Some(needed) => format!(
-                "a rewrite needs {} of free space: raise spec.storage.size, and restart no pod until then",
-                mebibytes(needed)
+                "a rewrite needs {} of free space: {}, and restart no pod until then",
+                mebibytes(needed),
+                cx.volume.remedy()
             ),
             None => "the store writes them anew as soon as its volume takes writes: restart no pod until then".to_owned(),
         };

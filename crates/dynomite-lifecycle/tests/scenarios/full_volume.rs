@@ -17,6 +17,7 @@ fn is_used(world: &mut World, percent: u64) {
         percent,
         free_bytes: (100 - percent) << 20,
         capacity_bytes: 100 << 20,
+        own_bytes: Some(percent << 20),
     }));
 }
 
@@ -371,4 +372,22 @@ fn a_volume_that_keeps_failing_is_named() {
     });
     world.send(Event::VolumeWritten(Ok(())));
     assert_eq!(world.outline().findings, []);
+}
+
+#[test]
+fn a_disk_that_others_fill_needs_free_space_and_no_larger_volume() {
+    let mut world = with_file(1, 1, 1);
+    for (own, advice) in [
+        (2, "has only 2 MiB there, so free space"),
+        (80, "raise spec.storage.size"),
+    ] {
+        world.send(Event::VolumeUsed(VolumeUse {
+            percent: 85,
+            free_bytes: 15 << 20,
+            capacity_bytes: 100 << 20,
+            own_bytes: Some(own << 20),
+        }));
+        let (said, _) = found(&world, reason::VOLUME_NEARLY_FULL).expect("a warning");
+        assert!(said.contains(advice), "{said}");
+    }
 }

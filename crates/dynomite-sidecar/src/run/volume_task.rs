@@ -13,7 +13,7 @@ use crate::driver_channels::SidecarView;
 use crate::rhythm;
 use crate::site::Site;
 use crate::store::Store;
-use crate::volume::measure;
+use crate::volume::measure_share;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// After this long, a volume that has not answered counts as failing.
@@ -112,7 +112,7 @@ pub async fn attend(
 }
 
 fn look(site: &Site, store: &dyn Store, saves: bool) -> io::Result<(VolumeUse, Event)> {
-    let used = measure(&site.data_dir)?;
+    let used = measure_share(&site.data_dir)?;
     if saves {
         ballast::adjust(site, used);
     }

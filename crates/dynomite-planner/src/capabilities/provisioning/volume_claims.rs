@@ -61,7 +61,7 @@ fn lack_of_room(pass: &Pass<'_>) -> Option<Notice> {
     let mut nodes = pass.ring.nodes.iter();
     let node = nodes.find(|it| it.refuses_growth() && !it.claim.is_some_and(grows))?;
     let message = format!(
-        "the volumes of token {} are nearly full, so writes that add data are refused: raise spec.storage.size",
+        "the volumes of token {} are nearly full, so writes that add data are refused: raise spec.storage.size, or free space if the nodes' findings name a shared disk",
         node.token
     );
     Some(Notice::asks_person(FINDING_VOLUME_FULL, message))
