@@ -12,6 +12,9 @@ use crate::plan::Action;
 use crate::reason::{MODULE_KEPT, MODULE_REFUSED, STORE_IMAGE_REFUSED};
 use crate::spec::{Cluster, ObjectKind};
 
+/// Stands for a module that logs so much that the kubelet cuts its name off.
+const TALKATIVE: &str = "talkative";
+
 fn json_module() -> Modules {
     [Module::Json].into_iter().collect()
 }
@@ -50,6 +53,7 @@ fn check(world: &mut FakeCluster, store: &str, container: &str, name: &str) {
     let ends = pod.spec.iter().flat_map(|it| &it.containers).map(|it| {
         let message = match it.name.as_str() {
             "store" => format!("1:C * {store}, bits=64"),
+            own if own == container && name == TALKATIVE => "1:M * <json> ...\n".repeat(90),
             own if own == container => format!("1:M * Module '{name}' loaded from /file.so"),
             _ => "1:M # Can't load module from /file.so: server aborting".to_owned(),
         };
@@ -80,6 +84,7 @@ fn a_module_reaches_the_pods_only_if_the_image_has_it() {
     for (container, name, goes) in [
         ("json-0", "ReJSON", true),
         ("json-1", "json", true),
+        ("json-1", TALKATIVE, true),
         ("json-1", "bf", false),
         ("", "", false),
     ] {

@@ -15,6 +15,11 @@ impl Vendor {
 }
 
 impl Release {
+    /// Whether the release is later than all tested ones, so that its data format is unknown.
+    pub fn is_beyond_tested(self) -> bool {
+        self.vendor.tested().iter().all(|it| *it < self.series)
+    }
+
     /// Says what will not work with a release that is not tested.
     pub fn untested(self) -> Option<String> {
         let (vendor, tested) = (self.vendor, self.vendor.tested());

@@ -84,7 +84,11 @@ pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
         {
             let reads = reads_the_data(pass, store)
                 .map_err(|why| format!("{why} as spec.store.image, in place of {image}"));
-            let suits = |()| suits_the_sidecars(pass, store).and(module_check::suit(pass, store));
+            let suits = |()| {
+                suits_the_sidecars(pass, store)?;
+                suits_the_backups(pass, store)?;
+                module_check::suit(pass, store)
+            };
             match reads.and_then(suits) {
                 Ok(()) => match weigh_risks(pass, store, step) {
                     Ok(()) => return true,
@@ -266,6 +270,23 @@ fn suits_the_sidecars(pass: &Pass<'_>, store: Release) -> Result<(), String> {
     }
 }
 
+/// Data in an unknown format has neither backups nor a way back.
+fn suits_the_backups(pass: &Pass<'_>, store: Release) -> Result<(), String> {
+    let cluster = pass.cluster;
+    let is_new = pass.ring.all().all(|node| release(node) != Some(store));
+    if store.is_beyond_tested()
+        && is_new
+        && cluster.spec.backup.is_some()
+        && !cluster.skips_checks()
+    {
+        return Err(format!(
+            "{store} is later than all tested releases, so its backups may fail, and its data may not go back: name a tested minor version in spec.store.image. To accept the risk instead: `{}`",
+            cluster.skip_checks_command()
+        ));
+    }
+    Ok(())
+}
+
 fn reads_the_data(pass: &Pass<'_>, store: Release) -> Result<(), String> {
     let is_in_use = pass
         .ring
@@ -375,6 +396,24 @@ mod tests {
         world.pass();
         let mut actions = world.plan().actions.into_iter();
         assert!(actions.any(|planned| matches!(planned.action, Action::EndScratch { .. })));
+    }
+
+    #[test]
+    fn a_ring_with_backups_gets_an_unknown_format_only_with_consent() {
+        let mut world = checked(&logged("Redis version=8.10.1"));
+        assert!(goes_ahead(&world), "without backups");
+        let stores = json!({"stores": [{"name": "main", "s3": {"bucket": "backups"}}]});
+        world.edit(|spec| spec.backup = serde_json::from_value(stores).expect("a spec"));
+        assert!(!goes_ahead(&world));
+        let said = world.says(reason::STORE_IMAGE_REFUSED);
+        assert!(
+            said.contains("Redis 8.10.1 is later than all tested"),
+            "{said}"
+        );
+        let generation = world.cluster().generation.to_string();
+        let skip = ("dynomite.io/skip-checks".to_owned(), generation);
+        world.resource.metadata.annotations = Some([skip].into());
+        assert!(goes_ahead(&world));
     }
 
     #[test]

@@ -9,6 +9,9 @@ use crate::observed::pod_status;
 use crate::plan::Pass;
 use crate::ring::{Feature, home};
 
+/// The bytes that the kubelet keeps of each log in a pod with twelve containers.
+const SHORTEST_CUT: usize = 1024;
+
 /// Why no pod may get the modules, whatever the image has.
 pub(super) fn obstacle(pass: &Pass<'_>) -> Option<String> {
     let (cluster, ring) = (pass.cluster, pass.ring);
@@ -47,17 +50,24 @@ pub(super) fn are_tried(pass: &Pass<'_>, pod: &Pod) -> Result<bool, String> {
             return Ok(false);
         };
         let mut logs = ends.iter().filter_map(|it| it.message.as_deref());
-        if !logs.any(|it| log::loaded_module(it) == Some(file.module)) {
+        if !logs.any(|it| may_have_loaded(it, file.module)) {
             return Err(lacking(pass, file));
         }
     }
     Ok(true)
 }
 
+/// The kubelet shares 12 KiB among the logs of all containers, and keeps their beginnings. A store that
+/// lacks the file ends after a few lines, so a log without its end comes from a module that runs.
+fn may_have_loaded(log: &str, module: Module) -> bool {
+    let is_cut = log.len() >= SHORTEST_CUT && !log::rejects_module(log, "");
+    log::loaded_module(log).map_or(is_cut, |it| it == module)
+}
+
 fn lacking(pass: &Pass<'_>, file: &ModuleFile) -> String {
-    let bundle = (file.module != Module::TimeSeries).then_some(" or valkey/valkey-bundle");
+    let bundle = (file.module != Module::TimeSeries).then_some(" or valkey/valkey-bundle:8.1");
     format!(
-        "the store of {} loads no module {} from {}: set spec.store.image to an image of redis:8{}, or give the right path in spec.store.modules",
+        "the store of {} loads no module {} from {}: set spec.store.image to an image of redis:8.8{}, or give the right path in spec.store.modules",
         pass.cluster.spec.store.image,
         file.module,
         file.paths().join(" or "),
