@@ -49,8 +49,8 @@ pub struct TargetRing {
     pub only: BTreeSet<Token>,
     /// Memory of one store.
     pub memory: Room,
-    /// Room on the disk of one node beside the live data. A node without disk stages nothing:
-    /// [`Room::Unlimited`].
+    /// Room on the disk of one node beside the live data. A node without a volume has a part of its
+    /// limit of `ephemeral-storage`.
     pub disk: Room,
     pub key_ids: BTreeSet<String>,
 }

@@ -8,6 +8,8 @@ use dynomite_protocol::token::Token;
 
 use crate::rdb::Version;
 
+const WITHOUT_VOLUME: &str = " (a node without a volume has a third of its ephemeral-storage limit, which spec.store.resources raises)";
+
 /// Why data cannot be restored onto a ring.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Misfit {
@@ -131,7 +133,8 @@ impl fmt::Display for Misfit {
             } => write!(
                 f,
                 "the node of token {token} needs about {needed} bytes of {what} and has {has}: \
-                 give it more, or restore onto more nodes"
+                 give it more, or restore onto more nodes{}",
+                if *what == "disk" { WITHOUT_VOLUME } else { "" }
             ),
             Self::FirstGroupFull(token) => write!(
                 f,

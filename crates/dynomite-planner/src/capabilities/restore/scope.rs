@@ -13,7 +13,7 @@ use dynomite_snapshot::rdb::Version;
 use super::source::NoSource;
 use super::{RestoreView, databases};
 use crate::helpers::quantity;
-use crate::observed::pod_status;
+use crate::observed::{pod_status, trial};
 use crate::reason;
 use crate::ring::{Node, hash_tag, write_order};
 
@@ -63,6 +63,13 @@ pub(super) fn target_ring(
     // The default backlog gives way to the data.
     let disk =
         disk.map(|size| size.saturating_sub(write_order::declared_backlog(cluster).unwrap_or(0)));
+    // An eviction would wipe a node without a volume. It may hold the staged object, the store's copy
+    // of it, and the previous data.
+    let limits = nodes
+        .iter()
+        .filter_map(|node| trial::disk_limit(node.pod_spec()?));
+    let ephemeral = limits.min().filter(|_| !cluster.has_volumes());
+    let disk = disk.or(ephemeral.map(|limit| limit / 3));
     let tokens = view.ring.rescale.ends(&view.ring.tokens);
     Ok(TargetRing {
         store_kind: cluster.store.kind,

@@ -43,6 +43,14 @@ pub(super) fn amounts(spec: &PodSpec, of: AmountKind) -> Amounts {
     total
 }
 
+/// The bytes on the machine's disk beyond which the kubelet evicts the pod.
+pub(crate) fn disk_limit(spec: &PodSpec) -> Option<u64> {
+    let limit = *amounts(spec, AmountKind::Limits).get("ephemeral-storage")?;
+    u64::try_from(limit / 1_000_000_000)
+        .ok()
+        .filter(|it| *it > 0)
+}
+
 fn amounts_of(container: &Container, of: AmountKind) -> Amounts {
     let none = ResourceRequirements::default();
     let given = container.resources.as_ref().unwrap_or(&none);

@@ -7,6 +7,7 @@ mod quota;
 mod refusal;
 mod room;
 
+pub(crate) use amounts::disk_limit;
 pub use growth::{Growth, Packing, PackingStep};
 pub use neighbours::{has_right_neighbours, requires_neighbours};
 pub use quota::{QuotaSeen, quota_remedy};

@@ -34,7 +34,7 @@ pub(super) fn orders(world: &FakeCluster) -> Vec<RestoreOrder> {
         .collect()
 }
 
-fn refused(world: &mut FakeCluster, reason: &str, words: &[&str]) {
+pub(super) fn refused(world: &mut FakeCluster, reason: &str, words: &[&str]) {
     until(world, RestorePhase::Failed);
     let message = message(world);
     assert!(message.starts_with(reason), "{message}");

@@ -165,3 +165,32 @@ fn a_ring_that_follows_a_home_refuses_a_restore() {
     super::until(&mut world, RestorePhase::Failed);
     assert!(super::message(&world).contains("Restore the backup in the home"));
 }
+
+#[test]
+fn a_ring_without_volumes_refuses_what_would_get_its_pods_evicted() {
+    for (limit, phase) in [
+        ("3", RestorePhase::Failed),
+        ("1Gi", RestorePhase::Completed),
+    ] {
+        let mut world = asked(3, 1);
+        world.resource.spec.storage.medium = dynomite_api::crd::StorageMedium::None;
+        // A platform may add the limit to the pods by itself.
+        for pod in world.observed.pods.values_mut().flat_map(|it| &mut it.spec) {
+            let resources = pod.containers[0].resources.get_or_insert_default();
+            let amount = k8s_openapi::apimachinery::pkg::api::resource::Quantity(limit.to_owned());
+            resources
+                .limits
+                .get_or_insert_default()
+                .insert("ephemeral-storage".to_owned(), amount);
+        }
+        if phase == RestorePhase::Failed {
+            super::files::refused(
+                &mut world,
+                "DoesNotFit",
+                &["bytes of disk", "ephemeral-storage"],
+            );
+        } else {
+            until(&mut world, phase);
+        }
+    }
+}
