@@ -1702,7 +1702,7 @@ spec:
                 description: Further settings of the pods.
                 properties:
                   affinity:
-                    description: 'The pods'' affinity. Absent: the nodes of a ring prefer different Kubernetes nodes.'
+                    description: 'The pods'' affinity. Absent: the replicas of a token prefer different Kubernetes nodes.'
                     properties:
                       nodeAffinity:
                         description: Describes node affinity scheduling rules for the pod.
@@ -2279,6 +2279,24 @@ spec:
                     x-kubernetes-validations:
                     - message: 'an annotation''s key is a name such as note or example.com/note: up to 63 letters, digits, ''-'', ''_'' and ''.'', perhaps after a domain and ''/'''
                       rule: self.all(key, key.matches(r'(?i)^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[a-z0-9]([-\w.]{0,61}[a-z0-9])?$'))
+                  containerSecurityContext:
+                    description: Replaces fields of the security contexts of the sidecar, the store and the engine.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  containers:
+                    description: Further containers, as in a pod's spec. While one of them is not ready, its pod is in no Service.
+                    items:
+                      description: As in a pod's spec.
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    type: array
+                  env:
+                    description: Further environment variables of the sidecar, the store and the engine.
+                    items:
+                      description: As in a pod's spec.
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    type: array
                   imagePullSecrets:
                     description: Secrets with which images are pulled.
                     items:
@@ -2290,6 +2308,13 @@ spec:
                       required:
                       - name
                       type: object
+                    type: array
+                  initContainers:
+                    description: Further init containers, as in a pod's spec. They start before the sidecar.
+                    items:
+                      description: As in a pod's spec.
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
                     type: array
                   labels:
                     additionalProperties:
@@ -2318,6 +2343,10 @@ spec:
                     format: int64
                     minimum: 0.0
                     type: integer
+                  securityContext:
+                    description: Replaces fields of the pods' security context.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   sidecarResources:
                     description: CPU and memory of the sidecar's container.
                     properties:
@@ -2473,6 +2502,20 @@ spec:
                       - topologyKey
                       - whenUnsatisfiable
                       type: object
+                    type: array
+                  volumeMounts:
+                    description: Mounts of those volumes in the sidecar, the store and the engine.
+                    items:
+                      description: As in a pod's spec.
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    type: array
+                  volumes:
+                    description: Further volumes, as in a pod's spec.
+                    items:
+                      description: As in a pod's spec.
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
                     type: array
                 type: object
                 x-kubernetes-validations:

@@ -73,6 +73,8 @@ pub(crate) struct FakeCluster {
     pub(crate) deaf: Vec<String>,
     /// Nodes with an image that cannot be pulled.
     pub(crate) blocked: Vec<String>,
+    /// The images whose containers crash in a loop.
+    pub(crate) crashing: Vec<String>,
     /// Whether answers to calls are lost on their way.
     pub(crate) unheard: bool,
     /// The state of each sidecar, by pod name.
@@ -210,6 +212,7 @@ impl FakeCluster {
             broken: BTreeMap::new(),
             deaf: Vec::new(),
             blocked: Vec::new(),
+            crashing: Vec::new(),
             unheard: false,
             lives: BTreeMap::new(),
             storage: storage::Storage::default(),

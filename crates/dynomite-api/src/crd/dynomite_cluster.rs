@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::{
-    Affinity, LocalObjectReference, ResourceRequirements, Toleration, TopologySpreadConstraint,
-};
+use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -14,6 +12,7 @@ use super::backup_spec::{BackupSpec, BootstrapSpec};
 use super::gateway::GatewaySpec;
 use super::home::HomeSpec;
 use super::maintenance::MaintenanceWindow;
+use super::pod::PodSpec;
 use super::recovery::RecoverySpec;
 use super::refresh::RefreshSpec;
 use super::rescale::RescaleSpec;
@@ -351,43 +350,6 @@ pub struct StoreSpec {
     pub settings: SettingsSpec,
 }
 
-/// Further settings of the pods.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct PodSpec {
-    /// Further labels of the pods.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub labels: BTreeMap<String, String>,
-    /// Further annotations of the pods.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub annotations: BTreeMap<String, String>,
-    /// The pods' priority class.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub priority_class_name: Option<String>,
-    /// The pods' affinity. Absent: the nodes of a ring prefer different Kubernetes nodes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub affinity: Option<Affinity>,
-    /// Secrets with which images are pulled.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub image_pull_secrets: Vec<LocalObjectReference>,
-    /// The pods' topology spread constraints.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
-    /// How many seconds a node may take to shut down. In that time it finishes open requests, and
-    /// the store saves its data.
-    #[serde(default = "default_grace_seconds")]
-    #[schemars(range(min = 5, max = 3600))]
-    pub termination_grace_period_seconds: i64,
-    /// CPU and memory of the sidecar's container.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub sidecar_resources: Option<ResourceRequirements>,
-    /// The user and group id of all containers, and the owner of the volume. Absent: 65532. `0`
-    /// leaves the choice to the platform, as OpenShift requires.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 0))]
-    pub run_as_user: Option<i64>,
-}
-
 /// How health is checked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -489,10 +451,6 @@ fn default_memory_percent() -> u32 {
     65
 }
 
-fn default_grace_seconds() -> i64 {
-    60
-}
-
 fn default_interval_ms() -> u32 {
     500
 }
@@ -530,22 +488,6 @@ impl Default for StoreSpec {
             memory_percent: default_memory_percent(),
             persistence: None,
             settings: SettingsSpec::default(),
-        }
-    }
-}
-
-impl Default for PodSpec {
-    fn default() -> Self {
-        Self {
-            labels: BTreeMap::new(),
-            annotations: BTreeMap::new(),
-            priority_class_name: None,
-            affinity: None,
-            image_pull_secrets: Vec::new(),
-            topology_spread_constraints: Vec::new(),
-            termination_grace_period_seconds: default_grace_seconds(),
-            sidecar_resources: None,
-            run_as_user: None,
         }
     }
 }

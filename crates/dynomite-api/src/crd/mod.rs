@@ -24,6 +24,7 @@ mod maintenance;
 mod missed_writes;
 mod modules;
 mod placement;
+mod pod;
 mod quantities;
 mod recovery;
 mod refresh;
@@ -64,7 +65,7 @@ pub use condition::{
 pub use definition::{definition, definitions};
 pub use dynomite_cluster::{
     CompareSpec, ConsistencySpec, Durability, DynomiteCluster, DynomiteClusterSpec, EngineSpec,
-    HealthSpec, PodSpec, RackSpec, RemoteDatacenter, StoreSpec, WarmUpSpec, WriteOrder,
+    HealthSpec, RackSpec, RemoteDatacenter, StoreSpec, WarmUpSpec, WriteOrder,
 };
 pub use gateway::GatewaySpec;
 pub use headline::{Headline, Health, NodeHints};
@@ -74,6 +75,7 @@ pub use maintenance::MaintenanceWindow;
 pub use missed_writes::{EngineCountStatus, MissedWritesStatus};
 pub use modules::ModuleSpec;
 pub use placement::SharedPlace;
+pub use pod::{PodPart, PodSpec};
 pub use recovery::{Afterwards, RecoverySpec};
 pub use refresh::{RefreshSpec, RefreshStatus};
 pub use rescale::{MoveStatus, RangeStatus, RescaleSpec, RescaleStatus};

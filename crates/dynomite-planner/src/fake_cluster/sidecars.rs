@@ -161,9 +161,28 @@ impl FakeCluster {
         let uid = pod.metadata.uid.clone().unwrap_or_default();
         let ours = life.desired.as_ref().filter(|d| d.node.pod_uid == uid);
         let ready = life.proof.is_some() && ours.is_some_and(|d| d.serve && d.hold.is_none());
+        let mut containers = pod.spec.iter().flat_map(|it| &it.containers);
+        let crashing = containers.find(|it| {
+            it.image
+                .as_ref()
+                .is_some_and(|it| self.crashing.contains(it))
+        });
+        if let Some(container) = crashing {
+            let waits = serde_json::json!([{"name": container.name, "ready": false, "restartCount": 3,
+                "state": {"waiting": {"reason": "CrashLoopBackOff"}}}]);
+            status.container_statuses = serde_json::from_value(waits).expect("statuses");
+            let own = crate::objects::OWN_CONTAINERS
+                .map(|name| serde_json::json!({"name": name, "ready": ready}));
+            status.init_container_statuses = serde_json::from_value(own.into()).expect("statuses");
+        }
         let kubelet = PodCondition {
             type_: "Ready".to_owned(),
-            status: if ready { "True" } else { "False" }.to_owned(),
+            status: if ready && crashing.is_none() {
+                "True"
+            } else {
+                "False"
+            }
+            .to_owned(),
             ..PodCondition::default()
         };
         let conditions = status.conditions.get_or_insert_default();

@@ -35,11 +35,12 @@ pub(crate) fn image_check(cluster: &Cluster, modules: &[ModuleFile]) -> Pod {
                     &[kind.program().command, &listens, &loads].concat(),
                 )
             });
-    let spec = PodSpec {
+    let mut spec = PodSpec {
         containers: [store].into_iter().chain(engine).chain(trials).collect(),
         restart_policy: Some("Never".to_owned()),
         ..scratch_pod::placement(cluster)
     };
+    cluster.extension.secure(&mut spec);
     let name = cluster.image_check_pod(&digest(&spec));
     let mut metadata = owned(cluster, name, None);
     let labels = pairs([(LABEL_NAME, APP_SCRATCH), (LABEL_COMPONENT, "image-check")]);

@@ -5,6 +5,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 
+use super::placement::affinity;
 use crate::observed::{Observed, owned_by};
 use crate::spec::Cluster;
 
@@ -22,6 +23,9 @@ pub(crate) struct Images {
     /// with other probes could not be resized in place.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) patient_probes: bool,
+    /// Whether only the replicas of a token repel each other. Earlier images keep their affinity too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) repels_replicas_only: bool,
 }
 
 impl Images {
@@ -33,6 +37,7 @@ impl Images {
             engine: defaults.engine_image.clone(),
             pull_policy: defaults.image_pull_policy.clone(),
             patient_probes: true,
+            repels_replicas_only: true,
         }
     }
 
@@ -78,6 +83,7 @@ fn in_template(cluster: &Cluster, set: &StatefulSet) -> Option<Images> {
     images.sidecar = container("sidecar")?.image.clone()?;
     let probe = container("sidecar")?.readiness_probe.as_ref();
     images.patient_probes = probe.and_then(|it| it.timeout_seconds) == Some(images.probe_timeout());
+    images.repels_replicas_only = pod.affinity == Some(affinity(cluster, true));
     if cluster.spec.dynomite.image.is_none() {
         images.engine = container("dynomite")?.image.clone()?;
     }

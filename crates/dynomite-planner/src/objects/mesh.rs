@@ -99,10 +99,23 @@ impl Mesh {
     }
 }
 
+/// Istio's ambient mode has no proxy in the pod, and no ports that bypass it. All its traffic arrives
+/// at one port, so a policy could not tell clients from peers.
+pub(crate) fn ambient_advice(node: &Node<'_>) -> Option<String> {
+    let redirection = node.pod_annotation("ambient.istio.io/redirection");
+    redirection.filter(|it| *it == "enabled").map(|_| format!(
+        "Pod {} is in Istio's ambient mesh, which works with neither spec.mesh nor spec.networkPolicy: put `istio.io/dataplane-mode: none` into spec.pod.labels",
+        node.name
+    ))
+}
+
 /// Adds the likely cause to the error with which a node could not be asked.
 pub(crate) fn explain(ring: &Ring<'_>, node: &Node<'_>, error: &str) -> String {
     if let Some(cause) = &node.silence {
         return cause.message.clone();
+    }
+    if let Some(advice) = ambient_advice(node) {
+        return format!("{error}. {advice}");
     }
     let mesh = node
         .pod

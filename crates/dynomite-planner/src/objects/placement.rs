@@ -15,12 +15,12 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 const HOSTNAME: &str = "kubernetes.io/hostname";
 /// A machine with two replicas of a token takes the quorum with it when it dies.
 const WEIGHT_OF_REPLICA: i32 = 100;
-/// Other pods of the ring only share the load. The scheduler adds the weight once for each pod,
-/// so it must be small.
+/// Pods of release 0.5 or earlier also repel the other pods of their ring. Later pods do not, because
+/// Karpenter takes a preference as a rule, and buys a machine for each pod.
 const WEIGHT_OF_OTHER_POD: i32 = 5;
 
 /// The declared affinity. The default rules apply too if it only chooses Kubernetes nodes.
-pub(super) fn affinity(cluster: &Cluster) -> Affinity {
+pub(super) fn affinity(cluster: &Cluster, repels_replicas_only: bool) -> Affinity {
     let node_affinity = match &cluster.spec.pod.affinity {
         None => None,
         Some(Affinity {
@@ -39,14 +39,16 @@ pub(super) fn affinity(cluster: &Cluster) -> Affinity {
             ..PodAffinityTerm::default()
         },
     };
+    let mut terms = vec![apart(
+        WEIGHT_OF_REPLICA,
+        Some(vec![LABEL_ORDINAL.to_owned()]),
+    )];
+    terms.extend((!repels_replicas_only).then(|| apart(WEIGHT_OF_OTHER_POD, None)));
     Affinity {
         node_affinity,
         pod_affinity: None,
         pod_anti_affinity: Some(PodAntiAffinity {
-            preferred_during_scheduling_ignored_during_execution: Some(vec![
-                apart(WEIGHT_OF_REPLICA, Some(vec![LABEL_ORDINAL.to_owned()])),
-                apart(WEIGHT_OF_OTHER_POD, None),
-            ]),
+            preferred_during_scheduling_ignored_during_execution: Some(terms),
             ..PodAntiAffinity::default()
         }),
     }

@@ -47,11 +47,13 @@ const STARTUP_FAILURES: i32 = 1_000_000;
 /// copy passes through the sidecar, so the sidecar needs the same share as the store.
 const CPU_REQUEST: &str = "50m";
 
-const RUN: &str = "run";
-const TLS: &str = "tls";
-pub(super) const IDENTITY: &str = "identity";
+pub(crate) const OWN_CONTAINERS: [&str; 3] = ["sidecar", "store", "dynomite"];
+
+pub(crate) const RUN: &str = "run";
+pub(crate) const TLS: &str = "tls";
+pub(crate) const IDENTITY: &str = "identity";
 /// The prefix of the volume names of local backup stores.
-pub(super) const BACKUPS: &str = "backups-";
+pub(crate) const BACKUPS: &str = "backups-";
 
 pub(crate) fn template(
     cluster: &Cluster,
@@ -79,7 +81,8 @@ fn shape(template: &PodTemplateSpec) -> String {
     let mut template = template.clone();
     if let Some(spec) = &mut template.spec {
         let init = spec.init_containers.iter_mut().flatten();
-        for container in init.chain(&mut spec.containers) {
+        let all = init.chain(&mut spec.containers);
+        for container in all.filter(|it| OWN_CONTAINERS.contains(&it.name.as_str())) {
             container.resources = container.resources.as_ref().and_then(fixed);
         }
     }
@@ -157,7 +160,7 @@ fn spec(
 ) -> PodSpec {
     let pod = &cluster.spec.pod;
     let declared = cluster.rack_spec(&rack.name);
-    PodSpec {
+    let mut spec = PodSpec {
         init_containers: Some(vec![sidecar(cluster, images)]),
         containers: vec![store(cluster, modules), engine(cluster, images)],
         volumes: Some(volumes(cluster)),
@@ -168,12 +171,14 @@ fn spec(
         termination_grace_period_seconds: Some(pod.termination_grace_period_seconds),
         node_selector: Some(node_selector(rack, declared)).filter(|s| !s.is_empty()),
         tolerations: Some(tolerations(cluster, declared)).filter(|t| !t.is_empty()),
-        affinity: Some(affinity(cluster)),
+        affinity: Some(affinity(cluster, images.repels_replicas_only)),
         priority_class_name: pod.priority_class_name.clone(),
         image_pull_secrets: some(&pod.image_pull_secrets),
         topology_spread_constraints: some(&pod.topology_spread_constraints),
         ..PodSpec::default()
-    }
+    };
+    cluster.extension.extend(&mut spec);
+    spec
 }
 
 /// The service account for the cloud identity of backups, if any.

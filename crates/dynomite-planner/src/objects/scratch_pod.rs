@@ -33,6 +33,12 @@ const REPLAY_LIFE: i64 = 7 * LIFE;
 const GRACE: i64 = 5;
 /// Bytes of the volume beside the staged object.
 const SPARE: u64 = 128 << 20;
+/// An evicted pod would begin its work again, which may be hours of a replay.
+const UNDISTURBED: [(&str, &str); 2] = [
+    ("karpenter.sh/do-not-disrupt", "true"),
+    ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false"),
+];
+
 const DISK: &str = "ephemeral-storage";
 
 /// The scratch pod. `bytes` is the unpacked size of the largest object that it loads.
@@ -52,12 +58,14 @@ pub(crate) fn scratch(
         (LABEL_MANAGED_BY, FIELD_MANAGER),
         (LABEL_COMPONENT, "scratch"),
     ]));
+    let mut annotations = super::mesh::pod_annotations(cluster);
+    annotations.extend(pairs(UNDISTURBED));
     Pod {
         metadata: ObjectMeta {
             name: Some(cluster.scratch_pod()),
             namespace: Some(cluster.id.namespace.clone()),
             labels: Some(labels),
-            annotations: Some(super::mesh::pod_annotations(cluster)),
+            annotations: Some(annotations),
             owner_references: Some(vec![OwnerReference {
                 api_version: format!("{GROUP}/v1alpha1"),
                 kind: "DynomiteBackup".to_owned(),
@@ -107,7 +115,7 @@ fn spec(cluster: &Cluster, images: &Images, modules: &[ModuleFile], bytes: u64) 
     });
     volumes.retain(|volume| volume.name != CLAIM);
     volumes.push(data);
-    PodSpec {
+    let mut spec = PodSpec {
         init_containers: Some(vec![sidecar(cluster, images)]),
         containers: vec![store],
         volumes: Some(volumes),
@@ -116,7 +124,9 @@ fn spec(cluster: &Cluster, images: &Images, modules: &[ModuleFile], bytes: u64) 
             condition_type: format!("{GROUP}/serves-clients"),
         }]),
         ..placement(cluster)
-    }
+    };
+    cluster.extension.equip(&mut spec);
+    spec
 }
 
 /// The placement and identity of a pod that works for a ring and is not a node.
@@ -258,6 +268,12 @@ mod tests {
                 assert_ne!(labels[&key], value);
             }
         }
+        let annotations = pod.metadata.annotations.expect("it has some");
+        assert_eq!(annotations["karpenter.sh/do-not-disrupt"], "true");
+        assert_eq!(
+            annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"],
+            "false"
+        );
         let owners = pod.metadata.owner_references.expect("it has one");
         assert_eq!(
             (owners[0].kind.as_str(), owners[0].uid.as_str()),

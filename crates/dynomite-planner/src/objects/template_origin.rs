@@ -20,7 +20,7 @@ use super::{Images, pod};
 use crate::helpers::digest;
 use crate::observed::pod_status::module_files;
 use crate::observed::{Observed, owned_by};
-use crate::spec::{Cluster, DeclaredRack, Defaults, settings};
+use crate::spec::{Cluster, DeclaredRack, Defaults, PodExtension, settings};
 
 /// Digests of a template and of its inputs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +58,7 @@ fn reference_templates() -> Option<[PodTemplateSpec; 3]> {
     (affinity.pod_affinity, affinity.pod_anti_affinity) = (None, None);
     let mut bare = full.clone();
     bare.spec.pod = PodSpec::default();
+    bare.extension = PodExtension::default();
     bare.spec.dynomite = EngineSpec::default();
     bare.spec.store = StoreSpec::default();
     bare.spec.backup = None;
@@ -106,9 +107,10 @@ impl TemplateOrigin {
             node_selector: declared.map(|rack| &rack.node_selector),
             tolerations: declared.map(|rack| &rack.tolerations),
             pod: &spec.pod,
-            // The first release had no such flag.
+            // The first release had no such flags.
             images: &Images {
                 patient_probes: false,
+                repels_replicas_only: false,
                 ..images.clone()
             },
             engine_image: spec.dynomite.image.as_ref(),

@@ -11,6 +11,8 @@ pub(crate) const ACCESS_NOT_ENFORCED: &str = "AccessNotEnforced";
 pub(crate) const ACCESS_OVERLAP: &str = "AccessOverlap";
 /// An object with passwords, users or certificates cannot be read.
 pub(crate) const ACCESS_UNKNOWN: &str = "AccessUnknown";
+/// The pods are in Istio's ambient mesh, whose traffic the ring's network policy blocks.
+pub(crate) const AMBIENT_MESH: &str = "AmbientMesh";
 /// An amount in the spec is so small that its unit is probably wrong.
 pub(crate) const AMOUNT_TOO_SMALL: &str = "AmountTooSmall";
 /// An annotation is misspelled or invalid, and has no effect.

@@ -11,6 +11,7 @@
 //! `durability`, `home` and `remotes` say how its writes are replicated. Nothing here plans an action.
 
 pub(crate) mod access;
+mod added_containers;
 pub(crate) mod backup_store;
 pub(crate) mod comparisons;
 pub(crate) mod databases;
@@ -408,9 +409,11 @@ impl<'a> Node<'a> {
         self.pod_ready() && self.proven() && self.heard().is_some_and(|report| report.ready)
     }
 
-    /// Whether the node is ready, or silent with a ready pod.
+    /// Whether the node is ready, or silent with a ready pod. Added containers do not count.
     pub fn may_serve(&self) -> bool {
-        self.ready() || (self.pod_ready() && self.report.is_err())
+        self.ready()
+            || self.kept_out_by().is_some()
+            || self.passes_own_probes() && self.report.is_err()
     }
 
     /// Whether nothing but the serve gate keeps the node from serving.

@@ -69,7 +69,14 @@ impl Node<'_> {
             Ok(report) if !report.message.is_empty() => {
                 without_hasty_advice(&report.message).to_owned()
             }
-            Ok(report) if report.ready => "its pod is not ready yet".to_owned(),
+            Ok(report) if report.ready => self.kept_out_by().map_or_else(
+                || "its pod is not ready yet".to_owned(),
+                |name| {
+                    format!(
+                        "container {name} is not ready, so the pod is in no Service: see its log"
+                    )
+                },
+            ),
             Ok(report) => format!("it is {:?}", report.phase),
         }
     }

@@ -36,7 +36,8 @@ pub(super) fn can_spare(
 ) -> Result<(), LeaveRefusal> {
     let others = || ring.nodes.iter().filter(|other| other.name != node.name);
     no_peer_copies(ring, node)?;
-    let matters = |other: &&Node<'_>| !other.ready() && !ring.counted.is_dispensable(other);
+    let matters =
+        |other: &&Node<'_>| !counts_for(node, other) && !ring.counted.is_dispensable(other);
     if let Some(other) = others().find(matters) {
         return Err(refusal::node_down(other));
     }
@@ -61,13 +62,20 @@ pub(super) fn can_spare(
     has_headroom(cluster, ring, node)
 }
 
+/// Whether `other` is ready, as far as the leave of `node` is concerned. If an added container keeps
+/// both out of the Services, no endpoint is lost, and only a roll can bring a corrected container.
+fn counts_for(node: &Node<'_>, other: &Node<'_>) -> bool {
+    other.ready() || node.kept_out_by().is_some() && other.kept_out_by().is_some()
+}
+
 /// Whether enough replicas of a node's token stay that count for a quorum.
 pub(super) fn has_headroom(
     cluster: &Cluster,
     ring: &Ring<'_>,
     node: &Node<'_>,
 ) -> Result<(), LeaveRefusal> {
-    is_enough(ring.headroom(cluster, node.token, Some(&node.name)))
+    let counts = |other: &Node<'_>| Some(counts_for(node, other) && other.takes_part(cluster));
+    is_enough(ring.headroom_where(cluster, node.token, Some(&node.name), &counts))
 }
 
 fn is_enough(left: Headroom) -> Result<(), LeaveRefusal> {

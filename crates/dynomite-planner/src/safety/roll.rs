@@ -29,6 +29,15 @@ pub(crate) fn may_roll(
         may_upgrade(cluster, ring, node)?;
         return may_give_up(cluster, ring, node.token, Change::Upgrade(&node.name), now);
     }
+    // Otherwise a container that crashes could reach all pods while it is ready for a moment.
+    let is_unsteady =
+        |other: &&Node<'_>| other.name != node.name && other.has_unsteady_container(now);
+    if let Some(other) = ring.nodes.iter().find(is_unsteady).filter(|_| node.ready()) {
+        return Err(LeaveRefusal::OtherNodeDown {
+            other: other.name.clone(),
+            message: "an added container has restarted within the last minute".to_owned(),
+        });
+    }
     may_leave(cluster, ring, node, now)
 }
 
@@ -47,7 +56,7 @@ fn refuses_a_setting(cluster: &Cluster, ring: &Ring<'_>) -> bool {
 /// Whether a pod can be deleted at once. It is not ready and holds no needed data, and it is
 /// blocked, has failed, or belongs to a ring that never served.
 pub(crate) fn may_delete_at_once(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
-    if node.pod_ready() || would_lose(cluster, ring, node) {
+    if node.passes_own_probes() || would_lose(cluster, ring, node) {
         return false;
     }
     let has_failed = node.heard().is_some_and(|it| it.phase == NodePhase::Failed);

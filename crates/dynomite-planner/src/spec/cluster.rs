@@ -27,6 +27,7 @@ use super::checks::{
     self, check_consistency, check_racks, check_refresh, declared_tokens, identity,
 };
 use super::datacenters::{self, Remote, seeds};
+use super::pod_extension::PodExtension;
 use super::settings::{self, InvalidSetting, share, store_settings};
 use crate::helpers::{digest, kubectl, quantity};
 
@@ -116,6 +117,7 @@ pub struct Cluster {
     pub faults: Vec<InvalidSetting>,
     /// Wrong fields that the ring runs without.
     pub left_out: Vec<Violation>,
+    pub(crate) extension: PodExtension,
     pub health: HealthSettings,
     /// How many nodes may copy at once.
     pub max_parallel: usize,
@@ -207,6 +209,7 @@ impl Cluster {
         let mut left_out = Vec::new();
         check_refresh(&id, spec, &mut left_out);
         let refresh = spec.refresh.clone().filter(|_| left_out.is_empty());
+        let extension = PodExtension::of(&id.name, spec, &mut left_out);
         let mut store = store_settings(spec, found);
         let faults = settings::faults(spec, &store, defaults);
         store.settings = settings::without(&faults, "store.settings", &store.settings);
@@ -306,6 +309,7 @@ impl Cluster {
             store,
             faults,
             left_out,
+            extension,
             max_parallel: usize::try_from(spec.warm_up.max_parallel).unwrap_or(usize::MAX),
             health: HealthSettings {
                 interval_ms: spec.health.interval_milliseconds,

@@ -9,3 +9,4 @@ mod last_copies;
 mod losses;
 mod modules;
 mod platforms;
+mod pod_extension;

@@ -106,7 +106,7 @@ fn the_service_follows_the_spec_and_keeps_the_operators_labels() {
 }
 
 #[test]
-fn replicas_of_a_token_repel_each_other_most() {
+fn only_the_replicas_of_a_token_repel_each_other() {
     for (declared, repel) in [
         (json!(null), true),
         (json!({"nodeAffinity": {}}), true),
@@ -127,15 +127,19 @@ fn replicas_of_a_token_repel_each_other_most() {
             terms[0]["podAffinityTerm"]["matchLabelKeys"],
             json!(["apps.kubernetes.io/pod-index"])
         );
-        assert!(terms[0]["weight"].as_i64() > terms[1]["weight"].as_i64());
+        assert_eq!(terms[1], Value::Null);
     }
 }
 
 #[test]
 fn pods_of_the_released_operator_stay_until_a_person_approves() {
-    let released: StatefulSet =
-        serde_json::from_str(include_str!("../objects/statefulset.released.json"))
-            .expect("a StatefulSet");
+    let first = include_str!("../objects/statefulset.released.json");
+    stay_until_approval(first, &["SingleStackPods"]);
+    stay_until_approval(include_str!("../objects/statefulset.0.5.json"), &[]);
+}
+
+fn stay_until_approval(released: &str, further_notices: &[&str]) {
+    let released: StatefulSet = serde_json::from_str(released).expect("a StatefulSet");
     let mut world = FakeCluster::new(resource(3, 2));
     world.resource.spec.store = typed(json!({}));
     world.settle();
@@ -161,7 +165,7 @@ fn pods_of_the_released_operator_stay_until_a_person_approves() {
     assert_eq!(world.uids(), pods);
     assert_eq!(
         world.reasons(),
-        ["SingleStackPods", "UpgradeAwaitsApproval", "FloatingTag"]
+        [further_notices, &["UpgradeAwaitsApproval", "FloatingTag"]].concat()
     );
     world.resource.metadata.annotations =
         typed(json!({ANNOTATION_UPDATE_IMAGES: world.defaults.sidecar_image}));
@@ -570,4 +574,18 @@ fn a_floating_tag_of_the_store_is_named_and_the_ring_is_ready() {
         assert_eq!(world.reasons().contains(&"FloatingTag"), floats, "{image}");
         assert_eq!(json!(world.resource.status)["phase"], "Ready");
     }
+}
+
+#[test]
+fn a_pod_in_the_ambient_mesh_is_told_the_label_that_opts_out() {
+    let mut world = FakeCluster::new(resource(3, 1)).with_access();
+    world.edit(|spec| spec.network_policy = typed(json!({"enabled": true})));
+    world.settle();
+    let annotations = pod(&mut world).metadata.annotations.get_or_insert_default();
+    annotations.insert("ambient.istio.io/redirection".into(), "enabled".into());
+    let label = "`istio.io/dataplane-mode: none`";
+    assert!(message(&world, "AmbientMesh").contains(label));
+    world.mute.push(POD.to_owned());
+    world.tick();
+    assert!(message(&world, "NodeUnknown").contains(label));
 }

@@ -8,7 +8,7 @@ use dynomite_api::crd::NetworkPolicySettings;
 use serde_json::{Value, json};
 
 use super::writes::write;
-use crate::objects::mesh::Mesh;
+use crate::objects::mesh::{Mesh, ambient_advice};
 use crate::observed::{AccessSources, name_taken};
 use crate::plan::{Content, Pass, Step};
 use crate::spec::{Cluster, SourceName};
@@ -23,6 +23,10 @@ const PORT_DNS_OPENSHIFT: u16 = 5353;
 pub(super) fn keep(pass: &Pass<'_>, sources: &AccessSources, step: &mut Step) {
     let (cluster, operator) = (pass.cluster, &sources.operator_namespace);
     let settings = cluster.spec.network_policy.as_ref().filter(|it| it.enabled);
+    if settings.is_some() || cluster.spec.mesh.is_some() {
+        let advice = pass.ring.nodes.iter().find_map(ambient_advice);
+        step.wait_all(advice.map(|it| Notice::informs(reason::AMBIENT_MESH, it)));
+    }
     let nodes = settings.map(|it| spec(pass, it, operator));
     keep_one(cluster, sources, &cluster.policy_source(), nodes, step);
     if let Some(name) = cluster.scratch_policy_source() {

@@ -71,6 +71,13 @@ spec:
     settings: {hz: "10"}
     resources: {claims: [{name: blue, request: blue}], limits: {memory: 256Mi}, requests: {memory: 128Mi}}
   pod:
+    containers: [{name: blue, image: blue}]
+    initContainers: [{name: first, image: blue}]
+    volumes: [{name: more, emptyDir: {sizeLimit: 1Mi}}]
+    volumeMounts: [{name: more, mountPath: /blue}]
+    env: [{name: COLOUR, value: blue}]
+    securityContext: {supplementalGroups: [1]}
+    containerSecurityContext: {runAsGroup: 1}
     annotations: {example.com/note: blue}
     labels: {example.com/team: blue}
     imagePullSecrets: [{name: blue}]

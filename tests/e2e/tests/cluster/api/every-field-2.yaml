@@ -71,6 +71,13 @@ spec:
     settings: {hz: "20"}
     resources: {claims: [{name: green, request: green}], limits: {memory: 512Mi}, requests: {memory: 256Mi}}
   pod:
+    containers: [{name: green, image: green}]
+    initContainers: [{name: first, image: green}]
+    volumes: [{name: more, emptyDir: {sizeLimit: 2Mi}}]
+    volumeMounts: [{name: more, mountPath: /green}]
+    env: [{name: COLOUR, value: green}]
+    securityContext: {supplementalGroups: [2]}
+    containerSecurityContext: {runAsGroup: 2}
     annotations: {example.com/note: green}
     labels: {example.com/team: green}
     imagePullSecrets: [{name: green}]

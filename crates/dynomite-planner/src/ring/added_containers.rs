@@ -1,0 +1,51 @@
+//! Containers that a person or a mesh has added to a node's pod. One that fails takes the pod out of
+//! the Services, but the node still replicates and votes.
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::ContainerStatus;
+
+use super::Node;
+use crate::objects::OWN_CONTAINERS;
+
+/// A container in a crash loop is ready for moments. After a restart it must run this long.
+const STEADY_AFTER: SignedDuration = SignedDuration::from_mins(1);
+
+impl Node<'_> {
+    fn containers(&self) -> impl Iterator<Item = &ContainerStatus> {
+        let status = self.pod.into_iter().flat_map(|pod| &pod.status);
+        let lists = status.flat_map(|it| [&it.init_container_statuses, &it.container_statuses]);
+        lists.flatten().flatten()
+    }
+
+    fn added_containers(&self) -> impl Iterator<Item = &ContainerStatus> {
+        self.containers()
+            .filter(|it| !OWN_CONTAINERS.contains(&it.name.as_str()))
+    }
+
+    /// The added container that keeps a working node out of the Services.
+    pub(crate) fn kept_out_by(&self) -> Option<&str> {
+        let works = !self.terminating() && self.proven() && self.heard().is_some_and(|it| it.ready);
+        let unready = self.added_containers().find(|it| !it.ready)?;
+        (works && !self.pod_ready()).then_some(&unready.name)
+    }
+
+    /// Whether the pod would be ready without its added containers. It is known without a report.
+    pub(crate) fn passes_own_probes(&self) -> bool {
+        let is_own = |it: &&ContainerStatus| OWN_CONTAINERS.contains(&it.name.as_str());
+        let ready = self.containers().filter(is_own).filter(|it| it.ready);
+        let is_kept_out =
+            ready.count() == OWN_CONTAINERS.len() && self.added_containers().any(|it| !it.ready);
+        self.pod_ready() || is_kept_out && !self.terminating() && !self.host_is_down
+    }
+
+    /// Whether an added container has restarted a moment ago, and may end again.
+    pub(crate) fn has_unsteady_container(&self, now: Timestamp) -> bool {
+        self.added_containers()
+            .filter(|it| it.restart_count > 0)
+            .any(|container| {
+                let running = container.state.as_ref().and_then(|it| it.running.as_ref());
+                let since = running.and_then(|it| it.started_at.as_ref());
+                since.is_some_and(|it| now.duration_since(it.0) < STEADY_AFTER)
+            })
+    }
+}

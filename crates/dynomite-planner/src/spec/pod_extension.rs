@@ -1,0 +1,245 @@
+//! What `spec.pod` adds to the pods, without the entries that are unreadable or clash with ours.
+//!
+//! The dry run of the next pod finds all other mistakes.
+
+use std::path::Path;
+
+use dynomite_api::contract::{
+    DIR_DATA, DIR_IDENTITY, DIR_RUN, DIR_TLS, PORT_CLIENT, PORT_ENGINE_ADMIN, PORT_PEER,
+    PORT_PLAIN, PORT_REPLICATION, PORT_SECURE, PORT_STORE_FEED, env,
+};
+use dynomite_api::crd::{DynomiteClusterSpec, PodPart};
+use k8s_openapi::DeepMerge;
+use k8s_openapi::api::core::v1::{
+    Container, EnvVar, PodSecurityContext, PodSpec, SecurityContext, Volume, VolumeMount,
+};
+use serde::de::DeserializeOwned;
+
+use super::CLAIM;
+use super::cluster::{Violation, push};
+use crate::objects::{BACKUPS, IDENTITY, OWN_CONTAINERS, RUN, TLS};
+use crate::ring::backup_store::DIR_BACKUPS;
+
+const PORTS: [u16; 7] = [
+    PORT_CLIENT,
+    PORT_PEER,
+    PORT_PLAIN,
+    PORT_SECURE,
+    PORT_ENGINE_ADMIN,
+    PORT_REPLICATION,
+    PORT_STORE_FEED,
+];
+const DIRECTORIES: [&str; 5] = [DIR_RUN, DIR_DATA, DIR_TLS, DIR_IDENTITY, DIR_BACKUPS];
+const VARIABLES: [&str; 6] = [
+    env::POD_NAME,
+    env::POD_NAMESPACE,
+    env::POD_UID,
+    env::POD_IP,
+    env::POD_IPS,
+    env::NODE_NAME,
+];
+/// Our programs take their options from such variables.
+const VARIABLE_PREFIX: &str = "DYNOMITE_";
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct PodExtension {
+    containers: Vec<Container>,
+    init_containers: Vec<Container>,
+    volumes: Vec<Volume>,
+    mounts: Vec<VolumeMount>,
+    variables: Vec<EnvVar>,
+    pod_security: Option<PodSecurityContext>,
+    container_security: Option<SecurityContext>,
+    lacks_entries: bool,
+}
+
+impl PodExtension {
+    pub(crate) fn of(ring: &str, spec: &DynomiteClusterSpec, found: &mut Vec<Violation>) -> Self {
+        let (pod, before) = (&spec.pod, found.len());
+        let ports = [
+            spec.store.kind.client_protocol().name,
+            "peer",
+            "rest",
+            "sidecar",
+        ];
+        let container = |it: &Container| clash_of_container(it, &ports);
+        let volume = |it: &Volume| clash_of_volume(it, ring);
+        let (of_pod, of_containers) = (&pod.security_context, &pod.container_security_context);
+        Self {
+            containers: read_all("containers", &pod.containers, container, found),
+            init_containers: read_all("initContainers", &pod.init_containers, container, found),
+            volumes: read_all("volumes", &pod.volumes, volume, found),
+            mounts: read_all("volumeMounts", &pod.volume_mounts, clash_of_mount, found),
+            variables: read_all("env", &pod.env, clash_of_variable, found),
+            pod_security: read("securityContext", of_pod.as_ref(), |_| None, found),
+            container_security: read(
+                "containerSecurityContext",
+                of_containers.as_ref(),
+                |_| None,
+                found,
+            ),
+            lacks_entries: found.len() > before,
+        }
+    }
+
+    /// Whether an entry was left out, so that pods would lack something that the spec wants.
+    pub(crate) fn lacks_entries(&self) -> bool {
+        self.lacks_entries
+    }
+
+    /// Changes the security contexts of a pod that has only our containers.
+    pub(crate) fn secure(&self, pod: &mut PodSpec) {
+        pod.security_context.merge_from(self.pod_security.clone());
+        for container in containers(pod) {
+            container
+                .security_context
+                .merge_from(self.container_security.clone());
+        }
+    }
+
+    /// Also gives our containers their variables and mounts, which may lead to a bucket.
+    pub(crate) fn equip(&self, pod: &mut PodSpec) {
+        self.secure(pod);
+        for container in containers(pod) {
+            append(&mut container.env, &self.variables);
+            append(&mut container.volume_mounts, &self.mounts);
+        }
+        append(
+            &mut pod.volumes,
+            self.volumes.iter().filter(|it| self.mounts(it)),
+        );
+    }
+
+    /// Adds everything to the pod of a node.
+    pub(crate) fn extend(&self, pod: &mut PodSpec) {
+        self.equip(pod);
+        append(
+            &mut pod.volumes,
+            self.volumes.iter().filter(|it| !self.mounts(it)),
+        );
+        pod.containers.extend_from_slice(&self.containers);
+        // The sidecar may need a proxy, or a file that one of them writes.
+        let init = pod.init_containers.get_or_insert_default();
+        init.splice(..0, self.init_containers.iter().cloned());
+    }
+
+    fn mounts(&self, volume: &Volume) -> bool {
+        self.mounts.iter().any(|mount| mount.name == volume.name)
+    }
+}
+
+fn containers(pod: &mut PodSpec) -> impl Iterator<Item = &mut Container> {
+    let init = pod.init_containers.iter_mut().flatten();
+    init.chain(&mut pod.containers)
+}
+
+fn append<'a, T: Clone + 'a>(list: &mut Option<Vec<T>>, more: impl IntoIterator<Item = &'a T>) {
+    for entry in more {
+        list.get_or_insert_default().push(entry.clone());
+    }
+}
+
+fn read_all<T: DeserializeOwned>(
+    field: &str,
+    parts: &[PodPart],
+    clash: impl Fn(&T) -> Option<String>,
+    found: &mut Vec<Violation>,
+) -> Vec<T> {
+    let one = |(at, part)| read(&format!("{field}[{at}]"), Some(part), &clash, found);
+    parts.iter().enumerate().filter_map(one).collect()
+}
+
+fn read<T: DeserializeOwned>(
+    field: &str,
+    part: Option<&PodPart>,
+    clash: impl Fn(&T) -> Option<String>,
+    found: &mut Vec<Violation>,
+) -> Option<T> {
+    let mut unknown = None;
+    let typed = serde_ignored::deserialize(&part?.0, |path| {
+        // A question mark stands for an optional field.
+        unknown.get_or_insert(path.to_string().replace(".?", ""));
+    });
+    let message = match (typed, unknown) {
+        (Err(error), _) => {
+            format!("is not as in a pod's spec ({error}): see `kubectl explain pod.spec`")
+        }
+        (_, Some(name)) => format!("has the unknown field {name}: see `kubectl explain pod.spec`"),
+        (Ok(typed), None) => match clash(&typed) {
+            Some(message) => message,
+            None => return Some(typed),
+        },
+    };
+    push(found, format!("spec.pod.{field}"), message);
+    None
+}
+
+fn is_own_volume(name: &str) -> bool {
+    [RUN, TLS, CLAIM, IDENTITY].contains(&name) || name.starts_with(BACKUPS)
+}
+
+fn own_volume(name: &str) -> Option<String> {
+    is_own_volume(name).then(|| {
+        format!("names the ring's volume {name}, which only its own containers may use: add a volume of another name")
+    })
+}
+
+fn clash_of_container(container: &Container, port_names: &[&str]) -> Option<String> {
+    let name = container.name.as_str();
+    if OWN_CONTAINERS.contains(&name) {
+        return Some(format!(
+            "has the name of the ring's container {name}: choose another"
+        ));
+    }
+    for port in container.ports.iter().flatten() {
+        let number = port.container_port;
+        if PORTS.map(i32::from).contains(&number) {
+            return Some(format!(
+                "uses port {number}, at which the node listens: choose another"
+            ));
+        }
+        if let Some(name) = port.name.as_deref().filter(|it| port_names.contains(it)) {
+            return Some(format!(
+                "has the name of the node's port {name}: choose another"
+            ));
+        }
+    }
+    let mounted = container.volume_mounts.iter().flatten().map(|it| &it.name);
+    let devices = container.volume_devices.iter().flatten().map(|it| &it.name);
+    mounted.chain(devices).find_map(|it| own_volume(it))
+}
+
+fn clash_of_volume(volume: &Volume, ring: &str) -> Option<String> {
+    let claim = volume
+        .persistent_volume_claim
+        .as_ref()
+        .map(|it| &it.claim_name);
+    if let Some(claim) = claim.filter(|it| it.starts_with(&format!("{CLAIM}-{ring}-"))) {
+        return Some(format!(
+            "names the claim {claim}, which may hold a node's data: use another"
+        ));
+    }
+    let sources = volume.projected.iter().flat_map(|it| &it.sources).flatten();
+    let mut tokens = sources.filter_map(|it| it.service_account_token.as_ref());
+    let is_for_api =
+        |audience: &str| audience.is_empty() || audience.contains("kubernetes.default");
+    if tokens.any(|it| is_for_api(it.audience.as_deref().unwrap_or_default())) {
+        return Some("projects a token for the API server, and pods of a ring carry none: name the audience of another service".to_owned());
+    }
+    own_volume(&volume.name)
+}
+
+fn clash_of_mount(mount: &VolumeMount) -> Option<String> {
+    let path = Path::new(&mount.mount_path);
+    let overlaps = |own: &&str| path.starts_with(own) || Path::new(own).starts_with(path);
+    let covered = DIRECTORIES.into_iter().find(overlaps);
+    let covered =
+        covered.map(|own| format!("overlaps the node's directory {own}: choose another mountPath"));
+    own_volume(&mount.name).or(covered)
+}
+
+fn clash_of_variable(variable: &EnvVar) -> Option<String> {
+    let name = variable.name.as_str();
+    (VARIABLES.contains(&name) || name.starts_with(VARIABLE_PREFIX))
+        .then(|| format!("sets {name}, which belongs to the operator: remove it"))
+}
