@@ -1,7 +1,8 @@
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
 mode: nftables
-clusterCIDR: {{pods}}
+bindAddress: "{{any}}"
+clusterCIDR: "{{pods}}"
 hostnameOverride: {{node}}
 oomScoreAdj: 0
 clientConnection: {kubeconfig: {{pki}}/kube-proxy.kubeconfig}

@@ -12,7 +12,7 @@ authentication:
 authorization: {mode: Webhook}
 tlsCertFile: {{pki}}/{{node}}-kubelet.crt
 tlsPrivateKeyFile: {{pki}}/{{node}}-kubelet.key
-clusterDNS: [{{dns}}]
+clusterDNS: ["{{dns}}"]
 clusterDomain: cluster.local
 containerRuntimeEndpoint: unix://{{dir}}/containerd.sock
 # The machine's own name servers are out of reach.

@@ -7,6 +7,7 @@ mod control_plane;
 mod existing;
 mod holder;
 mod idle_group;
+mod ip_family;
 mod kind;
 mod kubernetes_node;
 mod locations;
@@ -33,6 +34,7 @@ use cgroups::Hierarchies;
 use control::Request;
 pub use control::{ComponentAction, NodeAction, PolicyEnforcement};
 pub use idle_group::IdleGroup;
+use ip_family::IpFamily;
 use locations::{Layout, NODES, Node};
 pub use programs::{KubernetesRelease, helm};
 
@@ -52,6 +54,9 @@ pub struct ClusterOptions {
     /// Which Kubernetes the embedded cluster runs.
     #[arg(long, global = true, value_enum, env = KUBERNETES_VARIABLE)]
     pub kubernetes: Option<KubernetesRelease>,
+    /// A new embedded cluster gets IPv6 addresses only.
+    #[arg(long, global = true, env = IPV6_VARIABLE)]
+    pub ipv6: bool,
     /// The cluster's name. The default is `dynomite`, or `tests` for tests.
     #[arg(long, global = true, env = NAME_VARIABLE)]
     pub name: Option<String>,
@@ -59,6 +64,7 @@ pub struct ClusterOptions {
 
 /// Passes the cluster's name to child programs.
 pub const NAME_VARIABLE: &str = "DYNOMITE_CLUSTER";
+const IPV6_VARIABLE: &str = "DYNOMITE_IPV6";
 pub const PROVIDER_VARIABLE: &str = "DYNOMITE_PROVIDER";
 /// The environment variable that says which Kubernetes the embedded cluster runs.
 pub const KUBERNETES_VARIABLE: &str = "DYNOMITE_KUBERNETES";
@@ -71,6 +77,15 @@ impl ClusterOptions {
     /// The Kubernetes that the embedded cluster runs.
     fn release(&self) -> KubernetesRelease {
         self.kubernetes.unwrap_or_default()
+    }
+
+    fn layout_to_start(&self) -> Result<Layout> {
+        let family = if self.ipv6 {
+            IpFamily::V6
+        } else {
+            IpFamily::V4
+        };
+        Ok(Layout::new(self.name())?.with_family(family))
     }
 
     /// Whether the user names a cluster that exists.
@@ -271,7 +286,7 @@ pub fn run(command: ClusterCommand) -> Result<()> {
         }
         Action::Capture { file } => capture::run(&find(&options)?, &file),
         Action::Policies { enforcement } => find(&options)?.policies(enforcement),
-        Action::Inner => startup::run(&Layout::new(options.name())?, options.release()),
+        Action::Inner => startup::run(&options.layout_to_start()?, options.release()),
         Action::Volumes => volume_provisioner::run(&Layout::new(options.name())?),
     }
 }
@@ -294,7 +309,9 @@ pub fn ensure_up(options: &ClusterOptions, stages: &mut Stages) -> Result<Runnin
     let name = options.name();
     let did = match provider(options) {
         ClusterProvider::Kind => kind::up(name, stages)?,
-        ClusterProvider::Embedded => holder::up(&Layout::new(name)?, options.release(), stages)?,
+        ClusterProvider::Embedded => {
+            holder::up(&options.layout_to_start()?, options.release(), stages)?
+        }
     };
     if !did {
         println!("  = the cluster {name} is already up");

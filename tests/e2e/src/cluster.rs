@@ -165,3 +165,12 @@ pub fn run(mut command: Command, stdin: Option<&str>) -> Result<CommandOutput> {
         stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
     })
 }
+
+/// An address with a port, in brackets for IPv6.
+pub fn endpoint(address: &str, port: u16) -> String {
+    if address.contains(':') {
+        format!("[{address}]:{port}")
+    } else {
+        format!("{address}:{port}")
+    }
+}

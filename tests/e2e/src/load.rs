@@ -94,7 +94,7 @@ impl Load {
 
     /// Waits until the node at this address says that it is ready. That needs no API server.
     pub fn wait_node_ready(address: &str, limit: Duration) -> Result<()> {
-        let target = format!("--target={address}:8080");
+        let target = format!("--target={}", crate::cluster::endpoint(address, 8080));
         let seconds = format!("--seconds={}", limit.as_secs());
         Self::run(&["probe", &target, "--path=/readyz", &seconds]).map(drop)
     }

@@ -446,7 +446,10 @@ impl<'a> TestRing<'a> {
                 self.name
             ))?;
             let address = service["spec"]["clusterIP"].as_str();
-            targets.push(format!("{}:8102", address.context("a Service's address")?));
+            targets.push(crate::cluster::endpoint(
+                address.context("a Service's address")?,
+                8102,
+            ));
         }
         Ok(targets)
     }

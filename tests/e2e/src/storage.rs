@@ -86,11 +86,10 @@ impl<'a> ObjectStorage<'a> {
         let pod = self.cluster.json(&args)?;
         let address = pod["status"]["podIP"].as_str();
         let address = address.context("the server has an address")?;
-        Ok(if address.contains(':') {
-            format!("http://[{address}]:8333")
-        } else {
-            format!("http://{address}:8333")
-        })
+        Ok(format!(
+            "http://{}",
+            crate::cluster::endpoint(address, 8333)
+        ))
     }
 
     /// The server that was started in a namespace.

@@ -16,7 +16,8 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::RunningCluster;
-use super::locations::{NODES, Node, PODS};
+use super::ip_family::IpFamily;
+use super::locations::{NODES, Node};
 use super::prerequisites;
 use crate::process;
 use crate::stage::Stages;
@@ -99,9 +100,10 @@ impl Recorder {
         // A packet between two pods is recorded once, on the sender's node.
         let filter = format!(
             "(inbound and src net {own}) \
-             or (outbound and dst net {own} and (src host {gateway} or not src net {PODS})) \
+             or (outbound and dst net {own} and (src host {gateway} or not src net {all})) \
              or (dst host 127.0.0.1 and udp dst port {END_PORT})",
-            own = node.pods(),
+            own = IpFamily::V4.pods_of(node),
+            all = IpFamily::V4.pods(),
             gateway = node.gateway(),
         );
         let tcpdump = process::find("tcpdump").context("tcpdump is not installed")?;

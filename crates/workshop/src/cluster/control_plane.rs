@@ -1,14 +1,12 @@
 //! The control plane: certificates, etcd, API server, controllers, scheduler, volumes.
 
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
 use anyhow::Result;
 
-use super::locations::{
-    API_PORT, API_SERVICE, CONTROL_PLANE, DNS_SERVICE, Layout, NODES, PODS, SERVICES,
-};
+use super::locations::{API_PORT, Layout, NODES};
 use super::pki::{Authority, Subject};
 use super::programs::Programs;
 use super::supervisor::Component;
@@ -38,8 +36,8 @@ pub(super) fn write_credentials(layout: &Layout, port: u16) -> Result<()> {
             ],
             addresses: &[
                 IpAddr::V4(Ipv4Addr::LOCALHOST),
-                IpAddr::V4(CONTROL_PLANE),
-                IpAddr::V4(API_SERVICE),
+                layout.family().control_plane(),
+                layout.family().api_service(),
             ],
             ..Subject::default()
         },
@@ -51,9 +49,10 @@ pub(super) fn write_credentials(layout: &Layout, port: u16) -> Result<()> {
     fs::write(
         layout.resolv_conf(),
         format!(
-            "nameserver {DNS_SERVICE}\n\
+            "nameserver {}\n\
              search default.svc.cluster.local svc.cluster.local cluster.local\n\
-             options ndots:5\n"
+             options ndots:5\n",
+            layout.family().dns_service()
         ),
     )?;
     Ok(())
@@ -62,7 +61,10 @@ pub(super) fn write_credentials(layout: &Layout, port: u16) -> Result<()> {
 /// Writes certificates and kubeconfigs for the API server's clients inside the cluster.
 fn issue_clients(authority: &Authority, layout: &Layout) -> Result<()> {
     let pki = layout.pki();
-    let inside = format!("https://{CONTROL_PLANE}:{API_PORT}");
+    let inside = format!(
+        "https://{}",
+        SocketAddr::new(layout.family().control_plane(), API_PORT)
+    );
     let clients = [
         ("admin", "admin", Some("system:masters")),
         (
@@ -95,7 +97,7 @@ fn issue_clients(authority: &Authority, layout: &Layout) -> Result<()> {
                 common_name: &format!("system:node:{}", node.name),
                 organization: Some("system:nodes"),
                 names: &[node.name],
-                addresses: &[IpAddr::V4(node.address())],
+                addresses: &[layout.family().node(node)],
             },
         )?;
         let to = pki.join(format!("{name}.kubeconfig"));
@@ -121,7 +123,10 @@ pub(super) fn api(layout: &Layout, programs: &Programs) -> Result<[Component; 2]
     ]);
     let server = arguments(&[
         ("etcd-servers", "http://127.0.0.1:2379"),
-        ("advertise-address", &CONTROL_PLANE.to_string()),
+        (
+            "advertise-address",
+            &layout.family().control_plane().to_string(),
+        ),
         ("secure-port", &API_PORT.to_string()),
         ("tls-cert-file", &format!("{pki}/{API_SERVER}.crt")),
         ("tls-private-key-file", &format!("{pki}/{API_SERVER}.key")),
@@ -135,7 +140,7 @@ pub(super) fn api(layout: &Layout, programs: &Programs) -> Result<[Component; 2]
             "service-account-issuer",
             "https://kubernetes.default.svc.cluster.local",
         ),
-        ("service-cluster-ip-range", SERVICES),
+        ("service-cluster-ip-range", &layout.family().services()),
         ("authorization-mode", "Node,RBAC"),
         ("enable-admission-plugins", "NodeRestriction"),
         ("kubelet-client-certificate", &format!("{pki}/admin.crt")),
@@ -171,7 +176,7 @@ pub(super) fn controllers(layout: &Layout, programs: &Programs) -> Vec<Component
         controller(
             "kube-controller-manager",
             &[
-                ("cluster-cidr", PODS),
+                ("cluster-cidr", &layout.family().pods()),
                 // Everything here reads EndpointSlices, so the older Endpoints would only cost time.
                 ("controllers", "*,-endpoints-controller"),
                 ("allocate-node-cidrs", "false"),
@@ -181,7 +186,7 @@ pub(super) fn controllers(layout: &Layout, programs: &Programs) -> Vec<Component
                     &format!("{pki}/tokens.key"),
                 ),
                 ("use-service-account-credentials", "true"),
-                ("service-cluster-ip-range", SERVICES),
+                ("service-cluster-ip-range", &layout.family().services()),
                 ("leader-elect", "false"),
                 // Together with the kubelet's short lease: a dead node is noticed in 16 s, not 50.
                 ("node-monitor-grace-period", "16s"),

@@ -20,6 +20,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::cgroups::Hierarchies;
 use super::control::{self, Request};
+use super::ip_family::IpFamily;
 use super::locations::Layout;
 use super::programs::{KubernetesRelease, Programs};
 use super::{prerequisites, supervisor, system_images};
@@ -120,6 +121,10 @@ fn spawn(layout: &Layout, release: KubernetesRelease) -> Result<Child> {
         .env(
             "PATH",
             format!("{}:/usr/sbin:/sbin", path.to_string_lossy()),
+        )
+        .env(
+            super::IPV6_VARIABLE,
+            (layout.family() == IpFamily::V6).to_string(),
         )
         .env("HOME", "/root")
         .envs(crate::process::go_settings())

@@ -13,7 +13,8 @@ use rustix::mount::{UnmountFlags, unmount};
 
 use super::cgroups::{Hierarchies, NODE_SYSTEM_WEIGHT};
 use super::control_plane::arguments;
-use super::locations::{CONTROL_PLANE, DNS_SERVICE, Layout, NODES, Node, PODS, SERVICES, fill};
+use super::ip_family::IpFamily;
+use super::locations::{Layout, NODES, Node, fill};
 use super::programs::Programs;
 use super::supervisor::{Component, Supervisor};
 use super::{prerequisites, system_images};
@@ -41,28 +42,27 @@ pub(super) struct Host {
 }
 
 /// Creates the bridge between the control plane and the nodes.
-pub(super) fn create_network() -> Result<()> {
-    fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
+pub(super) fn create_network(family: IpFamily) -> Result<()> {
+    process::read(Command::new("sh").args(["-c", family.forwarding()]))?;
     ip(&format!(
         "link set lo up\n\
          link add {BRIDGE} type bridge\n\
-         addr add {CONTROL_PLANE}/24 dev {BRIDGE}\n\
-         link set {BRIDGE} up\n"
+         addr add {} dev {BRIDGE}\n\
+         link set {BRIDGE} up\n",
+        family.among_nodes(family.control_plane())
     ))
 }
 
 /// Makes Services reachable from the control plane's network, by way of a connected node.
-pub(super) fn route_services(node: Node) -> Result<()> {
-    ip(&format!(
-        "route replace {SERVICES} via {}\n",
-        node.address()
-    ))
+pub(super) fn route_services(family: IpFamily, node: Node) -> Result<()> {
+    let (services, node) = (family.services(), family.node(node));
+    ip(&format!("route replace {services} via {node}\n"))
 }
 
 impl Host {
     /// Connects a node and starts its containerd with the images it cannot pull.
     pub(super) fn power_on(&self, node: Node, archives: &[PathBuf]) -> Result<()> {
-        connect(node)?;
+        connect(self.layout.family(), node)?;
         self.write_configuration(node)?;
         let hierarchies = Hierarchies::find()?;
         hierarchies.create(&self.system_group(node))?;
@@ -100,7 +100,7 @@ impl Host {
                 &format!("{pki}/{}-kubelet.kubeconfig", node.name),
             ),
             ("hostname-override", node.name),
-            ("node-ip", &node.address().to_string()),
+            ("node-ip", &self.layout.family().node(node).to_string()),
             ("root-dir", &format!("{directory}/kubelet")),
             ("cert-dir", &format!("{directory}/kubelet/pki")),
             ("node-labels", &labels),
@@ -169,11 +169,13 @@ impl Host {
         fs::create_dir_all(directory.join("volumes"))?;
         let plugins =
             prerequisites::plugin_directory().context("the network plugins are missing")?;
+        let family = self.layout.family();
         let values = [
+            ("any", family.any().to_owned()),
             ("cgroup", format!("/{}", self.group(node))),
             ("cni", plugins.display().to_string()),
             ("dir", directory.display().to_string()),
-            ("dns", DNS_SERVICE.to_string()),
+            ("dns", family.dns_service().to_string()),
             ("node", node.name.to_owned()),
             ("pause", system_images::PAUSE.to_owned()),
             ("pki", self.layout.pki().display().to_string()),
@@ -189,11 +191,14 @@ impl Host {
         };
         fs::write(
             directory.join("cni/10-pods.conflist"),
-            with(&node.pods(), CNI)?,
+            with(&family.pods_of(node), CNI)?,
         )?;
         fs::write(directory.join("containerd.toml"), with("", CONTAINERD)?)?;
         fs::write(directory.join("kubelet.yaml"), with("", KUBELET)?)?;
-        fs::write(directory.join("kube-proxy.yaml"), with(PODS, KUBE_PROXY)?)?;
+        fs::write(
+            directory.join("kube-proxy.yaml"),
+            with(&family.pods(), KUBE_PROXY)?,
+        )?;
         Ok(())
     }
 }
@@ -221,7 +226,7 @@ fn has_cable(node: Node) -> Result<bool> {
 }
 
 /// Makes the node's network: a namespace, a cable to the bridge, routes to everyone's pods.
-fn connect(node: Node) -> Result<()> {
+fn connect(family: IpFamily, node: Node) -> Result<()> {
     let (name, cable) = (node.name, node.cable());
     disconnect(node)?;
     ip(&format!(
@@ -229,30 +234,34 @@ fn connect(node: Node) -> Result<()> {
          link add {cable} type veth peer name eth0 netns {name}\n\
          link set {cable} master {BRIDGE} up\n\
          route replace {} via {}\n",
-        node.pods(),
-        node.address(),
+        family.pods_of(node),
+        family.node(node),
     ))?;
+    let mut enter = Command::new("nsenter");
+    enter.arg(format!("--net={}", node.namespace().display()));
+    process::read(enter.args(["sh", "-c", family.forwarding()]))?;
     let others: Vec<_> = NODES
         .into_iter()
         .filter(|other| *other != node)
-        .map(|other| format!("route add {} via {}", other.pods(), other.address()))
+        .map(|other| {
+            format!(
+                "route add {} via {}",
+                family.pods_of(other),
+                family.node(other)
+            )
+        })
         .collect();
     let inside = format!(
         "link set lo up\n\
-         addr add {}/24 dev eth0\n\
+         addr add {} dev eth0\n\
          link set eth0 up\n\
-         route add default via {CONTROL_PLANE}\n\
+         route add default via {}\n\
          {}\n",
-        node.address(),
+        family.among_nodes(family.node(node)),
+        family.control_plane(),
         others.join("\n"),
     );
-    batch(Command::new("ip").args(["-n", name]), &inside)?;
-    let status = Command::new("nsenter")
-        .arg(format!("--net={}", node.namespace().display()))
-        .args(["sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward"])
-        .status()?;
-    ensure!(status.success(), "{name} cannot forward packets");
-    Ok(())
+    batch(Command::new("ip").args(["-n", name]), &inside)
 }
 
 fn ip(commands: &str) -> Result<()> {

@@ -1,9 +1,11 @@
-//! The paths, names and addresses of the embedded cluster.
+//! The paths and names of the embedded cluster.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+
+use super::ip_family::IpFamily;
 
 /// Holds every embedded cluster's state. On disk rather than in memory: what a pod writes to a
 /// volume in memory would count against that pod's memory limit.
@@ -31,18 +33,6 @@ pub(super) const NODES: [Node; 3] = [
     },
 ];
 
-// All ranges lie in 198.18.0.0/15, which is reserved for tests: nothing real is shadowed.
-
-/// The control plane's address in the nodes' network.
-pub(super) const CONTROL_PLANE: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
-/// The range of Services.
-pub(super) const SERVICES: &str = "198.18.64.0/18";
-/// The first Service address, which Kubernetes gives to its own API.
-pub(super) const API_SERVICE: Ipv4Addr = Ipv4Addr::new(198, 18, 64, 1);
-/// The name server's Service address.
-pub(super) const DNS_SERVICE: Ipv4Addr = Ipv4Addr::new(198, 18, 64, 10);
-/// The range of pods; each node has a part of it.
-pub(super) const PODS: &str = "198.19.0.0/16";
 pub(super) const API_PORT: u16 = 6443;
 
 /// One machine of the cluster, played by a network namespace and a control group.
@@ -67,17 +57,7 @@ impl Node {
             })
     }
 
-    /// Its address in the nodes' network.
-    pub(super) fn address(self) -> Ipv4Addr {
-        Ipv4Addr::new(198, 18, 0, 10 + self.index)
-    }
-
-    /// The range of its pods.
-    pub(super) fn pods(self) -> String {
-        format!("198.19.{}.0/24", self.index)
-    }
-
-    /// Its address in the range of its pods. Pods see it as the source of masqueraded packets.
+    /// Its IPv4 address in the range of its pods. Pods see it as the source of masqueraded packets.
     pub(super) fn gateway(self) -> Ipv4Addr {
         Ipv4Addr::new(198, 19, self.index, 1)
     }
@@ -97,6 +77,7 @@ impl Node {
 #[derive(Clone, Debug)]
 pub(super) struct Layout {
     name: String,
+    family: IpFamily,
 }
 
 impl Layout {
@@ -111,7 +92,17 @@ impl Layout {
         );
         Ok(Self {
             name: name.to_owned(),
+            family: IpFamily::default(),
         })
+    }
+
+    /// Only the start of a cluster, and the processes inside it, need the family.
+    pub(super) fn with_family(self, family: IpFamily) -> Self {
+        Self { family, ..self }
+    }
+
+    pub(super) fn family(&self) -> IpFamily {
+        self.family
     }
 
     pub(super) fn name(&self) -> &str {

@@ -19,8 +19,9 @@ use rustix::process::WaitOptions;
 
 use super::cgroups::{CLUSTER_WEIGHT, CONTROL_PLANE_WEIGHT, Hierarchies};
 use super::control::{self, NodeAction, PolicyEnforcement};
+use super::ip_family::IpFamily;
 use super::kubernetes_node::{self, Host};
-use super::locations::{API_PORT, DNS_SERVICE, Layout, NODES, Node, fill};
+use super::locations::{API_PORT, Layout, NODES, Node, fill};
 use super::programs::{KubernetesRelease, Programs};
 use super::supervisor::Supervisor;
 use super::{control_plane, policies, system_images};
@@ -103,7 +104,7 @@ fn start(layout: &Layout, release: KubernetesRelease) -> Result<()> {
         supervisor: Supervisor::new(&layout.logs())?,
         programs,
     };
-    kubernetes_node::create_network()?;
+    kubernetes_node::create_network(layout.family())?;
     control_plane::write_credentials(layout, port)?;
     // For an empty file, containerd would copy the machine's own, which may be a link into the hidden `/run`.
     let nobody = "nameserver 127.0.0.1\n";
@@ -138,7 +139,7 @@ fn start(layout: &Layout, release: KubernetesRelease) -> Result<()> {
     for node in NODES {
         host.join(node)?;
     }
-    kubernetes_node::route_services(NODES[0])?;
+    kubernetes_node::route_services(layout.family(), NODES[0])?;
     create_addons(&host)?;
     wait_until("three nodes to be Ready", &host, || nodes_ready(&host))?;
     report(layout, "stage", "cluster DNS")?;
@@ -181,6 +182,10 @@ impl Running {
         ensure!(
             !on || nodes.values().all(|power| *power != Power::Cut),
             "an enforcer needs the API server to start: join all nodes first"
+        );
+        ensure!(
+            !on || self.host.layout.family() == IpFamily::V4,
+            "only a cluster with IPv4 enforces policies"
         );
         self.enforces_policies.store(on, Ordering::Relaxed);
         let mut powered = NODES
@@ -243,7 +248,7 @@ impl Running {
             .into_iter()
             .find(|node| nodes.get(node.name) == Some(&Power::On));
         match connected {
-            Some(node) => kubernetes_node::route_services(node),
+            Some(node) => kubernetes_node::route_services(self.host.layout.family(), node),
             None => Ok(()),
         }
     }
@@ -416,7 +421,7 @@ fn create_addons(host: &Host) -> Result<()> {
         ADDONS,
         &[
             ("coredns", system_images::COREDNS),
-            ("dns", &DNS_SERVICE.to_string()),
+            ("dns", &host.layout.family().dns_service().to_string()),
         ],
     )?;
     let path = host.layout.state().join("addons.yaml");

@@ -18,7 +18,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 
 use super::control_plane::VOLUMES;
-use super::locations::{API_PORT, CONTROL_PLANE, Layout, Node};
+use super::locations::{API_PORT, Layout, Node};
 use crate::filesystem;
 
 /// The provisioner that a `StorageClass` names to have its volumes made here.
@@ -212,7 +212,7 @@ impl Api {
             .arg(file(&format!("{VOLUMES}.crt")))
             .arg("--key")
             .arg(file(&format!("{VOLUMES}.key")))
-            .arg(format!("https://{CONTROL_PLANE}:{API_PORT}{path}"));
+            .arg(format!("https://127.0.0.1:{API_PORT}{path}"));
         curl
     }
 

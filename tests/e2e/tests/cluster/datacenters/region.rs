@@ -6,15 +6,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use dynomite_e2e::cluster::variable;
+use dynomite_e2e::cluster::{endpoint, variable};
 use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, wait_for};
 use serde_json::{Value, json};
 
 use crate::plugin::programs::Plugin;
 
 pub const LIMIT: Duration = Duration::from_mins(3);
-/// The address of programs that run in the cluster's network.
-const RELAY_HOST: &str = "198.18.0.1";
 const COUNTERS: &str = "local all = {} for _, key in ipairs(redis.call('KEYS', 'count:*')) do all[key] = tonumber(redis.call('GET', key)) end return cjson.encode(all)";
 
 pub fn tokens() -> usize {
@@ -59,7 +57,10 @@ impl<'a> Region<'a> {
         port: u16,
         size: usize,
     ) -> Result<Self> {
-        let address = format!("{RELAY_HOST}:{port}");
+        // Programs that run in the cluster's network have the API server's address.
+        let slice = cluster.json(&["get", "endpointslice", "kubernetes", "-n", "default"])?;
+        let host = slice["endpoints"][0]["addresses"][0].as_str();
+        let address = endpoint(host.context("an address")?, port);
         let manifest = json!({
             "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteCluster",
             "metadata": {"name": "ring"},
@@ -229,5 +230,5 @@ fn service(namespace: &Namespace, name: &str, port: u16) -> Result<String> {
     let address = service["spec"]["clusterIP"]
         .as_str()
         .context("an address")?;
-    Ok(format!("{address}:{port}"))
+    Ok(endpoint(address, port))
 }
