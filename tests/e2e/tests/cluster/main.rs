@@ -25,6 +25,7 @@ mod order;
 mod planned_steps;
 mod platforms;
 mod plugin;
+mod production;
 mod quorum;
 mod recovery;
 mod rescale;

@@ -1,0 +1,34 @@
+# A ring with every point of docs/guides/production.md. Put in your zones,
+# amounts and bucket, and create the Secret s3-keys first.
+apiVersion: dynomite.io/v1alpha1
+kind: DynomiteCluster
+metadata:
+  name: shop
+spec:
+  datacenter: dc1
+  nodesPerRack: 1
+  racks:
+    - {name: dc1-a, zone: zone-a}
+    - {name: dc1-b, zone: zone-b}
+    - {name: dc1-c, zone: zone-c}
+  consistency:
+    read: DC_QUORUM
+    write: DC_QUORUM
+  access: {}
+  tls: {}
+  store:
+    image: docker.io/valkey/valkey:8.1
+    resources:
+      requests: {cpu: "1", memory: 4Gi}
+      limits: {memory: 4Gi}
+  storage:
+    size: 20Gi
+  backup:
+    stores:
+      - name: s3
+        credentialsSecret: s3-keys
+        s3: {bucket: my-backups, region: eu-central-1}
+    schedules:
+      - {name: nightly, cron: "30 2 * * *"}
+    retention: {count: 7, age: 30d}
+    verify: {interval: 7d}
