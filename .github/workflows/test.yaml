@@ -61,6 +61,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - run: docker build --platform linux/arm64 .
       - run: docker build --tag dynomite-operator .
       - run: |
           for program in dynomite dynomite-operator dynomite-sidecar; do

@@ -1,5 +1,6 @@
 //! A ring archives its writes through faults, and goes back to chosen times.
 
+mod arm64;
 mod idle_ring;
 mod modules;
 mod writer;

@@ -39,6 +39,8 @@ pub(crate) enum Part {
     Package,
     /// `cargo install --git` of the last commit, and the guides without Kubernetes with its programs.
     Install,
+    /// The image's programs, cross-compiled for arm64 and emulated: the local demo, and a ring with x86-64.
+    Arm64,
 }
 
 /// The arguments of `cargo xtask test`.
@@ -174,6 +176,7 @@ impl Arguments {
 
     fn of_shard(mut self, jobs: &[Job]) -> Self {
         let shard = jobs[0].shard;
+        self.cluster.ipv6 |= shard.is_ipv6;
         if shard.is_release {
             self.optimised = true;
             let release = &mut self.cluster.kubernetes;

@@ -17,6 +17,8 @@ pub(super) struct Shard {
     pub(super) number: Option<u8>,
     /// Whether it takes the image of a release and the newest Kubernetes.
     pub(super) is_release: bool,
+    /// Whether its cluster has IPv6 only.
+    pub(super) is_ipv6: bool,
     /// The commit from which it upgrades rings.
     pub(super) from: Option<&'static str>,
 }
@@ -75,16 +77,16 @@ fn parse_line(line: &'static str, shard: &mut Shard, jobs: &mut Vec<Job>) -> Res
     match (&words[..], jobs.last_mut()) {
         ([], _) => {}
         (["shard", number, options @ ..], _) => {
-            let (is_release, from) = match options {
-                [] => (false, None),
-                ["release"] => (true, None),
-                ["from", commit] => (false, Some(*commit)),
-                _ => bail!("only `release` or `from COMMIT` may follow a shard's number"),
+            let from = match options {
+                [] | ["release" | "ipv6"] => None,
+                ["from", commit] => Some(*commit),
+                _ => bail!("only `release`, `ipv6` or `from COMMIT` may follow a shard's number"),
             };
             let number = Some(number.parse()?);
             *shard = Shard {
                 number,
-                is_release,
+                is_release: options == ["release"],
+                is_ipv6: options == ["ipv6"],
                 from,
             };
         }
@@ -162,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shard_takes_40_minutes_at_most_and_all_take_five_hours() {
+    fn a_shard_takes_40_minutes_at_most_and_all_take_about_five_hours() {
         let mut minutes = BTreeMap::<_, u32>::new();
         for job in all().unwrap().iter().filter(|it| it.shard.number.is_some()) {
             *minutes.entry(job.shard.number.unwrap()).or_default() += job.minutes;
@@ -172,7 +174,7 @@ mod tests {
             }
         }
         assert!(minutes.values().all(|it| *it <= 40), "{minutes:?}");
-        assert!(minutes.values().sum::<u32>() <= 300, "{minutes:?}");
+        assert!(minutes.values().sum::<u32>() <= 310, "{minutes:?}");
         let workflow =
             filesystem::read_text(&workspace::root().join(".github/workflows/long.yaml"));
         let list = format!("shard: {:?}", minutes.keys().collect::<Vec<_>>());

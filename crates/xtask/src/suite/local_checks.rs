@@ -13,7 +13,7 @@ use workshop::prebuilt::KUBECTL;
 use super::environment::promtool;
 use super::test_programs::{self, Level, Program};
 use super::urgency::Urgency;
-use super::{Part, Run, chart, checkov, deny, distribution, guides, luacheck, workflows};
+use super::{Part, Run, arm64, chart, checkov, deny, distribution, guides, luacheck, workflows};
 use crate::stage::Stage;
 use crate::{
     book, cluster, demo, downloads, process, release, simulate, storage_services, tidy, workspace,
@@ -33,6 +33,8 @@ const WITH_OWN_STORES: [&str; 5] = [
     "::a_ring_without_keys_",
 ];
 const STORES: &str = "DYNOMITE_STORES";
+/// The end of the names of tests that need the programs for arm64.
+const WITH_ARM64: &str = "_with_arm64";
 /// Names Netflix's engine, of which there is no package to fetch.
 const NETFLIX: &str = "DYNOMITE_C";
 
@@ -53,6 +55,8 @@ impl Run<'_> {
                 downloads::python_packages("pymemcache", include_str!("pymemcache.txt"), stage)
             })?;
             tools.push(("DYNOMITE_PYMEMCACHE", packages));
+            let xfs = workshop::tools::need("mkfs.xfs", "xfsprogs", "makes a volume with XFS");
+            stages.run("xfsprogs", |stage| workshop::tools::ensure(&[xfs], stage))?;
         }
         // The caller's own programs come first, as for a new release of a store.
         let tools = tools.into_iter().filter(|it| env::var_os(it.0).is_none());
@@ -124,6 +128,7 @@ impl Run<'_> {
             ("_in_long_runs", arguments.long, "`--long`"),
             ("_as_root", is_root, "root"),
             ("_with_netflix", netflix, NETFLIX),
+            (WITH_ARM64, false, "`cargo xtask test arm64`"),
             ("_in_benchmarks", false, "`cargo xtask bench`"),
         ] {
             let count = tests
@@ -253,6 +258,31 @@ impl Run<'_> {
         {
             self.plain_guides(&programs);
         }
+        if self.wants(Part::Arm64) {
+            self.arm64();
+        }
+    }
+
+    fn arm64(&mut self) -> Option<()> {
+        let programs = self.stage("build for arm64", arm64::build)?;
+        let begun = Instant::now();
+        let shown = demo::local_ring::rehearse(&programs, &mut self.stages);
+        self.count("the local demo on arm64", begun, shown);
+
+        let store = workshop::stores::plain(&mut self.stages);
+        let store = self.note("store", store)?.server;
+        self.build_test_programs(&["--test=launch", "--test=server"])?;
+        self.inputs.tools = vec![(arm64::VARIABLE, programs.into())];
+        for program in self.programs_of(Level::Io) {
+            let tests = program.tests.iter().filter(|it| it.ends_with(WITH_ARM64));
+            self.unit_tests(
+                &program.name,
+                &program,
+                &tests.collect::<Vec<_>>(),
+                Some(&store),
+            );
+        }
+        Some(())
     }
 
     /// Runs the tests against third-party object storage.

@@ -10,6 +10,7 @@
 //! - `tally`, `times`, `failure_report`: the results
 
 mod arguments;
+mod arm64;
 mod chart;
 mod checkov;
 mod cluster_jobs;

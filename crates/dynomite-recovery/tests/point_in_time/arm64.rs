@@ -1,0 +1,73 @@
+//! Nodes on arm64 and on this machine's processor share a ring, its backups and its archive.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use dynomite_rig::{Archive, Dir, NodeProcess, Programs, Scratch, SidecarRing, stores};
+use jiff::Timestamp;
+
+use super::MILLISECOND;
+
+/// The node on arm64. It takes the backups while it follows.
+const ARM: usize = 2;
+
+/// A node's processes start in its directory, which has its name.
+fn by_rack(native: &Path, arm64: &Path, dir: &Path) -> std::path::PathBuf {
+    let name = native.file_name().unwrap();
+    let (script, emulated) = (dir.join(name), arm64.join(name));
+    let text = format!(
+        "#!/bin/sh\ncase $PWD in */dc1-c-0) exec '{}' \"$@\" ;; esac\nexec '{}' \"$@\"\n",
+        emulated.display(),
+        native.display()
+    );
+    fs::write(&script, text).unwrap();
+    fs::set_permissions(&script, Permissions::from_mode(0o700)).unwrap();
+    script
+}
+
+#[test]
+fn a_ring_and_its_backups_are_shared_with_arm64() {
+    let Some(arm64) = test_tier::path_in("DYNOMITE_ARM64") else {
+        return;
+    };
+    let Some(native) = stores::first().and_then(|it| SidecarRing::programs(crate::SIDECAR, it))
+    else {
+        return;
+    };
+    let scripts = Dir::fresh();
+    let mixed = Programs {
+        sidecar: by_rack(&native.sidecar, &arm64, &scripts),
+        engine: by_rack(&native.engine, &arm64, &scripts),
+        ..native.clone()
+    };
+    let mut ring = SidecarRing::start(mixed, 1, |it| it.log.yields = it.node.rack == "dc1-c");
+    let engine = ring.pid(ARM, NodeProcess::Engine).as_raw_nonzero();
+    assert!(
+        fs::read_link(format!("/proc/{engine}/exe"))
+            .unwrap()
+            .ends_with("qemu-aarch64")
+    );
+    let archive = Archive::start(&mut ring, 1);
+    ring.client(ARM)
+        .expect("RPUSH list a b; INCRBYFLOAT n 0.5", ":2; \"0.5\"");
+    ring.wait_until("arm64 follows", |it| it.leads(0) || it.leads(1));
+    let (bases, _) = archive.back_up(&mut ring);
+
+    // The node on arm64 now leads, and writes the archive.
+    for node in ring.nodes() {
+        ring.change(node, |it| it.log.yields = node != ARM);
+    }
+    ring.wait_until("arm64 leads", |it| it.leads(ARM));
+    ring.client(0).expect("RPUSH list c", ":3");
+    let time = Timestamp::now();
+    ring.wait_until("the clock moves", |_| Timestamp::now() > time + MILLISECOND);
+    ring.client(1).expect("DEL list n", ":2");
+    Archive::wait_for(&mut ring, Timestamp::now());
+
+    let part = archive.derive(&ring, &Scratch::start(&native), &bases[0], time);
+    archive.restore(&mut ring, &[part]);
+    for node in ring.nodes() {
+        ring.store(node).expect("LLEN list; GET n", ":3; \"0.5\"");
+    }
+}
