@@ -1,5 +1,5 @@
-# A ring with every point of docs/guides/production.md. Put in your zones,
-# amounts and bucket, and create the Secret s3-keys first.
+# The ring of docs/guides/production.md. Put in your zones, amounts and bucket.
+# First create the Secret s3-keys, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
 apiVersion: dynomite.io/v1alpha1
 kind: DynomiteCluster
 metadata:
@@ -21,7 +21,11 @@ spec:
     resources:
       requests: {cpu: "1", memory: 4Gi}
       limits: {memory: 4Gi}
+  dynomite:
+    resources:
+      requests: {cpu: "1"}
   storage:
+    # className: a StorageClass with allowVolumeExpansion
     size: 20Gi
   backup:
     stores:

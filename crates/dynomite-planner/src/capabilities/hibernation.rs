@@ -99,7 +99,10 @@ pub(crate) fn delays_template(pass: &Pass<'_>, rack: &str, wanted: &StatefulSet)
     if !is_edited || nodes().any(crashes) || pass.cluster.skips_checks() {
         return None;
     }
-    let node = nodes().find(|node| !node.proven() && !node.waits_for_gate())?;
+    // The nodes of a larger rack get their pods only together with the template.
+    let pods = usize::try_from(set.spec.as_ref()?.replicas?).ok()?;
+    let node =
+        nodes().find(|node| node.ordinal < pods && !node.proven() && !node.waits_for_gate())?;
     let message = format!(
         "rack {rack} gets the changed pods when node {} has started. If it cannot start without the change: {}",
         node.name,
@@ -358,6 +361,29 @@ mod tests {
             .insert(ANNOTATION_SKIP_CHECKS.to_owned(), generation);
         fail_to_copy(&mut world, &[]);
         assert_eq!(edited_pods(&world), 3);
+    }
+
+    #[test]
+    fn an_edit_does_not_wait_for_nodes_that_only_the_edit_brings() {
+        let mut world = FakeCluster::settled(3, 2);
+        let mut set = world.observed.stateful_sets["ring-a"].clone();
+        set.annotations_mut()
+            .insert(ANNOTATION_STOPPED.to_owned(), WAKING.to_owned());
+        world.edit(|spec| spec.pod.termination_grace_period_seconds += 1);
+        let mut edited = world.clone();
+        edited.settle();
+        let wanted = &edited.observed.stateful_sets["ring-a"];
+        world.observed.pods.remove("ring-a-1");
+        world.observed.reports.remove("ring-a-1");
+        for (replicas, waits) in [(2, true), (1, false)] {
+            set.spec.as_mut().expect("a spec").replicas = Some(replicas);
+            world
+                .observed
+                .stateful_sets
+                .insert("ring-a".to_owned(), set.clone());
+            let delay = world.in_pass(|pass| delays_template(pass, "a", wanted));
+            assert_eq!(delay.is_some(), waits, "{replicas} pods");
+        }
     }
 
     #[test]

@@ -171,7 +171,7 @@ impl FakeCluster {
             let waits = serde_json::json!([{"name": container.name, "ready": false, "restartCount": 3,
                 "state": {"waiting": {"reason": "CrashLoopBackOff"}}}]);
             status.container_statuses = serde_json::from_value(waits).expect("statuses");
-            let own = crate::objects::OWN_CONTAINERS
+            let own = crate::spec::pod_names::OWN_CONTAINERS
                 .map(|name| serde_json::json!({"name": name, "ready": ready}));
             status.init_container_statuses = serde_json::from_value(own.into()).expect("statuses");
         }

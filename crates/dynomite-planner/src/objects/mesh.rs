@@ -114,6 +114,9 @@ pub(crate) fn explain(ring: &Ring<'_>, node: &Node<'_>, error: &str) -> String {
     if let Some(cause) = &node.silence {
         return cause.message.clone();
     }
+    if let Some(cause) = node.why_sidecar_waits() {
+        return cause;
+    }
     if let Some(advice) = ambient_advice(node) {
         return format!("{error}. {advice}");
     }

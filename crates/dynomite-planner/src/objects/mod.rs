@@ -30,7 +30,6 @@ pub(crate) use image_check_pod::{image_check, module_trials};
 pub(crate) use images::Images;
 pub(crate) use metadata::{owned, selector};
 pub(crate) use pod::resizable;
-pub(crate) use pod::{BACKUPS, IDENTITY, OWN_CONTAINERS, RUN, TLS};
 pub(crate) use scratch_pod::scratch;
 pub use services::knows_same_zone;
 pub(crate) use services::{services, single_stack_notice};

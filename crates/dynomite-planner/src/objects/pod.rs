@@ -29,7 +29,7 @@ use super::placement::{affinity, node_selector, tolerations};
 use super::{Images, Pairs};
 use crate::helpers::digest;
 use crate::observed::store_kind;
-use crate::ring::backup_store::DIR_BACKUPS;
+use crate::spec::pod_names::{BACKUPS, DIR_BACKUPS, IDENTITY, OWN_CONTAINERS, RUN, TLS};
 use crate::spec::{CLAIM, Cluster, DeclaredRack, settings};
 
 /// The user and group of our image, and the default for all containers.
@@ -46,14 +46,6 @@ const STARTUP_FAILURES: i32 = 1_000_000;
 /// The default for each container. On a busy machine, requests are the shares of the processors. A
 /// copy passes through the sidecar, so the sidecar needs the same share as the store.
 const CPU_REQUEST: &str = "50m";
-
-pub(crate) const OWN_CONTAINERS: [&str; 3] = ["sidecar", "store", "dynomite"];
-
-pub(crate) const RUN: &str = "run";
-pub(crate) const TLS: &str = "tls";
-pub(crate) const IDENTITY: &str = "identity";
-/// The prefix of the volume names of local backup stores.
-pub(crate) const BACKUPS: &str = "backups-";
 
 pub(crate) fn template(
     cluster: &Cluster,

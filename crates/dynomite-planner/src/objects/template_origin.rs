@@ -20,6 +20,7 @@ use super::{Images, pod};
 use crate::helpers::digest;
 use crate::observed::pod_status::module_files;
 use crate::observed::{Observed, owned_by};
+use crate::spec::pod_names::{BACKUPS, IDENTITY};
 use crate::spec::{Cluster, DeclaredRack, Defaults, PodExtension, settings};
 
 /// Digests of a template and of its inputs.
@@ -180,7 +181,7 @@ fn for_backups(template: &PodTemplateSpec) -> (Option<&str>, Vec<&Volume>) {
     let account = spec.and_then(|spec| spec.service_account_name.as_deref());
     let volumes = spec.and_then(|spec| spec.volumes.as_ref());
     let is_for_backups =
-        |volume: &&Volume| volume.name == pod::IDENTITY || volume.name.starts_with(pod::BACKUPS);
+        |volume: &&Volume| volume.name == IDENTITY || volume.name.starts_with(BACKUPS);
     (
         account,
         volumes

@@ -71,7 +71,8 @@ pub(crate) const DOCUMENT_REFUSED: &str = "DocumentRefused";
 pub(crate) const EFFECT_REJECTED: &str = "EffectRejected";
 /// An engine counts racks without data for its quorums, so writes may fail.
 pub(crate) const EMPTY_RACKS_COUNT: &str = "EmptyRacksCount";
-/// A field of the spec is invalid, and the ring runs without it.
+/// A field of the spec is invalid, and the ring runs without it. A wrong entry of `spec.pod` holds
+/// back all changes of the pods.
 pub(crate) const FIELD_LEFT_OUT: &str = "FieldLeftOut";
 /// The store's image names no minor version, so a new pod may get another release than its
 /// replicas.

@@ -5,7 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::ContainerStatus;
 
 use super::Node;
-use crate::objects::OWN_CONTAINERS;
+use crate::spec::pod_names::OWN_CONTAINERS;
 
 /// A container in a crash loop is ready for moments. After a restart it must run this long.
 const STEADY_AFTER: SignedDuration = SignedDuration::from_mins(1);
@@ -27,6 +27,23 @@ impl Node<'_> {
         let works = !self.terminating() && self.proven() && self.heard().is_some_and(|it| it.ready);
         let unready = self.added_containers().find(|it| !it.ready)?;
         (works && !self.pod_ready()).then_some(&unready.name)
+    }
+
+    /// Why the sidecar has not started, if another container or its own settings are the cause.
+    pub(crate) fn why_sidecar_waits(&self) -> Option<String> {
+        let sidecar = self.containers().find(|it| it.name == "sidecar")?;
+        sidecar.state.as_ref()?.waiting.as_ref()?;
+        let runs = |it: &&ContainerStatus| {
+            !it.ready && it.state.as_ref().is_some_and(|it| it.running.is_some())
+        };
+        let awaited = self.added_containers().find(runs).map(|it| format!(
+            "the sidecar waits for init container {}: see its log. If it is meant to keep running, give it restartPolicy: Always",
+            it.name
+        ));
+        self.blocker
+            .as_ref()
+            .map(|it| it.message.clone())
+            .or(awaited)
     }
 
     /// Whether the pod would be ready without its added containers. It is known without a report.

@@ -13,9 +13,7 @@ use super::{Node, Ring};
 use crate::observed::{Observed, Seen};
 use crate::reason;
 use crate::spec::Cluster;
-
-/// Where pods see the volumes of local stores.
-pub const DIR_BACKUPS: &str = "/backups";
+use crate::spec::pod_names::DIR_BACKUPS;
 
 pub(crate) fn named_or_first(
     cluster: &Cluster,

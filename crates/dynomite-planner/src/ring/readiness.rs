@@ -59,6 +59,9 @@ impl Node<'_> {
         if self.terminating() {
             return POD_TERMINATES.to_owned();
         }
+        if let Some(cause) = self.why_sidecar_waits() {
+            return cause;
+        }
         if self.awaits_donor_since().is_some() {
             return "it waits for a replica that it can copy".to_owned();
         }

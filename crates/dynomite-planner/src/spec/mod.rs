@@ -8,6 +8,7 @@ pub(crate) mod cron;
 pub(crate) mod datacenters;
 mod object_names;
 mod pod_extension;
+pub(crate) mod pod_names;
 pub(crate) mod settings;
 mod source_names;
 

@@ -17,8 +17,7 @@ use serde::de::DeserializeOwned;
 
 use super::CLAIM;
 use super::cluster::{Violation, push};
-use crate::objects::{BACKUPS, IDENTITY, OWN_CONTAINERS, RUN, TLS};
-use crate::ring::backup_store::DIR_BACKUPS;
+use super::pod_names::{BACKUPS, DIR_BACKUPS, IDENTITY, OWN_CONTAINERS, RUN, TLS};
 
 const PORTS: [u16; 7] = [
     PORT_CLIENT,
@@ -62,7 +61,20 @@ impl PodExtension {
             "rest",
             "sidecar",
         ];
-        let container = |it: &Container| clash_of_container(it, &ports);
+        let allows_root = pod
+            .security_context
+            .as_ref()
+            .is_some_and(|it| it.0["runAsNonRoot"] == false);
+        let pod_user = |it: &PodSecurityContext| root(it.run_as_user, allows_root);
+        let container_user = |it: &SecurityContext| {
+            root(
+                it.run_as_user,
+                it.run_as_non_root.map_or(allows_root, |it| !it),
+            )
+        };
+        let container = |it: &Container| {
+            clash_of_container(it, &ports).or_else(|| container_user(it.security_context.as_ref()?))
+        };
         let volume = |it: &Volume| clash_of_volume(it, ring);
         let (of_pod, of_containers) = (&pod.security_context, &pod.container_security_context);
         Self {
@@ -71,11 +83,11 @@ impl PodExtension {
             volumes: read_all("volumes", &pod.volumes, volume, found),
             mounts: read_all("volumeMounts", &pod.volume_mounts, clash_of_mount, found),
             variables: read_all("env", &pod.env, clash_of_variable, found),
-            pod_security: read("securityContext", of_pod.as_ref(), |_| None, found),
+            pod_security: read("securityContext", of_pod.as_ref(), pod_user, found),
             container_security: read(
                 "containerSecurityContext",
                 of_containers.as_ref(),
-                |_| None,
+                container_user,
                 found,
             ),
             lacks_entries: found.len() > before,
@@ -172,6 +184,13 @@ fn read<T: DeserializeOwned>(
     };
     push(found, format!("spec.pod.{field}"), message);
     None
+}
+
+/// The dry run accepts this, and only the kubelet would refuse it.
+fn root(user: Option<i64>, is_allowed: bool) -> Option<String> {
+    (user == Some(0) && !is_allowed).then(|| {
+        "has runAsUser 0, which is root: choose another user, or add runAsNonRoot: false".to_owned()
+    })
 }
 
 fn is_own_volume(name: &str) -> bool {

@@ -66,6 +66,11 @@ impl<'a> StatusInput<'a> {
                 "needs a copy"
             } else if self.runs(node) || self.serves_token(node) == Some(true) {
                 return None;
+            } else if let Some(name) = node.kept_out_by() {
+                return Some(format!(
+                    "node {} is in no Service, because its container {name} is not ready",
+                    node.name
+                ));
             } else if node.may_serve() {
                 "does not answer the operator"
             } else {

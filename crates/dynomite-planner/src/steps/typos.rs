@@ -47,7 +47,12 @@ const SHOWN: usize = 80;
 /// A notice for each typo in the resource and on the pods of its ring.
 pub(super) fn notices(cluster: &Cluster, ring: &Ring<'_>) -> Vec<Notice> {
     let left_out = cluster.left_out.iter().map(|Violation { field, message }| {
-        format!("{field}: {message}. The ring runs without this field until you correct it")
+        if field.starts_with("spec.pod.") {
+            let text = format!("{field}: {message}. Until then, other changes of the pods and of the ring's size wait too");
+            return Notice::asks_person(reason::FIELD_LEFT_OUT, text);
+        }
+        let text = format!("{field}: {message}. The ring runs without this field until you correct it");
+        Notice::waits(reason::FIELD_LEFT_OUT, text)
     });
     let is_consent = |key: &str| key == ANNOTATION_ACCEPT_LOSS && cluster.spec.home.is_some();
     let keys = cluster
@@ -62,7 +67,6 @@ pub(super) fn notices(cluster: &Cluster, ring: &Ring<'_>) -> Vec<Notice> {
         .chain(store_kind::refused_annotations(cluster))
         .chain(ring.nodes.iter().flat_map(|node| on_pod(cluster, node)));
     left_out
-        .map(|message| Notice::waits(reason::FIELD_LEFT_OUT, message))
         .chain(annotations.map(|message| Notice::informs(reason::ANNOTATION_IGNORED, message)))
         .chain(
             tiny_amounts(cluster).map(|message| Notice::informs(reason::AMOUNT_TOO_SMALL, message)),

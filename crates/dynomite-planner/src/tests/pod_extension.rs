@@ -177,6 +177,11 @@ fn a_wrong_entry_is_refused_with_its_reason_and_changes_no_pod() {
             json!({"name": "v", "mountPath": "/etc"}),
             "directory /etc/dynomite/tls",
         ),
+        (
+            "initContainers",
+            json!({"name": "c", "securityContext": {"runAsUser": 0}}),
+            "which is root",
+        ),
         ("env", json!({"name": "POD_IP"}), "sets POD_IP"),
         (
             "env",
@@ -248,6 +253,11 @@ fn a_container_that_crashes_in_all_pods_costs_no_replica_and_can_be_corrected() 
     go_on(&mut world);
     assert_eq!(world.uids(), before);
     assert!(world.lives[POD].proof.is_some());
+    let status = json!(world.resource.status).to_string();
+    assert!(
+        status.contains("in no Service, because its container shipper"),
+        "{status}"
+    );
 
     // An operator that has just started has heard no node yet.
     extend(&mut world, extension("shipper:2"));
@@ -264,4 +274,20 @@ fn a_container_that_crashes_in_all_pods_costs_no_replica_and_can_be_corrected() 
         assert!(without_proof.count() <= 1, "one node leaves at a time");
     }
     assert_eq!((replaced(&world, &before), world.wiped), (6, wiped));
+}
+
+#[test]
+fn an_init_container_that_does_not_end_is_named() {
+    let mut world = FakeCluster::settled(3, 1);
+    world.mute.push(POD.to_owned());
+    world.tick();
+    pod(&mut world)
+        .status
+        .as_mut()
+        .expect("a status")
+        .init_container_statuses = typed(json!([
+        {"name": "fetch", "ready": false, "state": {"running": {}}},
+        {"name": "sidecar", "ready": false, "state": {"waiting": {"reason": "PodInitializing"}}},
+    ]));
+    assert!(message(&world, "NodeUnknown").contains("waits for init container fetch"));
 }

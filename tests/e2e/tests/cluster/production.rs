@@ -17,6 +17,7 @@ fn manifest() -> Result<String> {
     let mut ring: Value = serde_yaml::from_str(&fs::read_to_string(path)?)?;
     let spec = &mut ring["spec"];
     spec["store"]["resources"] = json!({"limits": {"memory": "256Mi"}});
+    spec["dynomite"]["resources"] = json!({});
     spec["storage"]["size"] = json!("2Gi");
     let store = &mut spec["backup"]["stores"][0];
     store["credentialsSecret"] = json!(SECRET);

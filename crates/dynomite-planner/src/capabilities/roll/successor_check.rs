@@ -78,9 +78,8 @@ pub(crate) fn accepts_template(
     let Some(existing) = existing.filter(|set| objects::changes_template(set, wanted)) else {
         return true;
     };
+    // The notice about the entry explains the wait.
     if pass.cluster.extension.lacks_entries() {
-        let message = "the pods keep their template until every entry of spec.pod is accepted";
-        step.wait_once(Notice::waits(reason::CHECKING_CHANGE, message).into());
         return false;
     }
     // These racks have nothing to lose: they hold no data, or the old template makes no pod either.
