@@ -1,6 +1,6 @@
 # The image of operator, sidecar and engine. Without Docker, `cargo xtask images ours` builds it.
 # The compiler runs on the builder's processor and cross-compiles, because it often crashes under emulation.
-FROM --platform=$BUILDPLATFORM docker.io/library/rust:1.95.0-bookworm AS build
+FROM --platform=$BUILDPLATFORM docker.io/library/rust:1.100.1-bookworm AS build
 ARG TARGETARCH
 RUN [ "$TARGETARCH" = "$(dpkg --print-architecture)" ] \
  || { apt-get update && apt-get install -y --no-install-recommends "crossbuild-essential-$TARGETARCH"; }

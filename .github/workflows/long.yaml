@@ -32,6 +32,10 @@ jobs:
           key: ${{ matrix.shard }}
           cache-directories: ~/.cache/dynomite-operator
           cache-on-failure: true
+      - name: Choose a C compiler that knows C23
+        run: sudo update-alternatives --install /usr/bin/cc cc /usr/bin/gcc-14 100
+      - name: Choose Java 25
+        run: sudo update-java-alternatives --set temurin-25-jdk-amd64
       # The embedded cluster needs root.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask test --long --shard "$SHARD"
         env:

@@ -16,7 +16,7 @@ defaults:
 
 env:
   # Another compiler gives other bytes. The container of the job `build` has the same version.
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
 
 jobs:
   test:
@@ -31,6 +31,8 @@ jobs:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - run: cargo xtask release check --tag "$GITHUB_REF_NAME"
+      - name: Choose a C compiler that knows C23
+        run: sudo update-alternatives --install /usr/bin/cc cc /usr/bin/gcc-14 100
       # The embedded cluster needs root.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run --optimised
 
@@ -52,7 +54,7 @@ jobs:
             runner: ubuntu-24.04-arm
     runs-on: ${{ matrix.runner }}
     # The binaries contain the builder's C library, so both architectures build on the same Debian.
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     timeout-minutes: 120
     permissions:
       contents: read

@@ -27,6 +27,8 @@ jobs:
         with:
           cache-directories: ~/.cache/dynomite-operator
           cache-on-failure: true
+      - name: Choose a C compiler that knows C23
+        run: sudo update-alternatives --install /usr/bin/cc cc /usr/bin/gcc-14 100
       # The embedded cluster needs root.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
       - name: Let the cache read what root has built

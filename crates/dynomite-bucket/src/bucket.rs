@@ -100,7 +100,7 @@ impl Bucket {
             }
         };
         // A provider that is installed already stays.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = dynomite_tls::provider().install_default();
         let provider = place.provider.with_urls(ServiceUrl::for_requests);
         let client = client(&provider)?;
         let connector = Connector::new(place, entries, identity, patience.silence)?;

@@ -221,10 +221,7 @@ fn login_refused() -> BucketError {
 }
 
 fn root_cause(error: &HttpError) -> String {
-    causes(error)
-        .last()
-        .map(ToString::to_string)
-        .unwrap_or_default()
+    causes(error).last().map_or_default(ToString::to_string)
 }
 
 /// Why a request got no answer. The HTTP library keeps its error types private, so the text decides.

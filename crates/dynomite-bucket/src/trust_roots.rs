@@ -24,7 +24,7 @@ pub(crate) fn config(bundle: &str) -> Result<ClientConfig, BucketError> {
     for certificate in &given {
         roots.add(certificate.clone()).map_err(invalid)?;
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(dynomite_tls::provider());
     let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
     let chains = chains.build().map_err(invalid)?;
     Ok(ClientConfig::builder_with_provider(provider)

@@ -118,11 +118,7 @@ pub fn reply(text: &'static [u8]) -> Bytes {
 
 /// A datacenter that follows cannot pass a request on to its home.
 pub fn no_home(home: &AbsentHome, was_sent: bool) -> Bytes {
-    let name = home
-        .name
-        .as_ref()
-        .map(|it| format!(" {it}"))
-        .unwrap_or_default();
+    let name = home.name.as_ref().map_or_default(|it| format!(" {it}"));
     let cause = if home.is_heard {
         "is too far ahead of this datacenter"
     } else if home.is_unlinked {

@@ -263,7 +263,7 @@ impl Voters {
     }
 
     /// The owners of a segment, in the order in which their racks are asked.
-    pub(crate) fn arrange(&self, owners: &[LinkId]) -> SmallVec<[LinkId; 3]> {
+    pub(crate) fn arrange(&self, owners: &[LinkId]) -> SmallVec<LinkId, 3> {
         self.order.iter().map(|&rack| owners[rack]).collect()
     }
 }

@@ -173,7 +173,7 @@ async fn read(
 
 fn random_text() -> Option<Hidden> {
     let mut bytes = [0; 32];
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = dynomite_tls::provider();
     provider.secure_random.fill(&mut bytes).ok()?;
     Some(password_of(&bytes))
 }
@@ -202,11 +202,7 @@ fn understood(kind: SourceKind, mut object: DynamicObject) -> SourceObject {
         entries,
         certificate,
         authorities,
-        spec: object
-            .data
-            .get_mut("spec")
-            .map(Value::take)
-            .unwrap_or_default(),
+        spec: object.data.get_mut("spec").map_or_default(Value::take),
     }
 }
 

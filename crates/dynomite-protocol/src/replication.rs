@@ -143,7 +143,7 @@ fn without_unknown_capabilities(request: &Request) -> Option<Request> {
     }
     let mut arguments: Vec<&[u8]> = request.args_from(0).collect();
     let mut changed = false;
-    for pair in arguments[1..].chunks_exact_mut(2) {
+    for pair in arguments[1..].as_chunks_mut::<2>().0 {
         let matches = |known: &&str| pair[1].eq_ignore_ascii_case(known.as_bytes());
         if pair[0].eq_ignore_ascii_case(b"capa") && !CAPABILITIES.iter().any(matches) {
             pair[1] = b"none";

@@ -255,7 +255,7 @@ fn entries(arguments: &Arguments) -> anyhow::Result<BTreeMap<String, String>> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{Read as _, Write as _};
+    use std::io::Read as _;
     use std::os::unix::net::UnixStream;
 
     use dynomite_rig::stores;

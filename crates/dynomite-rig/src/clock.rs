@@ -54,6 +54,7 @@ fn shifted(mut command: Command, millis: isize, dir: &Path) -> Command {
     if !library.exists() {
         fs::write(&source, LIBRARY).unwrap();
         let mut compile = Command::new("cc");
+        compile.arg("-std=gnu23");
         compile.args(["-shared", "-fPIC", &format!("-DAHEAD={millis}"), "-o"]);
         compile.arg(&library).arg(source);
         assert!(compile.status().unwrap().success());

@@ -71,6 +71,7 @@ impl Disk {
         };
         fs::write(&source, include_str!("disk.c")).unwrap();
         let mut compile = Command::new("cc");
+        compile.arg("-std=gnu23");
         compile.args(["-shared", "-fPIC", "-Wall", "-Wextra", "-Werror", "-o"]);
         assert!(compile.arg(library).arg(source).status().unwrap().success());
         programs

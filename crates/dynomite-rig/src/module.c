@@ -67,8 +67,8 @@ enum { READ = 1, WRITE = 3 };
 static const char WRONG_TYPE[] = "WRONGTYPE the key has another type";
 static void *type;
 
-static Text *load(void *file, int encoding) { return encoding ? NULL : LoadString(file); }
-static void release(Text *text) { FreeString(NULL, text); }
+static Text *load(void *file, int encoding) { return encoding ? nullptr : LoadString(file); }
+static void release(Text *text) { FreeString(nullptr, text); }
 
 static void digest(void *sum, Text *text) {
     size_t length;
@@ -77,7 +77,7 @@ static void digest(void *sum, Text *text) {
     DigestEndSequence(sum);
 }
 
-static Text *value_of(Key *key) { return key && ModuleTypeGetType(key) == type ? ModuleTypeGetValue(key) : NULL; }
+static Text *value_of(Key *key) { return key && ModuleTypeGetType(key) == type ? ModuleTypeGetValue(key) : nullptr; }
 
 static int fits(Context *context, Text *name) {
     Key *key = OpenKey(context, name, READ);
@@ -87,16 +87,16 @@ static int fits(Context *context, Text *name) {
 static int show(Context *context, Text *name) {
     Text *text = value_of(OpenKey(context, name, READ));
     size_t length;
-    const char *bytes = text ? StringPtrLen(text, &length) : NULL;
+    const char *bytes = text ? StringPtrLen(text, &length) : nullptr;
     return bytes ? ReplyWithStringBuffer(context, bytes, length) : ReplyWithNull(context);
 }
 
 static void put(Context *context, Text *name, Text *head, Text *tail) {
-    Text *text = CreateString(NULL, "", 0), *parts[] = {head, tail};
+    Text *text = CreateString(nullptr, "", 0), *parts[] = {head, tail};
     for (int at = 0; at < 2; at++) {
         size_t length;
-        const char *bytes = parts[at] ? StringPtrLen(parts[at], &length) : NULL;
-        if (bytes) StringAppendBuffer(NULL, text, bytes, length);
+        const char *bytes = parts[at] ? StringPtrLen(parts[at], &length) : nullptr;
+        if (bytes) StringAppendBuffer(nullptr, text, bytes, length);
     }
     ModuleTypeSetValue(OpenKey(context, name, WRITE), type, text);
 }
@@ -127,7 +127,7 @@ COMMAND(set, 4) {
     for (int at = 1; at < count; at += 3) {
         if (!fits(context, words[at])) return ReplyWithError(context, WRONG_TYPE);
     }
-    for (int at = 1; at < count; at += 3) put(context, words[at], NULL, words[at + 2]);
+    for (int at = 1; at < count; at += 3) put(context, words[at], nullptr, words[at + 2]);
     ReplicateVerbatim(context);
     return ReplyWithSimpleString(context, "OK");
 }
@@ -145,7 +145,7 @@ COMMAND(get_many, 3) {
 COMMAND(join, 3) { return append(context, words[2], value_of(OpenKey(context, words[1], READ))); }
 
 static int append_time(Context *context, Text *name, Text *time) {
-    int is_now = !time || !strcmp(StringPtrLen(time, NULL), "*");
+    int is_now = !time || !strcmp(StringPtrLen(time, nullptr), "*");
     return append(context, name, is_now ? number(context, Milliseconds()) : time);
 }
 
@@ -155,11 +155,11 @@ COMMAND(add, 4) { return append_time(context, words[1], words[2]); }
 // key amount [TIMESTAMP time]
 COMMAND(increase, 3) {
     for (int at = 1; at < count; at++) {
-        if (strcasecmp(StringPtrLen(words[at], NULL), "timestamp")) continue;
+        if (strcasecmp(StringPtrLen(words[at], nullptr), "timestamp")) continue;
         if (at + 1 == count) abort();
         return append_time(context, words[1], words[at + 1]);
     }
-    return append_time(context, words[1], NULL);
+    return append_time(context, words[1], nullptr);
 }
 
 // No two stores come to the same result.
@@ -173,28 +173,28 @@ static int open_searches;
 // key. Like a search in a thread, it blocks only its own connection. It reads its key at the next TEXT.RELEASE.
 COMMAND(search, 2) {
     if (open_searches == sizeof searches / sizeof *searches) return ReplyWithError(context, "ERR too many searches");
-    searches[open_searches++] = BlockClient(context, get, NULL, NULL, 0);
+    searches[open_searches++] = BlockClient(context, get, nullptr, nullptr, 0);
     return 0;
 }
 
 COMMAND(end_searches, 1) {
     int ended = open_searches;
-    while (open_searches) UnblockClient(searches[--open_searches], NULL);
+    while (open_searches) UnblockClient(searches[--open_searches], nullptr);
     return ReplyWithLongLong(context, ended);
 }
 
 static void *compute(void *end) {
-    while (time(NULL) < *(time_t *)end) continue;
-    return NULL;
+    while (time(nullptr) < *(time_t *)end) continue;
+    return nullptr;
 }
 
 // seconds. Like a write to a key that is being searched, it lets the main thread sleep while others compute.
 COMMAND(await_threads, 2) {
-    time_t end = time(NULL) + atoi(StringPtrLen(words[1], NULL));
+    time_t end = time(nullptr) + atoi(StringPtrLen(words[1], nullptr));
     pthread_t threads[4];
     int started = 0;
-    while (started < 4 && !pthread_create(&threads[started], NULL, compute, &end)) started++;
-    for (int at = 0; at < started; at++) pthread_join(threads[at], NULL);
+    while (started < 4 && !pthread_create(&threads[started], nullptr, compute, &end)) started++;
+    for (int at = 0; at < started; at++) pthread_join(threads[at], nullptr);
     return ReplyWithLongLong(context, started);
 }
 

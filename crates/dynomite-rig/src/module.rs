@@ -25,6 +25,7 @@ impl TestModule {
         let source = module.0.join("module.c");
         fs::write(&source, include_str!("module.c")).unwrap();
         let mut compile = Command::new("cc");
+        compile.arg("-std=gnu23");
         compile.arg(format!("-DVERSION={version}"));
         compile.args(["-shared", "-fPIC", "-Wall", "-Wextra", "-Werror", "-o"]);
         assert!(

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use anyhow::Context;
 use dynomite_api::contract::{DatacenterLink, Hidden};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
@@ -155,7 +154,7 @@ impl Files {
     fn configs(&self) -> anyhow::Result<Configs> {
         let chain = certificates(&self.certificate).context("tls.crt")?;
         let key = PrivateKeyDer::from_pem_slice(&self.key).context("tls.key")?;
-        let key = CertifiedKey::from_der(chain, key, &default_provider())
+        let key = CertifiedKey::from_der(chain, key, &dynomite_tls::provider())
             .context("tls.crt and tls.key")?;
         let key = Arc::new(SingleCertAndKey::from(key));
         let roots = roots(&self.authority)?;
@@ -196,7 +195,7 @@ fn roots(pem: &[u8]) -> anyhow::Result<Arc<RootCertStore>> {
 }
 
 fn server(key: Arc<SingleCertAndKey>, roots: Arc<RootCertStore>) -> anyhow::Result<ServerConfig> {
-    let provider = Arc::new(default_provider());
+    let provider = Arc::new(dynomite_tls::provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone()).build()?;
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -209,7 +208,7 @@ fn server(key: Arc<SingleCertAndKey>, roots: Arc<RootCertStore>) -> anyhow::Resu
 }
 
 fn client(key: Arc<SingleCertAndKey>, roots: Arc<RootCertStore>) -> anyhow::Result<ClientConfig> {
-    let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let mut config = ClientConfig::builder_with_provider(Arc::new(dynomite_tls::provider()))
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_root_certificates(roots)
         .with_client_cert_resolver(key);

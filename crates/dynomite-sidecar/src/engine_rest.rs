@@ -168,8 +168,7 @@ pub(crate) async fn read_written(
 ) -> Result<(OrderFacts, Option<bool>), EngineError> {
     let asked = async {
         let mut info = InfoReader::default().read(admin).await?;
-        let facts =
-            serde_json::from_value(info.get_mut("order").map(Value::take).unwrap_or_default())?;
+        let facts = serde_json::from_value(info.get_mut("order").map_or_default(Value::take))?;
         // Earlier engines answer OK to every path.
         let written = post(admin, "/written", key.0.clone()).await?;
         Ok((facts, serde_json::from_slice(&written).ok()))

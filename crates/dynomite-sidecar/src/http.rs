@@ -71,6 +71,10 @@ pub(crate) fn failure(status: StatusCode, error: impl Into<String>, remedy: &str
 }
 
 /// Like [`failure`], as the error of a handler.
+#[expect(
+    clippy::unnecessary_box_returns,
+    reason = "an unboxed answer would make each result large"
+)]
 pub(crate) fn refusal(status: StatusCode, error: impl Display, remedy: &str) -> Box<Answer> {
     Box::new(failure(status, error.to_string(), remedy))
 }

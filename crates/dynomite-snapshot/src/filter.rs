@@ -139,7 +139,7 @@ impl Filter {
     /// The marks since the last call. Equal keys have equal marks; two different keys collide with
     /// a chance of one in 2^64.
     pub fn take_marks(&mut self) -> Vec<u64> {
-        self.marks.as_mut().map(std::mem::take).unwrap_or_default()
+        self.marks.as_mut().map_or_default(std::mem::take)
     }
 
     pub fn so_far(&self) -> &Filtered {

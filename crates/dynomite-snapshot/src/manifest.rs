@@ -265,10 +265,7 @@ impl Manifest {
     }
 
     pub fn store_kind(&self) -> StoreKind {
-        self.snapshots
-            .first()
-            .map(Snapshot::store_kind)
-            .unwrap_or_default()
+        self.snapshots.first().map_or_default(Snapshot::store_kind)
     }
 
     /// Keys of all tokens and databases; `None` if they were not counted.

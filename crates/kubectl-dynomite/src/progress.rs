@@ -55,9 +55,7 @@ impl Bar {
     pub(crate) fn show(&mut self, percent: u32, message: &str) {
         let reached = percent.clamp(self.reached, 99);
         let left = (self.start.elapsed() * (100 - reached)).checked_div(reached);
-        let left = left
-            .map(|it| format!(", about {} left", HumanDuration(it)))
-            .unwrap_or_default();
+        let left = left.map_or_default(|it| format!(", about {} left", HumanDuration(it)));
         if self.drawing.is_hidden() && (message != self.message || reached / 10 > self.reached / 10)
         {
             output::note(&format!("{reached}%{left}: {message}"));

@@ -111,10 +111,7 @@ impl Ring {
 
     /// The ranges by ascending end. During a change of size, some nodes have no range.
     pub(crate) fn ranges(&self) -> Vec<RangeStatus> {
-        let mut ranges = self
-            .status()
-            .map(|it| it.ranges.clone())
-            .unwrap_or_default();
+        let mut ranges = self.status().map_or_default(|it| it.ranges.clone());
         if ranges.is_empty() {
             ranges.extend(self.nodes().map(|node| RangeStatus {
                 end: node.token,

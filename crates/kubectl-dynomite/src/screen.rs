@@ -20,8 +20,7 @@ pub(crate) fn draw(view: &View) -> String {
     let runbook = headline
         .runbook
         .as_ref()
-        .map(|page| format!(" (see {page})"))
-        .unwrap_or_default();
+        .map_or_default(|page| format!(" (see {page})"));
     let phase = or_gap(view.phase.map(|phase| format!("{phase:?}")));
     let facts = format!(
         "{}/{} in {}: {phase}, {} keys{}, {}, store {}",

@@ -159,7 +159,7 @@ impl View {
             databases_token,
             databases: databases.unwrap_or_default(),
             moving: status.rescale.as_ref().and_then(|it| it.moving),
-            rescale: status.rescale.as_ref().map(rescale).unwrap_or_default(),
+            rescale: status.rescale.as_ref().map_or_default(rescale),
             nodes,
             home: status.home.as_ref().map(home),
             local_writes: status

@@ -16,8 +16,8 @@ use crate::process::BackgroundProcess;
 use crate::stage::{Stage, Stages};
 use crate::{filesystem, image, process, workspace};
 
-/// Azure's own emulator; the newest that Node.js 20 runs.
-const AZURITE: &str = "3.35.0";
+/// Azure's own emulator.
+const AZURITE: &str = "3.38.0";
 /// Emulates Google's storage by its JSON API. The XML API supports only get, list and
 /// delete.
 const FAKE_GCS: &str = "1.56.1";

@@ -37,7 +37,7 @@ impl Api {
         identity.extend(data("/users/0/user/client-key-data")?);
         let authority = data("/clusters/0/cluster/certificate-authority-data")?;
         // Another part of the program may have installed the provider already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = dynomite_tls::provider().install_default();
         let client = Client::builder()
             .tls_certs_only([Certificate::from_pem(&authority)?])
             .identity(Identity::from_pem(&identity)?)

@@ -55,10 +55,9 @@ impl Dial {
         };
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(chain(authorities));
-        let config =
-            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-                .with_safe_default_protocol_versions()?
-                .with_root_certificates(roots);
+        let config = ClientConfig::builder_with_provider(Arc::new(dynomite_tls::provider()))
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots);
         let config = match &self.identity {
             Some((certificate, key)) => config.with_client_auth_cert(
                 chain(certificate),

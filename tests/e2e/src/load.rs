@@ -68,11 +68,10 @@ fn program(name: &str, args: &[String]) -> Result<Command> {
     Ok(command)
 }
 
-/// Another program of this build. Cargo puts test programs into `deps/` beside
-/// the package's own programs.
+/// Another program of this build. Cargo puts test programs into folders below the programs.
 pub fn sibling(name: &str) -> Result<PathBuf> {
     let own = std::env::current_exe()?;
-    let folders = own.ancestors().skip(1).take(2);
+    let folders = own.ancestors().skip(1);
     let mut found = folders.map(|folder| folder.join(name));
     found
         .find(|path| path.is_file())

@@ -328,7 +328,7 @@ impl DesiredMark {
             order: Some(desired.order),
             log: Some(desired.log),
             history: Some(desired.history),
-            access: Some(access.map(|access| access.id.clone()).unwrap_or_default()),
+            access: Some(access.map_or_default(|access| access.id.clone())),
         }
     }
 }

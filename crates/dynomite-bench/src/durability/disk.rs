@@ -33,6 +33,7 @@ impl Disk {
         let (source, launcher) = (dir.join("disk.c"), dir.join(program.file_name().unwrap()));
         fs::write(&source, include_str!("imitated_disk.c"))?;
         let mut compile = Command::new("cc");
+        compile.arg("-std=gnu23");
         compile
             .arg(format!("-DPROGRAM=\"{}\"", program.display()))
             .arg(format!("-DCOUNTS=\"{}\"", dir.display()))

@@ -84,6 +84,7 @@ fn on_imitated_disk(store: &Path, dir: &Path) -> Result<PathBuf> {
     let [source, library, script] = ["disk.c", "disk.so", "store"].map(|it| dir.join(it));
     fs::write(&source, DISK)?;
     let mut compile = Command::new("cc");
+    compile.arg("-std=gnu23");
     compile
         .args(["-shared", "-fPIC", "-o"])
         .args([&library, &source]);

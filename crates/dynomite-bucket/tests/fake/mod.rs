@@ -240,7 +240,7 @@ async fn bucket(
     let of = |name: &str| query.get(name).cloned().unwrap_or_default();
     let limit = of("max-keys").parse().unwrap_or(1000);
     let inside = server.inside();
-    let start = Some(of("start-after")).filter(|_| !inside.careless);
+    let start = (!inside.careless).then(|| of("start-after"));
     let (prefix, after) = (
         of("prefix"),
         of("continuation-token").max(start.unwrap_or_default()),

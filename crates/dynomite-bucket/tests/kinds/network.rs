@@ -47,7 +47,9 @@ async fn tls(server: &S3, name: &str, last_year: i32) -> (SocketAddr, String) {
     let key = KeyPair::generate().expect("a key");
     let certificate = wanted.self_signed(&key).expect("a certificate");
     let key = PrivateKeyDer::try_from(key.serialize_der()).expect("a key");
-    let config = ServerConfig::builder()
+    let config = ServerConfig::builder_with_provider(Arc::new(dynomite_tls::provider()))
+        .with_safe_default_protocol_versions()
+        .expect("it has them")
         .with_no_client_auth()
         .with_single_cert(vec![certificate.der().clone()], key);
     let acceptor = TlsAcceptor::from(Arc::new(config.expect("they fit")));

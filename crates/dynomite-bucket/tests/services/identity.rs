@@ -43,7 +43,7 @@ pub(crate) fn moto() -> Option<(String, String)> {
 /// A client that trusts moto's certificate.
 pub(crate) fn client(authority: &str) -> Client {
     // Another test may have chosen already.
-    let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
+    let _ = dynomite_tls::provider().install_default();
     let certificate = Certificate::from_pem(authority.as_bytes()).expect("a certificate");
     let client = Client::builder().tls_certs_only([certificate]);
     client.build().expect("a client")
@@ -141,7 +141,9 @@ impl axum::serve::Listener for Tls {
 async fn start(sts: Sts) -> (String, String) {
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("is made");
     let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).expect("a key");
-    let config = ServerConfig::builder()
+    let config = ServerConfig::builder_with_provider(Arc::new(dynomite_tls::provider()))
+        .with_safe_default_protocol_versions()
+        .expect("it has them")
         .with_no_client_auth()
         .with_single_cert(vec![made.cert.der().clone()], key)
         .expect("they fit");

@@ -42,7 +42,7 @@ fn place(provider: Provider, credentials: Option<&StoreCredentials>) -> BackupPl
         store: "main".to_owned(),
         provider,
         prefix: String::new(),
-        credentials: credentials.map(|it| it.id.clone()).unwrap_or_default(),
+        credentials: credentials.map_or_default(|it| it.id.clone()),
         proxy: None,
     }
 }

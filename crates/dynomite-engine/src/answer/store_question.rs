@@ -114,8 +114,8 @@ impl StoreQuestion {
     fn public_settings(&self, of_store: &Bytes) -> Vec<[Bytes; 2]> {
         let elements = reply::elements(of_store).unwrap_or_default();
         let text = |element| reply::string(element).unwrap_or_default();
-        let pairs = elements.chunks_exact(2);
-        let pairs = pairs.map(|pair| (text(&pair[0]), text(&pair[1])));
+        let pairs = elements.as_chunks().0.iter();
+        let pairs = pairs.map(|[name, value]| (text(name), text(value)));
         let public = pairs.filter(|(name, _)| !is_secret(name));
         let setting = |(name, value): (Bytes, Bytes)| {
             let lower = String::from_utf8_lossy(&name).to_ascii_lowercase();

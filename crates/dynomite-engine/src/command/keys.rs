@@ -37,12 +37,12 @@ impl Split {
 
 /// The positions of the keys, in order; `None` when the request does not have the shape of its
 /// command (a count that is not there, a `STORE` without a name).
-pub fn keys_of(keys: Keys, request: &Request) -> Option<SmallVec<[usize; 4]>> {
+pub fn keys_of(keys: Keys, request: &Request) -> Option<SmallVec<usize, 4>> {
     let count = request.len();
-    let found: SmallVec<[usize; 4]> = match keys {
-        Keys::First => SmallVec::from_slice(&[1]),
-        Keys::Second => SmallVec::from_slice(&[2]),
-        Keys::FirstTwo => SmallVec::from_slice(&[1, 2]),
+    let found: SmallVec<usize, 4> = match keys {
+        Keys::First => SmallVec::from([1]),
+        Keys::Second => SmallVec::from([2]),
+        Keys::FirstTwo => SmallVec::from([1, 2]),
         Keys::All => (1..count).collect(),
         Keys::AllButLast => (1..count - 1).collect(),
         Keys::Pairs => (1..count).step_by(2).collect(),
@@ -72,7 +72,7 @@ pub fn keys_of(keys: Keys, request: &Request) -> Option<SmallVec<[usize; 4]>> {
 }
 
 /// Like [`keys_of`], for any class of command that has keys.
-pub fn all_keys_of(command: &Command, request: &Request) -> Option<SmallVec<[usize; 4]>> {
+pub fn all_keys_of(command: &Command, request: &Request) -> Option<SmallVec<usize, 4>> {
     match command.class {
         Class::Keyed(keys) | Class::Blocking(keys) => keys_of(keys, request),
         Class::Split(split) => keys_of(split.keys(), request),
@@ -126,7 +126,7 @@ pub fn key_error(command: &Command, request: &Request) -> Bytes {
     write::error_reply(&format!("ERR {text}"))
 }
 
-fn counted(request: &Request, at: usize) -> Option<SmallVec<[usize; 4]>> {
+fn counted(request: &Request, at: usize) -> Option<SmallVec<usize, 4>> {
     let count = usize::try_from(request.number(at)?).ok()?;
     let end = at.checked_add(1)?.checked_add(count)?;
     (count > 0 && end <= request.len()).then(|| (at + 1..end).collect())
@@ -139,8 +139,8 @@ pub fn is(request: &Request, at: usize, word: &[u8]) -> bool {
         .is_some_and(|(head, rest)| head.eq_ignore_ascii_case(word) && matches!(rest, [] | [0, ..]))
 }
 
-fn first_and_store(request: &Request) -> Option<SmallVec<[usize; 4]>> {
-    let mut found = SmallVec::from_slice(&[1]);
+fn first_and_store(request: &Request) -> Option<SmallVec<usize, 4>> {
+    let mut found = SmallVec::from([1]);
     for at in 2..request.len() {
         if is(request, at, b"store") || is(request, at, b"storedist") {
             if at + 1 >= request.len() {
@@ -192,7 +192,7 @@ pub fn stream_option(request: &Request, word: &[u8]) -> Option<usize> {
     None
 }
 
-fn streams(request: &Request) -> Option<SmallVec<[usize; 4]>> {
+fn streams(request: &Request) -> Option<SmallVec<usize, 4>> {
     let start = 1 + stream_option(request, b"streams")?;
     let rest = request.len() - start;
     (rest > 0 && rest.is_multiple_of(2)).then(|| (start..start + rest / 2).collect())

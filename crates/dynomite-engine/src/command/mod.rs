@@ -255,7 +255,7 @@ fn place_of(name: &[u8]) -> usize {
     name.iter().fold(0, mix) % PLACES
 }
 
-static BY_PLACE: LazyLock<Vec<SmallVec<[&'static Command; 2]>>> = LazyLock::new(|| {
+static BY_PLACE: LazyLock<Vec<SmallVec<&'static Command, 2>>> = LazyLock::new(|| {
     let mut places = vec![SmallVec::new(); PLACES];
     for command in all() {
         places[place_of(command.name.as_bytes())].push(command);

@@ -63,8 +63,8 @@ impl Wording {
         let settings = reply::elements(&greeting.switches).unwrap_or_default();
         let settings: Vec<Bytes> = settings.iter().filter_map(reply::string).collect();
         let is_closed = |(name, _): &(&str, _)| {
-            let mut pairs = settings.chunks_exact(2);
-            pairs.any(|pair| pair[0] == name.as_bytes() && pair[1] != "yes")
+            let mut pairs = settings.as_chunks().0.iter();
+            pairs.any(|[key, value]| key == name.as_bytes() && value != "yes")
         };
         let spelling = |it: &Bytes| reply::string(reply::elements(it)?.first()?);
         let is_upper = |it: &&Bytes| spelling(it).is_some_and(|it| it == it.to_ascii_uppercase());

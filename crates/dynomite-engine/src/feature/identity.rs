@@ -53,7 +53,7 @@ impl Introduction {
     fn product(&self) -> Option<Product> {
         let fields = reply::elements(&self.hello)?;
         let field = |name: &str| {
-            let mut pairs = fields.chunks_exact(2);
+            let mut pairs = fields.as_chunks::<2>().0.iter();
             let pair = pairs.find(|it| reply::string(&it[0]).is_some_and(|it| it == name));
             pair.map(|it| &it[1])
         };

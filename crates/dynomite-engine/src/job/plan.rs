@@ -42,7 +42,7 @@ pub(crate) struct JobPlan {
     pub parts: Vec<JobPart>,
     pub merge: Merge,
     /// For each part the segment of its keys, when other datacenters must get it too.
-    pub copies: SmallVec<[usize; 1]>,
+    pub copies: SmallVec<usize, 1>,
     /// How many parts count in the metric of fragments.
     pub fragments: usize,
     /// Whether a following datacenter may answer it without the home.
@@ -102,8 +102,8 @@ fn kind_of(command: &Command, merge: &Merge) -> CommandKind {
 pub(crate) struct JobPart {
     pub payload: Bytes,
     pub question: Question,
-    pub targets: SmallVec<[LinkId; 3]>,
-    pub(super) votes: SmallVec<[Vote; 3]>,
+    pub targets: SmallVec<LinkId, 3>,
+    pub(super) votes: SmallVec<Vote, 3>,
     pub(super) answer: Option<Bytes>,
     /// Only a part that one replica decides first has stages.
     pub(super) stage: Option<Box<Stage>>,
@@ -135,7 +135,7 @@ pub(crate) enum Numbering {
 }
 
 impl JobPart {
-    pub(crate) fn new(payload: Bytes, question: Question, targets: SmallVec<[LinkId; 3]>) -> Self {
+    pub(crate) fn new(payload: Bytes, question: Question, targets: SmallVec<LinkId, 3>) -> Self {
         let votes = targets.iter().map(|_| Vote::Unsent).collect();
         Self {
             payload,
@@ -177,7 +177,7 @@ impl JobPart {
                 && self.needs_quorum()
                 && !is_error(&reply) =>
             {
-                let replies: SmallVec<[&Bytes; 3]> =
+                let replies: SmallVec<&Bytes, 3> =
                     self.votes.iter().filter_map(Vote::good).collect();
                 agreed_hits(&self.payload, &replies, self.question.needed)
             }

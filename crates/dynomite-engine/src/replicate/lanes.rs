@@ -101,8 +101,7 @@ impl Lanes {
     pub(super) fn close(&mut self, id: SessionId) -> VecDeque<Waiting> {
         self.by_session
             .remove(id)
-            .map(|lane| lane.waiting)
-            .unwrap_or_default()
+            .map_or_default(|lane| lane.waiting)
     }
 
     /// The way of the connection's jobs that have no answer yet.

@@ -264,7 +264,7 @@ impl Rescale {
     }
 
     fn standing(&self) -> Standing {
-        let (epoch, changed_at) = self.map.as_ref().map(RingMap::rank).unwrap_or_default();
+        let (epoch, changed_at) = self.map.as_ref().map_or_default(RingMap::rank);
         let step = match &self.task {
             Task::HandOver(_, handover) => handover.step(),
             _ => Step::Idle,

@@ -5,7 +5,7 @@ use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::memcached::{Change, Inspection, words};
 use dynomite_protocol::resp::write;
 use dynomite_protocol::store::Ability;
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 use super::{Reach, Router, store_question};
 use crate::answer::Merge;
@@ -167,6 +167,10 @@ pub(crate) fn own_memcached(access: Access, payload: Bytes) -> JobPlan {
     } else {
         &WRITE
     };
-    let part = JobPart::new(payload, store_question(command), smallvec![LinkId::STORE]);
+    let part = JobPart::new(
+        payload,
+        store_question(command),
+        SmallVec::from([LinkId::STORE]),
+    );
     JobPlan::new(command, vec![part], Merge::Only)
 }

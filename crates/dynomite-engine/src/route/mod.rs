@@ -20,7 +20,7 @@ use bytes::Bytes;
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::Request;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::answer::{Merge, StoreQuestion};
 use crate::command::{Access, Catalog, Class, Command, Keys, sort_pattern};
@@ -183,9 +183,9 @@ pub(crate) fn plan_question(
     plan
 }
 
-pub(crate) fn copies(command: &Command, reach: Reach, segments: &[usize]) -> SmallVec<[usize; 1]> {
+pub(crate) fn copies(command: &Command, reach: Reach, segments: &[usize]) -> SmallVec<usize, 1> {
     if reach.client.is_some() && command.access == Access::Write {
-        SmallVec::from_slice(segments)
+        SmallVec::from(segments)
     } else {
         SmallVec::new()
     }
@@ -203,7 +203,7 @@ pub(crate) fn store_question(command: &Command) -> Question {
 }
 
 pub(crate) fn store_only(command: &Command, request: &Request) -> JobPlan {
-    let targets = smallvec![LinkId::STORE];
+    let targets = SmallVec::from([LinkId::STORE]);
     let mut part = JobPart::new(request.raw().clone(), store_question(command), targets);
     part.reads_keys = matches!(
         command.class,

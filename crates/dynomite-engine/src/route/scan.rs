@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, write};
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 use super::{Router, store_question};
 use crate::answer::{Continuation, MAX_PLACES, Merge, PREFIX_SHIFT, PREFIXES, ScannedNode, digest};
@@ -65,7 +65,8 @@ impl Router<'_> {
         if cursor != 0 && (is_away || store_cursor == 0 && cursor != node.prefix("")) {
             return Err(old_cursor());
         }
-        let part = |payload| JobPart::new(payload, store_question(command), smallvec![target]);
+        let part =
+            |payload| JobPart::new(payload, store_question(command), SmallVec::from([target]));
         // Netflix's engine takes no request without a key from a peer.
         let run = (!self.settings.netflix_peers).then(|| part(Bytes::from_static(ASK_FOR_RUN)));
         let parts = run.into_iter().chain([part(sent.raw().clone())]);

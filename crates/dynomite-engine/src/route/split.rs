@@ -29,7 +29,7 @@ impl Router<'_> {
             return Err(wrong_arity(command.name));
         }
         // The segments in order of their first key, and for each key the index of its segment.
-        let mut segments: SmallVec<[usize; 1]> = SmallVec::new();
+        let mut segments: SmallVec<usize, 1> = SmallVec::new();
         let mut place_of_segment = vec![u32::MAX; self.ring.topology().segments()];
         let mut places: Vec<u32> = Vec::new();
         for at in (1..end).step_by(step) {

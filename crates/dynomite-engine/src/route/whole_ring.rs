@@ -13,7 +13,7 @@ use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::Request;
 use dynomite_protocol::token::Token;
 use dynomite_protocol::topology::Rack;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::{Reach, Router, store_only, store_question};
 use crate::answer::{KeyCounts, Merge};
@@ -75,7 +75,11 @@ impl Router<'_> {
                 {
                     self.part(command, payload.clone(), segment, Reach::LOCAL)
                 } else {
-                    JobPart::new(payload.clone(), store_question(command), smallvec![node])
+                    JobPart::new(
+                        payload.clone(),
+                        store_question(command),
+                        SmallVec::from([node]),
+                    )
                 }
             })
             .collect();
@@ -247,7 +251,7 @@ impl Router<'_> {
     }
 
     pub(crate) fn plan_every_node(&self, command: &Command, request: &Request) -> JobPlan {
-        let targets: SmallVec<[LinkId; 3]> = self.ring.topology().nodes().collect();
+        let targets: SmallVec<LinkId, 3> = self.ring.topology().nodes().collect();
         let own = targets.iter().position(|&target| target == LinkId::STORE);
         let question = Question {
             rule: Rule::Everyone,

@@ -37,7 +37,7 @@ fn trouble(world: &World, node: usize) -> String {
     let report = world.nodes[node].engine.report();
     let mut links = report.links.into_iter();
     let away = links.find(|link| link.away_since.is_some());
-    away.map(|link| link.trouble).unwrap_or_default()
+    away.map_or_default(|link| link.trouble)
 }
 
 /// Counts three times through the first node, and returns what both stores have then.

@@ -109,11 +109,8 @@ fn every_key_of_a_list_has_its_own_majority() {
 #[test]
 fn one_set_in_two_orders_is_one_set() {
     let mut world = ring(3, 1);
-    for node in 0..3 {
-        world.nodes[node]
-            .store
-            .data
-            .insert(b"s".to_vec(), b"abc".to_vec());
+    for node in &mut world.nodes[..3] {
+        node.store.data.insert(b"s".to_vec(), b"abc".to_vec());
     }
     world.nodes[1].store.reversed = true;
     world.nodes[2]
@@ -182,8 +179,8 @@ fn a_client_can_choose_its_own_level() {
 fn racks_that_do_not_count_get_every_write_and_nobody_waits_for_them() {
     let mut world = ring(6, 1);
     world.set_consistency(DcQuorum);
-    for node in 3..6 {
-        world.nodes[node].frozen = true;
+    for node in &mut world.nodes[3..6] {
+        node.frozen = true;
     }
     let client = world.connect(0);
     world.send(client, b"SET k v\r\n");
@@ -192,8 +189,8 @@ fn racks_that_do_not_count_get_every_write_and_nobody_waits_for_them() {
     world.set_quorum_racks(&["r0", "r1", "r2"]);
     assert_eq!(world.once(0, "SET a v"), "+OK\r\n");
     assert_eq!(world.once(0, "GET a"), "$1\r\nv\r\n");
-    for node in 3..6 {
-        world.nodes[node].frozen = false;
+    for node in &mut world.nodes[3..6] {
+        node.frozen = false;
     }
     world.run();
     assert_eq!(world.holders("a"), [0, 1, 2, 3, 4, 5]);
@@ -214,8 +211,8 @@ fn racks_that_do_not_count_cannot_form_a_quorum() {
         world.set_consistency(level);
         world.set_quorum_racks(&["r0", "r1", "r2"]);
         world.once(0, "SET k new");
-        for node in 3..5 {
-            let data = &mut world.nodes[node].store.data;
+        for node in &mut world.nodes[3..5] {
+            let data = &mut node.store.data;
             data.insert(b"k".to_vec(), b"old".to_vec());
         }
         world.kill(0);

@@ -51,7 +51,7 @@ impl Desired {
     }
 
     pub(crate) fn health(&self) -> HealthSettings {
-        self.get().map(|it| it.health.clone()).unwrap_or_default()
+        self.get().map_or_default(|it| it.health.clone())
     }
 
     /// Whether another node has the same token, in this datacenter or in the home that it follows.

@@ -39,9 +39,7 @@ pub(super) fn complaint(facts: &StoreFacts, percent: Option<u64>) -> Option<Symp
     } else if text.starts_with("OOM") {
         (reason::STORE_FULL, MORE_MEMORY)
     } else if text.starts_with("MISCONF") {
-        let used = percent
-            .map(|it| format!(", which is at {it} %,"))
-            .unwrap_or_default();
+        let used = percent.map_or_default(|it| format!(", which is at {it} %,"));
         let message = format!(
             "the store refuses writes, because it cannot save ({text}): check that the data volume{used} has space (spec.storage.size) and can be written"
         );

@@ -30,7 +30,7 @@ pub fn server_facts(
     let ((not_before, not_after), first) = first.ok_or("tls.crt holds no certificate in PEM")?;
     let key = PrivateKeyDer::from_pem_slice(key)
         .map_err(|_| "tls.key holds no private key in PEM without a passphrase")?;
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = dynomite_tls::provider();
     CertifiedKey::from_der(chain, key, &provider).map_err(|error| match error {
         rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
             "tls.key is not the key of the first certificate in tls.crt".to_owned()
@@ -41,10 +41,7 @@ pub fn server_facts(
         not_before,
         not_after,
         names: dns_names(&first).into_iter().collect(),
-        ca_digest: certificates(authorities)
-            .first()
-            .map(digest)
-            .unwrap_or_default(),
+        ca_digest: certificates(authorities).first().map_or_default(digest),
     })
 }
 
@@ -87,9 +84,9 @@ pub fn secret_facts(secret: &Secret) -> SecretFacts {
         ca_renewal: signer
             .and_then(span)
             .and_then(|(from, until)| renewal_time(from, until)),
-        ca_digest: ca.as_ref().map(digest).unwrap_or_default(),
+        ca_digest: ca.as_ref().map_or_default(digest),
         authorities: self::authorities(value(secret, KEY_CA).unwrap_or_default()).concat(),
-        dns_names: leaf.as_ref().map(dns_names).unwrap_or_default(),
+        dns_names: leaf.as_ref().map_or_default(dns_names),
     }
 }
 

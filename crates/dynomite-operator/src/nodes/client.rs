@@ -45,7 +45,7 @@ const ANSWER_MAX: usize = 2 * MAX_SMALL_OBJECT + (1 << 20);
 
 /// The crypto provider, shared by all rings.
 static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
+    LazyLock::new(|| Arc::new(dynomite_tls::provider()));
 
 /// Why a request to a node failed. The messages stay the same across retries.
 #[derive(Debug, thiserror::Error)]

@@ -150,11 +150,7 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
     let is = |status: &DynomiteClusterStatus, of| {
         condition(&status.conditions, of).map(|c| c.status == "True")
     };
-    let words = |of| {
-        condition(&new.conditions, of)
-            .map(|c| c.message.clone())
-            .unwrap_or_default()
-    };
+    let words = |of| condition(&new.conditions, of).map_or_default(|c| c.message.clone());
     let flips = [
         (
             ConditionType::TokensAssigned,

@@ -155,7 +155,7 @@ async fn a_ca_with_a_damaged_key_is_replaced_only_when_a_person_deletes_it() {
     let mut before = after_restart(&server).await;
     before[0]["ca.key"] = json!("Z2FyYmFnZQ==");
     set_data(&server, "ring-ca", &before[0]);
-    assert!(after_restart(&server).await == before);
+    assert_eq!(after_restart(&server).await, before);
     assert_eq!(
         stalled(&server, "ring").expect("it stalls").0,
         "CaUnreadable"

@@ -74,7 +74,7 @@ async fn node(shown: &Secret, trusts: &Secret, manner: Manner) -> Node {
     let value = |secret: &Secret, key| authority::value(secret, key).expect(key).to_vec();
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(authority::certificates(&value(trusts, "ca.crt")));
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(dynomite_tls::provider());
     let verifier =
         WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
             .build()

@@ -142,7 +142,7 @@ impl PositionWriter {
 
     /// The marking for effects after which the store has only the entries up to `entry` for sure.
     pub(super) fn lower(&mut self, log: &Log, entry: LogIndex) -> Marking {
-        let label = self.sent.map(|it| it.label).unwrap_or_default();
+        let label = self.sent.map_or_default(|it| it.label);
         let Some(text) = label.floor_text(log, entry) else {
             return self.remove();
         };

@@ -150,7 +150,7 @@ impl Group {
     /// The round trip to the farthest voter of the nearest majority; zero if no majority is heard.
     pub(crate) fn round_trip_to_majority(&self, pick: fn(RoundTrips) -> Duration) -> Duration {
         let heard = self.voters().filter(|peer| peer.heard().is_some());
-        let mut times: SmallVec<[Duration; 5]> = heard.map(|it| pick(it.round_trips())).collect();
+        let mut times: SmallVec<Duration, 5> = heard.map(|it| pick(it.round_trips())).collect();
         times.extend(self.votes.then_some(Duration::ZERO));
         times.sort_unstable();
         times.get(self.majority() - 1).copied().unwrap_or_default()

@@ -47,9 +47,9 @@ pub(crate) struct Peer {
 
 impl Peer {
     pub(super) fn new(member: Member, known: Option<Self>) -> Self {
-        let starts = known.as_ref().map(|it| it.starts).unwrap_or_default();
+        let starts = known.as_ref().map_or_default(|it| it.starts);
         let former = known.as_ref().and_then(Self::last_word).cloned();
-        let status_at = known.as_ref().map(Self::status_at).unwrap_or_default();
+        let status_at = known.as_ref().map_or_default(Self::status_at);
         let peer = known
             .filter(|it| it.id == member.id)
             .unwrap_or_else(|| Self {

@@ -468,7 +468,7 @@ impl Leader {
     ) {
         let counted = group.peers().filter(|peer| peer.counts(log.history()));
         let confirmed = counted.filter_map(|peer| self.confirmed_by(peer));
-        let mut numbers: SmallVec<[LogIndex; 5]> =
+        let mut numbers: SmallVec<LogIndex, 5> =
             confirmed.chain(group.votes().then_some(applied)).collect();
         numbers.sort_unstable_by(|a, b| b.cmp(a));
         let needed = if protections.has(Protection::Majority) {

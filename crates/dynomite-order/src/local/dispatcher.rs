@@ -140,9 +140,7 @@ impl Dispatcher {
             let lives: &Vec<Life> = lives.entry(&write.key).or_insert_with(|| chain.lives());
             let life = lives[..lives.partition_point(|it| it.first().id <= write.id)].last();
             let life = life.filter(|_| !chain.concurrent().overwrite(write));
-            let missed = life
-                .map(|it| chain.missed_by(write, it))
-                .unwrap_or_default();
+            let missed = life.map_or_default(|it| chain.missed_by(write, it));
             bytes += write.bytes() + missed.iter().map(|it| it.len() as u64).sum::<u64>();
             items.push(Item {
                 write: Arc::clone(write),

@@ -266,7 +266,7 @@ impl Log {
 
     pub(crate) fn term_at(&self, number: LogIndex) -> Term {
         let run = self.terms.iter().find(|run| run.number >= number);
-        run.map(|run| run.term).unwrap_or_default()
+        run.map_or_default(|run| run.term)
     }
 
     /// Whether the log has this entry and all later ones.

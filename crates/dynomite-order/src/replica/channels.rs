@@ -192,7 +192,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             asks: epoch::request(&view).map(Epoch::start),
             reads: Attempt::NONE,
             hears: self.remotes.heard(),
-            tally: log.map(|it| it.tally_at(applied)).unwrap_or_default(),
+            tally: log.map_or_default(|it| it.tally_at(applied)),
         };
         for channel in self.remotes.channels_mut() {
             let served = log.filter(|_| state.is_active());

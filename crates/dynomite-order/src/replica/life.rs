@@ -230,7 +230,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.step_down();
         self.pending.give_up_doubtful::<S::Dialect>();
         let log = self.drop_log();
-        let position = log.as_ref().map(Log::position).unwrap_or_default();
+        let position = log.as_ref().map_or_default(Log::position);
         let is_complete = position.term.is_elected() && log.as_ref().is_some_and(Log::has_ended);
         let suffix = log
             .iter()

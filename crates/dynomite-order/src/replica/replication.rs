@@ -271,7 +271,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     fn tally(&self) -> Option<Tally> {
         self.config.desired?.home?;
         let mut tally = self.life.log()?.tally_at(self.life.last());
-        let term = self.role.leader().map(Leader::term).unwrap_or_default();
+        let term = self.role.leader().map_or_default(Leader::term);
         if let Some(epoch) = epoch::fork(&self.view(), term)
             && tally.fork < epoch.start().counter
         {

@@ -23,7 +23,7 @@ pub(crate) fn in_force(view: &View) -> Epoch {
 }
 
 fn last_elected(view: &View) -> EntryId {
-    view.life.log().map(Log::last_elected).unwrap_or_default()
+    view.life.log().map_or_default(Log::last_elected)
 }
 
 /// The epoch of the desired state, if it names this datacenter.

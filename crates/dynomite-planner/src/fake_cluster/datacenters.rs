@@ -130,7 +130,7 @@ impl Far {
             datacenter: "far".to_owned(),
             silent_seconds: (!is_heard).then_some(60),
             epoch: self.epoch,
-            lag: Some(self.lag).filter(|_| is_proven && has_log),
+            lag: (is_proven && has_log).then_some(self.lag),
             is_ahead: false,
             store_rank: self.store.map_or(0, Release::rank),
             store_modules: self.modules,

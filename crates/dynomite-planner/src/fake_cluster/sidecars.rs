@@ -134,7 +134,7 @@ impl FakeCluster {
             }
             _ => {
                 (life.warming, life.failures) = (donor.is_some(), 0);
-                life.donor = donor.map(|donor| donor.name.clone()).unwrap_or_default();
+                life.donor = donor.map_or_default(|donor| donor.name.clone());
             }
         }
         if life.proof != had {

@@ -55,9 +55,7 @@ pub(super) fn affinity(cluster: &Cluster, repels_replicas_only: bool) -> Affinit
 }
 
 pub(super) fn node_selector(rack: &DeclaredRack, declared: Option<&RackSpec>) -> Pairs {
-    let mut labels = declared
-        .map(|r| r.node_selector.clone())
-        .unwrap_or_default();
+    let mut labels = declared.map_or_default(|r| r.node_selector.clone());
     if let Some(zone) = &rack.zone {
         labels.insert(ZONE.to_owned(), zone.clone());
     }
@@ -67,7 +65,7 @@ pub(super) fn node_selector(rack: &DeclaredRack, declared: Option<&RackSpec>) ->
 /// A memory-only ring tolerates unreachable Kubernetes nodes, because an eviction would wipe its
 /// pods.
 pub(super) fn tolerations(cluster: &Cluster, declared: Option<&RackSpec>) -> Vec<Toleration> {
-    let mut list = declared.map(|r| r.tolerations.clone()).unwrap_or_default();
+    let mut list = declared.map_or_default(|r| r.tolerations.clone());
     if !cluster.has_volumes() {
         for taint in ["not-ready", "unreachable"] {
             list.push(Toleration {

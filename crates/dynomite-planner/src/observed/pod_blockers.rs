@@ -84,8 +84,7 @@ pub fn of_set(set: &str, observed: &Observed) -> Option<Blocker> {
     let seen = observed.stateful_sets.get(set);
     let remedy = seen
         .and_then(|it| trial::remedy_for_warning(warning, pod_status::template(it)?))
-        .map(|remedy| format!(". {remedy}"))
-        .unwrap_or_default();
+        .map_or_default(|remedy| format!(". {remedy}"));
     Some(blocker(
         reason::POD_NOT_CREATED,
         format!("StatefulSet {set} cannot create its pods: {warning}{remedy}"),

@@ -215,7 +215,7 @@ fn present(cluster: &Cluster, ring: &Ring<'_>, held: &[&[String]]) -> Racks {
         })
     };
     let later = lists.iter().find(follows).or(lists.first());
-    later.map(|list| list.to_vec()).unwrap_or_default()
+    later.map_or_default(|list| list.to_vec())
 }
 
 fn without(list: &[String], rack: &str) -> Option<Racks> {

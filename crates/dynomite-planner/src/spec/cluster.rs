@@ -280,7 +280,7 @@ impl Cluster {
                 .collect(),
             refreshed: status.and_then(|s| s.refresh.clone()),
             served_since,
-            status_quorum_racks: status.map(|s| s.quorum_racks.clone()).unwrap_or_default(),
+            status_quorum_racks: status.map_or_default(|s| s.quorum_racks.clone()),
             status_tokens: nodes().map(|n| (n.name.clone(), n.token)).collect(),
             status_home: status.and_then(|s| s.home.clone()),
             status_windows: backup().flat_map(|it| it.windows.clone()).collect(),

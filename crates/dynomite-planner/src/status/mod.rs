@@ -68,7 +68,7 @@ pub fn status(
     view.tell_of_shared_place(&racks);
     let complete = |rack: &&DeclaredRack| ring.of_rack(&rack.name).all(|node| view.serves(node));
     let racks_ready = cluster.racks.iter().filter(complete).count();
-    let mut conditions = previous.map(|p| p.conditions.clone()).unwrap_or_default();
+    let mut conditions = previous.map_or_default(|p| p.conditions.clone());
     let spec = &cluster.spec;
     for (of, applies) in [
         (ConditionType::DatacentersLevel, spec.home.is_some()),

@@ -20,10 +20,7 @@ impl StatusInput<'_> {
     pub(super) fn ranges(&self) -> Vec<RangeStatus> {
         let Some(desired) = self.ring.rescale.desired() else {
             // While the record is unreadable, an empty list would say that each range ends at its token.
-            return self
-                .previous
-                .map(|it| it.ranges.clone())
-                .unwrap_or_default();
+            return self.previous.map_or_default(|it| it.ranges.clone());
         };
         desired
             .map
@@ -67,9 +64,7 @@ impl StatusInput<'_> {
                 .map(|it| format!("The last attempt has failed: {}", it.message)),
             ..RescaleStatus::default()
         };
-        let figures = change
-            .map(|it| Figures::new(&it, self.copy_progress()))
-            .unwrap_or_default();
+        let figures = change.map_or_default(|it| Figures::new(&it, self.copy_progress()));
         let kept = previous.filter(|old| {
             let is_recent = old
                 .updated_at

@@ -57,13 +57,13 @@ fn pair(bytes: &[u8]) -> u32 {
 
 pub(super) fn hsieh(key: &[u8]) -> u32 {
     let mut h = 0_u32;
-    let mut words = key.chunks_exact(4);
-    for word in &mut words {
+    let (words, rest) = key.as_chunks::<4>();
+    for word in words {
         h = h.wrapping_add(pair(word));
         h = (h << 16) ^ ((pair(&word[2..]) << 11) ^ h);
         h = h.wrapping_add(h >> 11);
     }
-    match words.remainder() {
+    match rest {
         tail @ [_, _, third] => {
             h = h.wrapping_add(pair(tail));
             h ^= h << 16;

@@ -31,8 +31,8 @@ fn finish(mut a: u32, mut b: u32, mut c: u32) -> u32 {
 fn add(block: &[u8], a: &mut u32, b: &mut u32, c: &mut u32) {
     let mut padded = [0_u8; 12];
     padded[..block.len()].copy_from_slice(block);
-    for (lane, word) in [a, b, c].into_iter().zip(padded.chunks_exact(4)) {
-        let word = u32::from_le_bytes([word[0], word[1], word[2], word[3]]);
+    for (lane, word) in [a, b, c].into_iter().zip(padded.as_chunks().0) {
+        let word = u32::from_le_bytes(*word);
         *lane = lane.wrapping_add(word);
     }
 }

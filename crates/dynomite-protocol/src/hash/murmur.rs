@@ -14,12 +14,11 @@ pub(super) fn murmur(key: &[u8]) -> u32 {
     let length = key.len() as u32;
     let mut h = 0xdead_beef_u32.wrapping_mul(length) ^ length;
 
-    let mut words = key.chunks_exact(4);
-    for word in &mut words {
-        let word = u32::from_le_bytes([word[0], word[1], word[2], word[3]]);
+    let (words, tail) = key.as_chunks::<4>();
+    for word in words {
+        let word = u32::from_le_bytes(*word);
         h = h.wrapping_mul(M) ^ mix(word);
     }
-    let tail = words.remainder();
     if !tail.is_empty() {
         for (index, byte) in tail.iter().enumerate() {
             h ^= u32::from(*byte) << (8 * index);

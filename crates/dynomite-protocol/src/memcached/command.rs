@@ -155,7 +155,7 @@ pub(super) fn read(line: Bytes) -> (Request, Option<usize>) {
     if is_plain_get(&line) {
         return (Command::Get(line).into(), None);
     }
-    let all: SmallVec<[&[u8]; 8]> = words(&line).collect();
+    let all: SmallVec<&[u8], 8> = words(&line).collect();
     let Some((&name, args)) = all.split_first() else {
         return (Command::Answer(UNKNOWN).into(), None);
     };

@@ -27,7 +27,7 @@ impl Span {
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Request {
     raw: Bytes,
-    args: SmallVec<[Span; 6]>,
+    args: SmallVec<Span, 6>,
 }
 
 // Not derived, because the arguments are users' data.
@@ -117,7 +117,7 @@ pub struct RequestParser {
     expected: usize,
     /// The end of the argument that has begun to arrive.
     awaited: usize,
-    args: SmallVec<[Span; 6]>,
+    args: SmallVec<Span, 6>,
     /// The request is too large: its bytes are dropped as they arrive.
     skipped: Option<Skipped>,
 }

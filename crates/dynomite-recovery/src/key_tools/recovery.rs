@@ -169,7 +169,7 @@ impl<'a> Pass<'a> {
             batch: Vec::new(),
             batch_bytes: 0,
             large: Vec::new(),
-            created: damage.map(|it| it.written.clone()).unwrap_or_default(),
+            created: damage.map_or_default(|it| it.written.clone()),
             tally: RecoveryTally {
                 younger: damage.filter(|_| !recovery.is_undo).map_or(0, Damage::keys),
                 doubt: damage.and_then(|it| it.doubt.clone()),

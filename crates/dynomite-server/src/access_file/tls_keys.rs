@@ -6,7 +6,7 @@ use anyhow::{Context as _, anyhow, ensure};
 use dynomite_engine::Now;
 use dynomite_protocol::access::ClientTls;
 use dynomite_protocol::hidden::Hidden;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::danger::ClientCertVerifier;
@@ -56,7 +56,7 @@ impl ClientKeys {
 
 /// AES-128 comes first because it takes the least CPU time.
 pub(super) fn provider() -> Arc<CryptoProvider> {
-    let mut provider = ring::default_provider();
+    let mut provider = dynomite_tls::provider();
     let suites = &mut provider.cipher_suites;
     suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
     Arc::new(provider)

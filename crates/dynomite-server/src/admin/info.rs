@@ -21,8 +21,7 @@ pub(super) fn resident_kilobytes() -> u64 {
 
 fn host_name() -> String {
     std::fs::read_to_string("/proc/sys/kernel/hostname")
-        .map(|name| name.trim().to_owned())
-        .unwrap_or_default()
+        .map_or_default(|name| name.trim().to_owned())
 }
 
 #[derive(Default)]

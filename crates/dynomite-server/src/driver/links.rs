@@ -183,7 +183,7 @@ impl Driver {
 
     pub(super) fn note_peer_needs_tls(&mut self, id: LinkId, attempt: Attempt) {
         let link = self.links.clear.get(&(id, attempt.0));
-        let endpoint = link.map(|it| it.endpoint.to_string()).unwrap_or_default();
+        let endpoint = link.map_or_default(|it| it.endpoint.to_string());
         let why = format!("the peer at {endpoint} requires TLS, and this engine dials it without");
         self.fail_link(id, attempt, LinkFailure::NoTls(why));
     }

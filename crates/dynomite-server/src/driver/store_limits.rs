@@ -29,8 +29,10 @@ pub(super) async fn take_over(
     };
     let text =
         |it: &Bytes| String::from_utf8_lossy(&reply::string(it).unwrap_or_default()).into_owned();
-    let pairs = elements.chunks_exact(2);
-    let settings = pairs.map(|pair| (text(&pair[0]), text(&pair[1]))).collect();
+    let pairs = elements.as_chunks().0.iter();
+    let settings = pairs
+        .map(|[name, value]| (text(name), text(value)))
+        .collect();
     for (name, value) in lift_all(&settings) {
         if rejected.get(name) == Some(&value) {
             continue;

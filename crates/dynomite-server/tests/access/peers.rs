@@ -247,7 +247,7 @@ fn a_relay_sees_no_data_and_a_flipped_bit_changes_none() {
             is_clear
         );
         if is_clear {
-            assert!(b.store.get("long").unwrap() != long);
+            assert_ne!(b.store.get("long").unwrap(), long);
             continue;
         }
         b.wait_for_log("cannot decrypt a peer's bytes");
@@ -255,7 +255,7 @@ fn a_relay_sees_no_data_and_a_flipped_bit_changes_none() {
         eventually("the link is back", || {
             caller.ask_text(&format!("SET long {long}")) == "+OK"
         });
-        assert!(b.store.get("long").unwrap() == long);
+        assert_eq!(b.store.get("long").unwrap(), long);
     }
 }
 

@@ -89,7 +89,7 @@ fn requests_for(description: &Reply, out: &mut Vec<String>) {
             }
         }
     }
-    for subcommand in fields.get(9).map(Reply::list).unwrap_or_default() {
+    for subcommand in fields.get(9).map_or_default(Reply::list) {
         requests_for(subcommand, out);
     }
 }

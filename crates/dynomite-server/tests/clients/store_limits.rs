@@ -77,7 +77,7 @@ fn a_request_above_a_limit_fails_alone() {
             client.expect_error("EXEC", "EXECABORT");
 
             set(&grid, BUFFER_LIMIT, "normal 500000 0 0");
-            assert!(client.ask_text("GET k") == "closed");
+            assert_eq!(client.ask_text("GET k"), "closed");
         });
     }
 }

@@ -198,7 +198,6 @@ impl Exit {
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::io::Write as _;
     use std::process::{Command, Stdio};
     use std::time::Instant;
 

@@ -232,7 +232,7 @@ fn status(ring: &RingFacts<'_>) -> Value {
             "storageAlive": storage,
             "Overall": report.ready,
         },
-        "tokens": token.map(|it| it.to_string()).unwrap_or_default(),
+        "tokens": token.map_or_default(|it| it.to_string()),
         "storage engine": storage_engine(ring.desired.store.kind),
     });
     if let Some(tag) = hashtag(ring) {

@@ -186,7 +186,7 @@ fn follow_restore(
         (results.restore, results.direct) = (None, None);
     }
     staged.of = None;
-    let only = order.map(|order| order.restore.clone()).unwrap_or_default();
+    let only = order.map_or_default(|order| order.restore.clone());
     // A held node may still have to roll back to its saved data.
     let kept = order.is_none() && desired.hold.is_some();
     if !kept && staged.tidied.as_ref() != Some(&only) {

@@ -12,7 +12,6 @@ use dynomite_snapshot::manifest::{
 };
 use dynomite_snapshot::transfer::SnapshotEncoder;
 use jiff::Timestamp;
-use rustls::crypto::ring::default_provider;
 
 use super::orphaned_uploads::sweep;
 use crate::job_failure::JobFailure;
@@ -99,7 +98,7 @@ impl SnapshotUpload<'_> {
             rdb: rdb.map(|it| it.version),
             tar: sent.archive,
             functions: rdb.map_or(0, |it| it.functions),
-            keys: rdb.map(|it| it.databases.clone()).unwrap_or_default(),
+            keys: rdb.map_or_default(|it| it.databases.clone()),
             memory_bytes: self.before.memory,
             compression,
             encryption,
@@ -221,7 +220,7 @@ pub fn directory(
 
 pub(super) fn random<const N: usize>() -> Result<[u8; N], JobFailure> {
     let mut bytes = [0; N];
-    let filled = default_provider().secure_random.fill(&mut bytes);
+    let filled = dynomite_tls::provider().secure_random.fill(&mut bytes);
     filled.map_err(|_| JobFailure::permanent("Internal", "the machine gives no random numbers"))?;
     Ok(bytes)
 }

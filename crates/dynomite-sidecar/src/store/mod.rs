@@ -50,7 +50,7 @@ pub fn of(kind: StoreKind) -> &'static dyn Store {
 
 /// A node without a desired document starts no store, so any kind will do for it.
 pub(crate) fn of_node(desired: Option<&NodeDesired>) -> &'static dyn Store {
-    of(desired.map(|it| it.store.kind).unwrap_or_default())
+    of(desired.map_or_default(|it| it.store.kind))
 }
 
 /// What the sidecar must know about a kind of store.

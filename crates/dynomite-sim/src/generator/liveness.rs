@@ -33,8 +33,7 @@ pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), Stri
     let has_served = actor.all.nodes(home).any(Node::has_serve_order);
     let broken = choice
         .filter(|_| has_served)
-        .map(|it| minority(actor, home, it))
-        .unwrap_or_default();
+        .map_or_default(|it| minority(actor, home, it));
     actor.heal_except(&broken);
     let names: Vec<_> = (broken.iter().map(|it| &actor.all.ring.nodes[*it].name)).collect();
     actor

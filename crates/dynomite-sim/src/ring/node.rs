@@ -113,11 +113,11 @@ impl Node {
     }
 
     pub fn facts(&self) -> OrderFacts {
-        self.engine().map(Engine::order_facts).unwrap_or_default()
+        self.engine().map_or_default(Engine::order_facts)
     }
 
     pub fn rescale_facts(&self) -> RescaleFacts {
-        self.facts().rescale.map(|it| *it).unwrap_or_default()
+        self.facts().rescale.map_or_default(|it| *it)
     }
 
     /// The desired state that the node has saved.
@@ -233,7 +233,7 @@ impl Node {
         let home = home.unwrap_or_default();
         let rescale = facts.rescale.and_then(|it| {
             let holds = it.holding_ms.map_or("", |_| " holds");
-            let failure = it.failure.map(|it| format!(" {it:?}")).unwrap_or_default();
+            let failure = it.failure.map_or_default(|it| format!(" {it:?}"));
             Some(format!(" map {:?}{holds}{failure}", it.map?.rank()))
         });
         let rescale = rescale.unwrap_or_default();

@@ -12,7 +12,9 @@ use dynomite_protocol::config::Config;
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::order::DesiredOrder;
 use dynomite_protocol::rescale::{DesiredRescale, RescaleTask};
+use dynomite_protocol::resp::write;
 use dynomite_protocol::seeds::Seed;
+use dynomite_protocol::store::Module;
 use dynomite_protocol::token::Token;
 use serde_json::json;
 

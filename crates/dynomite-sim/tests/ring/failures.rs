@@ -74,7 +74,10 @@ fn a_node_that_has_missed_more_than_the_log_gets_a_copy() {
     world.expect_no_errors(&clients);
     world.settle(ms(5000));
     assert_eq!(world.copies, 1);
-    assert!(world.ask(away, "GET large") == Reply::of(format!("69{megabyte}")));
+    assert_eq!(
+        world.ask(away, "GET large"),
+        Reply::of(format!("69{megabyte}"))
+    );
     assert!(world.expect_exact_count("n") > 10);
 }
 

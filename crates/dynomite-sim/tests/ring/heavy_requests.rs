@@ -152,7 +152,10 @@ fn large_answers_do_not_push_a_replica_out_of_the_log() {
     world.isolate((leader + 2) % 3);
     for request in ["GET v", "RPOPLPUSH l l"] {
         for turn in 0..80 {
-            assert!(world.ask((leader + turn % 2) % 3, request) == Reply::of(&value));
+            assert_eq!(
+                world.ask((leader + turn % 2) % 3, request),
+                Reply::of(&value)
+            );
             world.operations.last_mut().unwrap().reply = None;
         }
     }

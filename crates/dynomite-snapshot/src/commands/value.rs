@@ -40,7 +40,10 @@ pub(super) fn decode(encoding: u8, bytes: &[u8], limit: usize) -> Option<Value> 
     })?;
     if verb == b"ZADD" {
         // A file has the member first, the command its score.
-        all.chunks_exact_mut(2).for_each(|pair| pair.swap(0, 1));
+        all.as_chunks_mut::<2>()
+            .0
+            .iter_mut()
+            .for_each(|pair| pair.swap(0, 1));
     }
     // No command can create an empty value.
     let fine = bytes.at_end() && !all.is_empty() && all.len().is_multiple_of(width);

@@ -111,7 +111,7 @@ impl BackupSearch {
                     directory: directory.to_string(),
                     manifest,
                     skipped,
-                    older: older.map(|older| older.id.to_string()).unwrap_or_default(),
+                    older: older.map_or_default(|older| older.id.to_string()),
                 });
             }
         }

@@ -94,7 +94,7 @@ pub(super) async fn list(ring: &Ring, format: Format) -> Result<()> {
             .or(it.creation_timestamp())
     });
     output::print(&format.render(&backups, |backups| {
-        let times = ring.status().map(restorable_times).unwrap_or_default();
+        let times = ring.status().map_or_default(restorable_times);
         if backups.is_empty() {
             return "The ring has no backups: `kubectl dynomite backup` takes one.".to_owned()
                 + &times;

@@ -131,8 +131,7 @@ fn stake(own: &str, home: &HomeStatus) -> String {
     let risk = home
         .promotion_risk
         .as_ref()
-        .map(|it| format!(" WARNING: {it}."))
-        .unwrap_or_default();
+        .map_or_default(|it| format!(" WARNING: {it}."));
     format!(
         "Datacenter {own} becomes the home without a handover, and all datacenters get its data. Writes that it has not received are given up. {last}{risk}"
     )

@@ -310,7 +310,7 @@ fn draw(top: &Top) -> String {
     parts.retain(|table| table.lines().count() > 1);
     let mut footer = vec![format!(
         "Examined {examined_keys}{} keys; --keys sets the limit for each token.",
-        top.keys.map(|all| format!(" of {all}")).unwrap_or_default()
+        top.keys.map_or_default(|all| format!(" of {all}"))
     )];
     footer.extend(top.gaps.iter().map(|gap| format!("Gap: {}", plain(gap))));
     parts.push(footer.join("\n"));

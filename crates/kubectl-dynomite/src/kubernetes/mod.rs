@@ -259,7 +259,7 @@ impl Kubernetes {
             .method(method)
             .header(CONTENT_TYPE, media_type)
             .body(Body::from(
-                body.map(Value::to_string).unwrap_or_default().into_bytes(),
+                body.map_or_default(Value::to_string).into_bytes(),
             ))?;
         let exchange = async {
             let response = self.client.send(request).await?;

@@ -18,7 +18,9 @@ pub fn front(server: &Server) -> SocketAddr {
     let own = rcgen::generate_simple_self_signed(["api".to_owned()]).unwrap();
     std::fs::write(server.file("ca.pem"), own.cert.pem()).unwrap();
     let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-    let config = ServerConfig::builder()
+    let config = ServerConfig::builder_with_provider(Arc::new(dynomite_tls::provider()))
+        .with_safe_default_protocol_versions()
+        .expect("it has them")
         .with_client_cert_verifier(Arc::new(RecordedClient))
         .with_single_cert(vec![own.cert.der().clone()], key);
     let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));

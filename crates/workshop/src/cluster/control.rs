@@ -81,8 +81,7 @@ impl Request {
 fn word(action: &impl clap::ValueEnum) -> String {
     action
         .to_possible_value()
-        .map(|value| value.get_name().to_owned())
-        .unwrap_or_default()
+        .map_or_default(|value| value.get_name().to_owned())
 }
 
 fn value<T: clap::ValueEnum>(word: &str) -> Result<T> {

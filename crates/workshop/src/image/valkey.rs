@@ -32,6 +32,7 @@ pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
     let programs = VALKEY.fetch(stage)?;
     let module = directory().join("test-module.so");
     let mut compile = Command::new("cc");
+    compile.arg("-std=gnu23");
     process::run(
         compile
             .args(["-shared", "-fPIC", "-o"])

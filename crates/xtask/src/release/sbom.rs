@@ -18,9 +18,6 @@ use crate::{image, process};
 /// The reference of the image itself within the document.
 const IMAGE: &str = "image";
 
-/// The static libraries that the C compiler adds to each binary.
-const LINKED: [&str; 2] = ["libc.a", "libgcc.a"];
-
 /// A text for each crate, by the crate's package URL.
 type ByCrate = BTreeMap<String, String>;
 
@@ -35,11 +32,7 @@ struct Inventory {
 pub(super) fn describe(source: &Path, binaries: &[PathBuf], digest: &str) -> Result<Value> {
     let licences = licences(source)?;
     let checksums = checksums(&fs::read_to_string(source.join("Cargo.lock"))?);
-    let mut linked = vec![standard_library()?];
-    for library in LINKED {
-        let file = process::read(Command::new("cc").arg(format!("-print-file-name={library}")))?;
-        linked.push(debian_package(&fs::canonicalize(file.trim())?, "library")?);
-    }
+    let linked = [standard_library()?, c_library("libc.a")?, gcc_library()?];
     let mut inventory = Inventory::default();
     let authorities = debian_package(Path::new(image::PUBLIC_AUTHORITIES), "data")?;
     inventory.add(IMAGE, authorities);
@@ -214,6 +207,25 @@ fn standard_library() -> Result<Value> {
         "type": "library", "bom-ref": url, "purl": url, "name": "rust-std", "version": version,
         "licenses": [{"expression": "MIT OR Apache-2.0"}],
     }))
+}
+
+/// The package of a static library that the C compiler adds to each binary.
+fn c_library(name: &str) -> Result<Value> {
+    let file = process::read(Command::new("cc").arg(format!("-print-file-name={name}")))?;
+    debian_package(&fs::canonicalize(file.trim())?, "library")
+}
+
+/// A GCC that is newer than the distribution's is in no package, so only its version names its library.
+fn gcc_library() -> Result<Value> {
+    c_library("libgcc.a").or_else(|_| {
+        let said = process::read(Command::new("cc").arg("-dumpfullversion"))?;
+        let version = said.trim();
+        let url = format!("pkg:generic/libgcc@{version}");
+        Ok(json!({
+            "type": "library", "bom-ref": url, "purl": url, "name": "libgcc", "version": version,
+            "licenses": [{"expression": "GPL-3.0-or-later WITH GCC-exception-3.1"}],
+        }))
+    })
 }
 
 /// The installed package that has `file`.

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::stage::{Stage, Stages};
 use crate::{cluster, filesystem, process, workspace};
 
-const VERSION: &str = "3.3.30";
+const VERSION: &str = "3.4.20";
 /// Has a table row for each check that may fail.
 const PAGE: &str = "docs/reference/hardening.md";
 /// The chart's value files that are checked besides its defaults.

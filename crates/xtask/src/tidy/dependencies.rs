@@ -92,7 +92,11 @@ const TABLE: &[Allowed] = &[
         &["dynomite-api", "dynomite-protocol"],
         &["tar"],
     ),
-    with_io("dynomite-bucket", &["dynomite-api", "dynomite-protocol"]),
+    with_io("dynomite-tls", &[]),
+    with_io(
+        "dynomite-bucket",
+        &["dynomite-api", "dynomite-protocol", "dynomite-tls"],
+    ),
     with_io(
         "dynomite-operator",
         &[
@@ -100,6 +104,7 @@ const TABLE: &[Allowed] = &[
             "dynomite-planner",
             "dynomite-protocol",
             "dynomite-snapshot",
+            "dynomite-tls",
         ],
     ),
     with_io(
@@ -111,6 +116,7 @@ const TABLE: &[Allowed] = &[
             "dynomite-order",
             "dynomite-protocol",
             "dynomite-snapshot",
+            "dynomite-tls",
         ],
     ),
     with_io(
@@ -125,7 +131,10 @@ const TABLE: &[Allowed] = &[
         ],
     ),
     with_io("kubectl-dynomite", &["dynomite-api", "dynomite-protocol"]),
-    with_io("dynomite-server", &["dynomite-engine", "dynomite-protocol"]),
+    with_io(
+        "dynomite-server",
+        &["dynomite-engine", "dynomite-protocol", "dynomite-tls"],
+    ),
     with_io("dynomite-local", &["dynomite-api", "dynomite-protocol"]),
     with_io(
         "dynomite-programs",
@@ -137,6 +146,7 @@ const TABLE: &[Allowed] = &[
             "dynomite-api",
             "dynomite-local",
             "dynomite-protocol",
+            "dynomite-tls",
             "test-tier",
             "workshop",
         ],
@@ -166,6 +176,7 @@ const TABLE: &[Allowed] = &[
             "dynomite-bucket",
             "dynomite-protocol",
             "dynomite-snapshot",
+            "dynomite-tls",
         ],
     ),
     with_io(
@@ -175,6 +186,7 @@ const TABLE: &[Allowed] = &[
             "dynomite-e2e",
             "dynomite-protocol",
             "dynomite-rig",
+            "dynomite-tls",
             "workshop",
         ],
     ),

@@ -1,6 +1,6 @@
 module dynomite.io/tests/cluster/policies
 
-go 1.23.0
+go 1.27.0
 
 require (
 	k8s.io/apimachinery v0.32.0

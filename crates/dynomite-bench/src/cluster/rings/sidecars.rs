@@ -42,7 +42,7 @@ impl Nodes {
     pub(crate) async fn listen() -> Result<Self> {
         let nodes = Self::default();
         let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT_SECURE)).await?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(dynomite_tls::provider());
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()

@@ -98,7 +98,7 @@ impl Form {
             Self::Pairs(form) => {
                 let elements = even()?;
                 write::array(out, elements.len() / 2);
-                for pair in elements.chunks_exact(2) {
+                for pair in elements.as_chunks::<2>().0 {
                     write::array(out, 2);
                     write_plain(out, &pair[0]);
                     form.write(out, &pair[1]);
@@ -203,7 +203,7 @@ fn sequence(
 
 fn map(out: &mut BytesMut, elements: &[Bytes], form_of: impl Fn(&Bytes) -> &'static Form) {
     write::aggregate(out, b'%', elements.len() / 2);
-    for pair in elements.chunks_exact(2) {
+    for pair in elements.as_chunks::<2>().0 {
         write_plain(out, &pair[0]);
         form_of(&pair[0]).write(out, &pair[1]);
     }

@@ -219,7 +219,7 @@ impl WaitingLines {
                 .for_each(|id| self.sensor.ask_about_group(id)),
             Sensed::GroupReady(id, count) => {
                 let line = self.by_id.get(&id);
-                return line.map(|it| it.first(count, heard)).unwrap_or_default();
+                return line.map_or_default(|it| it.first(count, heard));
             }
             Sensed::Ready(id, count) => {
                 let Some(line) = self.by_id.get_mut(&id) else {

@@ -87,7 +87,7 @@ impl Blocked {
             && command::key_args(self.request.0, &self.request.1).any(|key| range.contains(key))
     }
 
-    fn key_places(&self) -> SmallVec<[usize; 4]> {
+    fn key_places(&self) -> SmallVec<usize, 4> {
         command::all_keys_of(self.request.0, &self.request.1).unwrap_or_default()
     }
 

@@ -44,7 +44,7 @@ fn parse(name: &[u8]) -> Option<Name> {
     if name.len() != 2 * digest.len() {
         return None;
     }
-    for (byte, digits) in digest.iter_mut().zip(name.chunks_exact(2)) {
+    for (byte, digits) in digest.iter_mut().zip(name.as_chunks::<2>().0) {
         let digit = |at: usize| char::from(digits[at]).to_digit(16);
         *byte = u8::try_from((digit(0)? << 4) | digit(1)?).ok()?;
     }

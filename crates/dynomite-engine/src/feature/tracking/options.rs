@@ -134,7 +134,7 @@ impl Tracker {
         if earlier.is_some_and(|earlier| earlier.mode != wanted.mode) {
             return Err(OTHER_MODE.to_owned());
         }
-        let known = earlier.map(|it| it.prefixes.clone()).unwrap_or_default();
+        let known = earlier.map_or_default(|it| it.prefixes.clone());
         let more = std::mem::replace(&mut wanted.prefixes, known);
         add_prefixes(&mut wanted.prefixes, more)?;
         Ok(wanted)

@@ -183,7 +183,7 @@ impl Classical {
     }
 }
 
-fn keys_here(cx: &Context<'_>, command: &Command, request: &Request) -> SmallVec<[KeyDigest; 4]> {
+fn keys_here(cx: &Context<'_>, command: &Command, request: &Request) -> SmallVec<KeyDigest, 4> {
     let keys = command::key_args(command, request);
     let topology = cx.ring.topology();
     let here = keys.filter(|key| {

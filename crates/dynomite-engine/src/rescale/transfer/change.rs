@@ -42,7 +42,7 @@ pub(super) enum Change {
 impl Change {
     #[rustfmt::skip]
     pub(super) fn of(effect: &Request) -> Self {
-        let mut name = SmallVec::<[u8; 24]>::from_slice(effect.arg(0));
+        let mut name = SmallVec::<u8, 24>::from(effect.arg(0));
         name.make_ascii_lowercase();
         Self::Edit(match &name[..] {
             b"expire" | b"expireat" | b"persist" | b"pexpire" | b"pexpireat" => return Self::Expiry,
@@ -62,18 +62,18 @@ impl Change {
 }
 
 /// The keys that an effect may have written. A key that it has only read is left out.
-pub(super) fn written_keys(effect: &Request, change: Change) -> SmallVec<[&[u8]; 4]> {
+pub(super) fn written_keys(effect: &Request, change: Change) -> SmallVec<&[u8], 4> {
     let known = command::lookup(effect.arg(0));
     let name = known.map_or("", |it| it.name);
     let found = known.and_then(|it| command::all_keys_of(it, effect));
-    let places: SmallVec<[usize; 4]> = match found {
+    let places: SmallVec<usize, 4> = match found {
         _ if command::KEYLESS_EFFECTS.contains(&name) => SmallVec::new(),
         Some(all) => command::without_sources(name, &all).into(),
         // Any word of an unknown command may be a key. Sending a key needlessly does no harm.
         None if change == Change::Replacement => (1..effect.len()).collect(),
-        None => SmallVec::from_slice(&[1]),
+        None => SmallVec::from([1]),
     };
-    let mut keys: SmallVec<_> = places.into_iter().map(|at| effect.arg(at)).collect();
+    let mut keys: SmallVec<_, 4> = places.into_iter().map(|at| effect.arg(at)).collect();
     keys.dedup();
     keys
 }

@@ -128,5 +128,5 @@ pub(super) fn count(reply: &[u8]) -> Result<usize, Failure> {
 pub(super) fn field(pairs: &[Bytes], name: &str) -> Bytes {
     let is_name = |it: &Bytes| reply::string(it).is_some_and(|it| it == name);
     let pair = pairs.as_chunks().0.iter().find(|[it, _]| is_name(it));
-    pair.map(|[_, value]| value.clone()).unwrap_or_default()
+    pair.map_or_default(|[_, value]| value.clone())
 }

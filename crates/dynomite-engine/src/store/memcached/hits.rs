@@ -48,7 +48,7 @@ pub(crate) fn agreed_hits(line: &[u8], replies: &[&Bytes], needed: usize) -> Byt
         .map(|reply| items(reply).peekable())
         .collect();
     let agreed = words(line).skip(1).filter_map(|key| {
-        let found: SmallVec<[Item<'_>; 3]> = hits
+        let found: SmallVec<Item<'_>, 3> = hits
             .iter_mut()
             .filter_map(|it| it.next_if(|item| item.key == key))
             .collect();

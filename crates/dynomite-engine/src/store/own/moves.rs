@@ -37,6 +37,6 @@ impl Moves {
     }
 
     pub(crate) fn take_tapped(&mut self) -> Vec<Bytes> {
-        self.tapped.as_mut().map(std::mem::take).unwrap_or_default()
+        self.tapped.as_mut().map_or_default(std::mem::take)
     }
 }

@@ -199,7 +199,7 @@ impl Commands {
                 }
                 Reading::Value(key) => {
                     let restore = |dump: Bytes| carrier::restore(&key, &dump, 0);
-                    Outcome::Answer(reply::string(&answer).map(restore).unwrap_or_default())
+                    Outcome::Answer(reply::string(&answer).map_or_default(restore))
                 }
             });
         }

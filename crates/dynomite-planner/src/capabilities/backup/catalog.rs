@@ -138,11 +138,7 @@ fn fill(
     status.stored_bytes = Some(stored);
     status.size = size(stored);
     status.keys = manifest.keys();
-    status.time = manifest
-        .backup
-        .time
-        .map(|it| it.to_string())
-        .unwrap_or_default();
+    status.time = manifest.backup.time.map_or_default(|it| it.to_string());
     // Retention runs only after a backup that the ring has taken.
     status.retention_done = true;
 }

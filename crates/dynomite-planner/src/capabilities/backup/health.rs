@@ -47,9 +47,9 @@ pub(crate) fn cluster_status(
         }
     });
     Some(ClusterBackupStatus {
-        last_completed: last.map(|(_, it)| it.name_any()).unwrap_or_default(),
+        last_completed: last.map_or_default(|(_, it)| it.name_any()),
         last_completed_at: last.map(|(at, _)| Time(at)),
-        last_verified: proven.map(ResourceExt::name_any).unwrap_or_default(),
+        last_verified: proven.map_or_default(ResourceExt::name_any),
         last_verified_at: proven.and_then(|backup| backup.status.as_ref()?.verified_at.clone()),
         schedules: schedules.collect(),
         windows: Vec::new(),

@@ -84,7 +84,7 @@ fn collect_differences(
         found.push(FieldDifference {
             field: text_of(at),
             ours: shown(ours),
-            seen: seen.map(shown).unwrap_or_default(),
+            seen: seen.map_or_default(shown),
         });
     };
     let Some(there) = seen else {

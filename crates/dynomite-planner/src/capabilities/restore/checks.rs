@@ -108,7 +108,7 @@ pub(super) fn check(
     status.skipped_backups = source.skipped;
     status.as_of = source.as_of.map(Time);
     let note = |token| databases::unreachable_note(token, source.unreachable);
-    let message = status.tokens.first().map(note).unwrap_or_default();
+    let message = status.tokens.first().map_or_default(note);
     count(status);
     status.set_phase(RestorePhase::Staging, "", &message, view.now);
 }

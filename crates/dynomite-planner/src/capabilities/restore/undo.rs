@@ -74,7 +74,7 @@ pub(super) fn awaits_archive(
             return true;
         }
     }
-    status.undo_time = times().min().map(|it| it.to_string()).unwrap_or_default();
+    status.undo_time = times().min().map_or_default(|it| it.to_string());
     status.undo_incomplete = true;
     false
 }

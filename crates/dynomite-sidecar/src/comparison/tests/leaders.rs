@@ -12,9 +12,10 @@ struct LedRing {
 
 impl LedRing {
     fn start(server: &Path) -> Option<Self> {
-        // Cargo puts the programs beside the folder of the tests.
+        // Cargo puts the programs beside the folder `build`, which has the tests.
         let tests = std::env::current_exe().unwrap();
-        let programs = SidecarRing::programs(tests.parent()?.to_str()?, server.to_owned())?;
+        let build = tests.ancestors().find(|it| it.ends_with("build")).unwrap();
+        let programs = SidecarRing::programs(build.to_str()?, server.to_owned())?;
         let ring = Ring::start(
             &Engine::new(programs.engine),
             server,

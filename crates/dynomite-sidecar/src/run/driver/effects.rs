@@ -178,10 +178,7 @@ impl Driver {
     }
 
     fn store_kind(&self) -> StoreKind {
-        self.desired
-            .as_ref()
-            .map(|it| it.store.kind)
-            .unwrap_or_default()
+        self.desired.as_ref().map_or_default(|it| it.store.kind)
     }
 
     /// The lifecycle repeats a request that has no effect.

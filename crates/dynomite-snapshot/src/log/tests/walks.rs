@@ -146,7 +146,7 @@ fn a_large_entry_is_resumed_only_from_the_same_segment() {
     ];
     segments.add(&mut { head }, &entries[..2]);
     let key = segments.add(&mut head, &entries);
-    assert!(segments.replay(Some(head), start, 15) == Ok(effects));
+    assert_eq!(segments.replay(Some(head), start, 15), Ok(effects));
     segments.0.entry(key).or_default().truncate(1_100_000);
     assert!(segments.replay(Some(head), start, 15).is_err());
 }

@@ -114,9 +114,7 @@ fn open_ports(pod: &Value) -> Result<Vec<u16>> {
 }
 
 fn http(method: &str, path: &str, token: Option<&str>) -> String {
-    let token = token
-        .map(|token| format!("Authorization: Bearer {token}\r\n"))
-        .unwrap_or_default();
+    let token = token.map_or_default(|token| format!("Authorization: Bearer {token}\r\n"));
     format!(
         "{method} {path} HTTP/1.1\r\nHost: node\r\n{token}Content-Length: 0\r\nConnection: close\r\n\r\n"
     )

@@ -98,7 +98,7 @@ impl Server {
         let cluster = cluster_with_definitions()?;
         let runtime = Builder::new_current_thread().enable_all().build()?;
         // Another test may have installed the provider already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = dynomite_tls::provider().install_default();
         let client = runtime.block_on(async {
             let file = Kubeconfig::read_from(cluster.kubeconfig())?;
             let options = KubeConfigOptions::default();

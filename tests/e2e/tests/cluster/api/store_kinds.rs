@@ -84,11 +84,7 @@ fn a_kind_refuses_what_it_cannot_do_and_stays_for_life() -> Result<()> {
     for kind in StoreKind::ALL {
         for (fields, refusing) in cases() {
             let ring = ring(kind, &fields);
-            let said = server
-                .try_create(&ring)?
-                .err()
-                .map(|it| it.0)
-                .unwrap_or_default();
+            let said = server.try_create(&ring)?.err().map_or_default(|it| it.0);
             let spec: DynomiteClusterSpec = serde_json::from_value(ring["spec"].clone())?;
             let missing: Vec<_> = spec.missing_abilities().collect();
             let accepts = !refusing.contains(kind.name());

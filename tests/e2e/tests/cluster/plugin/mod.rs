@@ -309,8 +309,7 @@ fn hibernate(cluster: &TestCluster, ring: &TestRing<'_>, prometheus: &Prometheus
     let refusal = |spec: Value| {
         ring.patch(&json!({"spec": spec}))
             .err()
-            .map(|it| it.to_string())
-            .unwrap_or_default()
+            .map_or_default(|it| it.to_string())
     };
     ensure!(
         refusal(json!({"hibernated": true, "store": {"persistence": "none"}}))

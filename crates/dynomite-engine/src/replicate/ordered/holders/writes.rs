@@ -25,7 +25,7 @@ pub(crate) enum Uncounted {
 #[derive(Debug, Default)]
 struct OfToken {
     /// Mostly one entry, because an entry stands for all entries before it in its log.
-    entries: SmallVec<[Cursor; 1]>,
+    entries: SmallVec<Cursor, 1>,
     /// A move may have brought writes into this token's log, at unknown entries.
     needs_end: bool,
     /// The entry that the log has seemed to lack, if it is known, and since when.

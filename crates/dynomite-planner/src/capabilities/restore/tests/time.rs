@@ -50,8 +50,7 @@ fn archiving(nodes: u32) -> (FakeCluster, Timestamp) {
 fn derived(world: &FakeCluster) -> DynomiteBackupStatus {
     let mut all = world.observed.backups.values();
     all.find(|it| it.spec.time.is_some())
-        .map(status_of)
-        .unwrap_or_default()
+        .map_or_default(status_of)
 }
 
 fn restored(world: &FakeCluster) -> DynomiteRestoreStatus {

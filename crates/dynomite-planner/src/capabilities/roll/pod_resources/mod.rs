@@ -196,8 +196,8 @@ impl Resources {
         };
         let init = spec.and_then(|s| s.init_containers.as_deref());
         Self {
-            init: init.map(of).unwrap_or_default(),
-            main: spec.map(|s| of(&s.containers)).unwrap_or_default(),
+            init: init.map_or_default(of),
+            main: spec.map_or_default(|s| of(&s.containers)),
         }
     }
 }
