@@ -39,6 +39,12 @@ const FREE_TEXT: &[&str] = &[
     ".affinity.",
     ".topologySpreadConstraints",
     ".imagePullSecrets",
+    ".pod.containers",
+    ".pod.initContainers",
+    ".pod.volume",
+    ".pod.env",
+    ".pod.securityContext",
+    ".pod.containerSecurityContext",
     ".claims",
     ".annotations",
 ];
