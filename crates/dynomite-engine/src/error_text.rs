@@ -35,6 +35,18 @@ pub const NOT_SENT_AGAIN: &[u8] =
 pub const OUT_OF_STEP: &[u8] =
     b"-ERR Dynomite: The store's answers were out of step, so this request may or may not have been executed: repeat it only if that is safe\r\n";
 
+/// An index would also find the keys of databases 1 to 15.
+pub const OTHER_DATABASES: &[u8] =
+    b"-ERR Dynomite: Not executed: an index would mix up the keys of databases 1 to 15: remove the module Search, empty those databases, and name it again\r\n";
+
+/// The store still scans the keys for an index.
+pub const INDEX_BUILDING: &[u8] =
+    b"-LOADING Dynomite: The index is still being built: try again when FT.INFO shows indexing 0\r\n";
+
+/// The store's scan for an index has met its memory limit.
+pub const INDEX_INCOMPLETE: &[u8] =
+    b"-OOM Dynomite: The index is incomplete, because the store had no memory to build it: give the stores more memory or delete keys, and then drop the index and create it again\r\n";
+
 /// The stores lack the memory to replicate a request.
 pub const NO_ROOM: &[u8] =
     b"-OOM Dynomite: Not executed: a store needs up to four times the size of a request to replicate it: send less at once, or give the stores more memory\r\n";

@@ -134,6 +134,9 @@ pub const MAX_WATCHES: u32 = 1024;
 pub const MAX_SIDE_READS: u32 = 32;
 pub const MAX_WAITING_SIDE_READS: usize = 4096;
 
+/// How long a query waits for an index that is being built. The error must come before the usual timeout.
+pub const INDEX_WAIT_TICKS: u32 = 2 * dynomite_order::limits::SECOND;
+
 /// How long a planned step waits for an open transaction.
 pub const SHORT_TRANSACTION: Duration = Duration::from_secs(1);
 

@@ -7,8 +7,9 @@ use std::process::ExitCode;
 use anyhow::{Result, ensure};
 use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
 use dynomite_api::contract::StoreKind;
-use dynomite_protocol::store::ModuleFile;
+use dynomite_protocol::store::{Module, ModuleFile};
 
+use crate::programs::check_size_for_search;
 use crate::{Layout, NodeDir, Output, Ports, Programs, Supervisor, control, foreground, kind_of};
 
 /// Each node is six processes, so a larger ring only slows a laptop down.
@@ -94,7 +95,7 @@ struct Ring {
 
 #[derive(Args)]
 struct Modules {
-    /// Adds the module `JSON`, `Bloom` or `TimeSeries` to the stores, which then keep it. Without a file,
+    /// Adds the module `JSON`, `Bloom`, `TimeSeries` or `Search` to the stores, which then keep it. Without a file,
     /// it is taken from where the vendors' images have it. The option can be repeated.
     #[arg(long, value_name = "NAME[=FILE]")]
     module: Vec<ModuleFile>,
@@ -214,6 +215,9 @@ fn start(arguments: &Start) -> Result<Supervisor> {
         .map(|it| it.is_disk_for(kind))
         .transpose()?;
     if nodes.is_empty() {
+        if programs.modules.contains_key(&Module::Search) {
+            check_size_for_search(arguments.nodes_per_rack.unwrap_or(1).into())?;
+        }
         let ports = ports.unwrap_or(Ports::beginning_at(Ports::STANDARD.client));
         let layout = Layout::on_loopback(arguments.nodes_per_rack.unwrap_or(1), kind, ports)?;
         nodes = layout.write(dir)?;

@@ -75,6 +75,9 @@ fn module_files(
         };
         let Some(first) = paths.first() else { continue };
         kind_of(store).require(Ability::Modules)?;
+        if module == Module::Search {
+            node.map_or(Ok(()), check_search)?;
+        }
         let found = paths.iter().find(|it| is_program(it)).with_context(|| {
             format!(
                 "{} is missing or not executable: correct --module {module}=FILE, or use chmod +x",
@@ -82,8 +85,12 @@ fn module_files(
             )
         })?;
         let file = std::path::absolute(found)?;
+        let said = try_module(store, &file)?;
+        if let Some(Err(why)) = log::release(&said).map(|it| module.check_store(it)) {
+            bail!("{why}: give --store such a release");
+        }
         ensure!(
-            loaded_module(store, &file)? == Some(module),
+            log::loaded_module(&said) == Some(module),
             "{} does not load {} as the module {module}: give --module {module}=FILE a build for that store",
             store.display(),
             file.display()
@@ -93,8 +100,26 @@ fn module_files(
     Ok(files)
 }
 
-/// Starts a store with the file. A second module, which cannot exist, ends that store.
-fn loaded_module(store: &Path, file: &Path) -> Result<Option<Module>> {
+/// A node never loses a module, so keys in its databases 1 to 15 would stay out of reach.
+fn check_search(node: &NodeDir) -> Result<()> {
+    let has_run = node.linked(Link::Store).is_some();
+    ensure!(
+        !has_run || node.linked(Link::Module(Module::Search)).is_some(),
+        "only a new local ring takes the module Search, because it has only database 0: choose another --dir"
+    );
+    check_size_for_search(node.nodes_per_rack())
+}
+
+pub(crate) fn check_size_for_search(nodes_per_rack: usize) -> Result<()> {
+    ensure!(
+        nodes_per_rack == 1,
+        "the module Search needs all keys on one node: start a ring without --nodes-per-rack"
+    );
+    Ok(())
+}
+
+/// Starts a store with the file, and returns its log. A second module, which cannot exist, ends that store.
+fn try_module(store: &Path, file: &Path) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let mut trial = Command::new(store);
     trial
@@ -104,7 +129,7 @@ fn loaded_module(store: &Path, file: &Path) -> Result<Option<Module>> {
         .args(["--loadmodule", "/dev/null/end"])
         .current_dir(&dir)
         .output()?;
-    Ok(log::loaded_module(&String::from_utf8_lossy(&said.stdout)))
+    Ok(String::from_utf8_lossy(&said.stdout).into_owned())
 }
 
 /// The kind of store, by the name of its program.

@@ -361,3 +361,22 @@ fn a_ring_tries_its_modules_and_remembers_them() {
     laptop.start("");
     laptop.client(1).expect("JSON.GET a", "\"1\"");
 }
+
+#[test]
+fn only_a_new_ring_with_one_node_in_each_rack_takes_search() {
+    let [Some(mut new), Some(mut old)] = [(); 2].map(|()| Laptop::with(stores::release("8.8")))
+    else {
+        return;
+    };
+    let module = dynomite_rig::TestModule::search();
+    let option = format!("--module Search={}", module.file().display());
+    new.refuse(&format!("start --nodes-per-rack 2 {option}"), "on one node");
+    new.start(&format!("{} {option}", any_port()));
+    new.client(0).expect("FT.CREATE i SCHEMA a", "+OK");
+    assert!(new.signal(Signal::TERM));
+    new.start("");
+    new.client(1).expect("FT.SEARCH i *", ":0");
+    old.start(&any_port());
+    assert!(old.signal(Signal::TERM));
+    old.refuse(&format!("start {option}"), "only a new local ring");
+}

@@ -52,7 +52,7 @@ pub(crate) fn shortcut(
     while let Some(entry) = entries.next_if(|it| it.id.number < number) {
         for unit in format.units(&entry.effects) {
             // A second flush does no harm, because each key that was written after it gets its value.
-            unit.write_flushes(&mut keyless);
+            unit.write_keyless(&mut keyless);
             if entry.id.number > in_doubt.last {
                 unit.write_messages(&mut keyless);
             }

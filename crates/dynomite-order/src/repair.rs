@@ -8,6 +8,8 @@
 //!
 //! The replica changes log and store only when it has all of that. If it took the entries first,
 //! it could confirm a write without having its value.
+//!
+//! A suffix with a definition is merged like any other. But no value undoes a definition, so the replica is then copied.
 
 use std::collections::BTreeSet;
 
@@ -42,6 +44,13 @@ pub(crate) fn keys_of<'a>(
         }
     }
     Some(keys)
+}
+
+pub(crate) fn has_definition<'a>(
+    format: &'static dyn EffectFormat,
+    entries: impl Iterator<Item = &'a Entry>,
+) -> bool {
+    units(format, entries).any(|it| !it.definitions.is_empty())
 }
 
 /// Calls `intact` for each unit that has no `damaged` key. The other units damage all their keys.
@@ -83,7 +92,7 @@ pub(crate) fn replay(
     for unit in units(format, log.after(common)) {
         // The leader sends the values of damaged keys. A flush also concerns all other keys.
         if unit.spreads(&mut damaged) {
-            unit.write_flushes(&mut commands);
+            unit.write_keyless(&mut commands);
             unit.write_messages(&mut commands);
         } else {
             unit.write(&mut commands);

@@ -273,6 +273,9 @@ pub struct OrderFacts {
     /// Earlier engines would route and repair only the first key of a module's command.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_modules: bool,
+    /// Earlier engines would let clients use other databases beside an index, and would not undo its definition.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
+    pub knows_search: bool,
     /// Present if the desired state names a home.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub home: Option<HomeFacts>,

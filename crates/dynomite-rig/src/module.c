@@ -1,67 +1,6 @@
 // A module whose values are texts. It takes the names and the habits of real modules. See module.rs.
 
-#include <pthread.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <strings.h>
-#include <time.h>
-#include <unistd.h>
-
-#ifndef VERSION
-#define VERSION 1
-#endif
-
-typedef struct Context Context;
-typedef struct Text Text;
-typedef struct Key Key;
-typedef int Command(Context *, Text **, int);
-
-typedef struct {
-    uint64_t version;
-    Text *(*load)(void *file, int encoding);
-    void (*save)(void *file, Text *);
-    void *rewrite, *memory;
-    void (*digest)(void *digest, Text *);
-    void (*free)(Text *);
-} Methods;
-
-// The store's functions, each with its result and its arguments.
-#define FUNCTIONS(F)                                                                   \
-    F(void, AutoMemory, Context *)                                                     \
-    F(void *, BlockClient, Context *, Command *, Command *, void *, long long)         \
-    F(int, CreateCommand, Context *, const char *, Command *, const char *, int, int, int) \
-    F(void *, CreateDataType, Context *, const char *, int, Methods *)                 \
-    F(Text *, CreateString, Context *, const char *, size_t)                           \
-    F(unsigned long long, DbSize, Context *)                                           \
-    F(void, DigestAddStringBuffer, void *, const char *, size_t)                       \
-    F(void, DigestEndSequence, void *)                                                 \
-    F(void, FreeString, Context *, Text *)                                             \
-    F(int, KeyType, Key *)                                                             \
-    F(Text *, LoadString, void *)                                                      \
-    F(long long, Milliseconds, void)                                                   \
-    F(void *, ModuleTypeGetType, Key *)                                                \
-    F(Text *, ModuleTypeGetValue, Key *)                                               \
-    F(int, ModuleTypeSetValue, Key *, void *, Text *)                                  \
-    F(Key *, OpenKey, Context *, Text *, int)                                          \
-    F(int, ReplicateVerbatim, Context *)                                               \
-    F(int, ReplyWithArray, Context *, long)                                            \
-    F(int, ReplyWithError, Context *, const char *)                                    \
-    F(int, ReplyWithLongLong, Context *, long long)                                    \
-    F(int, ReplyWithNull, Context *)                                                   \
-    F(int, ReplyWithSimpleString, Context *, const char *)                             \
-    F(int, ReplyWithStringBuffer, Context *, const char *, size_t)                     \
-    F(void, SaveString, void *, Text *)                                                \
-    F(void, SetModuleAttribs, Context *, const char *, int, int)                       \
-    F(int, StringAppendBuffer, Context *, Text *, const char *, size_t)                \
-    F(const char *, StringPtrLen, Text *, size_t *)                                    \
-    F(int, UnblockClient, void *, void *)                                              \
-    F(int, WrongArity, Context *)
-
-#define DECLARE(result, name, ...) static result (*name)(__VA_ARGS__);
-FUNCTIONS(DECLARE)
+#include "module.h"
 
 enum { READ = 1, WRITE = 3 };
 static const char WRONG_TYPE[] = "WRONGTYPE the key has another type";
@@ -112,14 +51,6 @@ static Text *number(Context *context, long long value) {
     char digits[24];
     return CreateString(context, digits, snprintf(digits, sizeof digits, "%lld", value));
 }
-
-#define COMMAND(name, least)                                     \
-    static int name##_body(Context *, Text **, int);             \
-    static int name(Context *context, Text **words, int count) { \
-        AutoMemory(context);                                     \
-        return count < least ? WrongArity(context) : name##_body(context, words, count); \
-    }                                                            \
-    static int name##_body(Context *context, __attribute__((unused)) Text **words, __attribute__((unused)) int count)
 
 // key path text [key path text ...]
 COMMAND(set, 4) {
@@ -199,10 +130,7 @@ COMMAND(await_threads, 2) {
 }
 
 int RedisModule_OnLoad(Context *context) {
-    int (*find)(const char *, void *) = *(int (**)(const char *, void *))context;
-#define FIND(result, name, ...) \
-    if (find("RedisModule_" #name, &name)) return 1;
-    FUNCTIONS(FIND)
+    find_functions(context);
     SetModuleAttribs(context, "json", VERSION, 1);
     Methods methods = {.version = 1, .load = load, .save = SaveString, .digest = digest, .free = release};
     type = CreateDataType(context, "ReJSON-RL", 0, &methods);

@@ -159,6 +159,16 @@ impl World {
         }
     }
 
+    /// Sends a change of an index to each node, so that the next fault may find it in one store alone.
+    pub(crate) fn send_index_changes(&mut self) {
+        for node in self.endpoints() {
+            let verb = self.random.choose(&["CREATE", "CREATE", "DROPINDEX"]);
+            let request = format!("FT.{verb} index{}", self.random.below(8));
+            let client = self.idle_client(node);
+            self.ring.call(client, &request);
+        }
+    }
+
     fn append(&mut self) {
         let endpoints = self.endpoints();
         let sequences = self.application.sequences.as_mut();

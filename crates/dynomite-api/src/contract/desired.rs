@@ -435,6 +435,9 @@ impl NodeDesired {
     /// The feature of a sidecar that loads modules, and knows [`leaving_modules`](Self::leaving_modules).
     pub const FEATURE_MODULES: &str = "modules";
 
+    /// The feature of a sidecar that loads the module `Search`.
+    pub const FEATURE_SEARCH: &str = "search";
+
     /// A digest of the document: two documents with the same digest ask for the same thing.
     ///
     /// Outside the digest are [`generation`](Self::generation), [`compare`](Self::compare),

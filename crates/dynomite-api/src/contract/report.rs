@@ -140,6 +140,7 @@ impl NodeReport {
             super::DesiredLog::FEATURE_DATABASES,
             super::NodeDesired::FEATURE_RESCALE,
             super::NodeDesired::FEATURE_MODULES,
+            super::NodeDesired::FEATURE_SEARCH,
         ];
         let kinds = StoreKind::ALL.into_iter().filter_map(StoreKind::feature);
         features

@@ -11,7 +11,7 @@ use super::{DynomiteClusterSpec, WriteOrder};
 /// A module that all stores load.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ModuleSpec {
-    /// JSON, Bloom or TimeSeries.
+    /// JSON, Bloom, TimeSeries or Search.
     #[schemars(length(max = 32))]
     pub name: String,
     /// Its file in the store's image. Absent: where the images redis and valkey/valkey-bundle have it.
@@ -40,12 +40,36 @@ const CONFLICTS: &[Conflict] = &[
     },
 ];
 
+const HAS_SEARCH: &str =
+    "has(self.store.modules) && self.store.modules.exists(m, m.name == 'Search')";
+
+const SEARCH_CONFLICTS: &[Conflict] = &[
+    Conflict {
+        cel: "self.nodesPerRack > 1",
+        is_in: |spec| spec.nodes_per_rack > 1,
+        message: "Search needs all keys on one node: set nodesPerRack to 1",
+    },
+    Conflict {
+        cel: "['search-on-oom', 'search-on-timeout', 'aof-use-rdb-preamble'].exists(key, dyn(self.store).?settings[?key].hasValue())",
+        is_in: |spec| {
+            let mut fixed = Module::Search.settings().iter();
+            fixed.any(|(name, _)| {
+                let mut given = spec.store.settings.entries();
+                given.any(|(it, _)| it.eq_ignore_ascii_case(name))
+            })
+        },
+        message: "with Search, the operator sets search-on-oom, search-on-timeout and aof-use-rdb-preamble, so that no answer is partial: remove them from store.settings",
+    },
+];
+
 pub(super) fn constrain(schema: &mut JSONSchemaProps, path: &str) {
     match path {
         ".spec" => {
-            for Conflict { cel, message, .. } in CONFLICTS {
-                let allowed = format!("!({HAS_MODULES} && {cel})");
-                require(schema, rule(allowed, format!("store.modules: {message}")));
+            for (applies, conflicts) in [(HAS_MODULES, CONFLICTS), (HAS_SEARCH, SEARCH_CONFLICTS)] {
+                for Conflict { cel, message, .. } in conflicts {
+                    let allowed = format!("!({applies} && {cel})");
+                    require(schema, rule(allowed, format!("store.modules: {message}")));
+                }
             }
         }
         ".spec.store.modules" => {
@@ -53,16 +77,8 @@ pub(super) fn constrain(schema: &mut JSONSchemaProps, path: &str) {
             require(schema, rule(once, "name each module once"));
         }
         ".spec.store.modules[].name" => {
-            let is_search = "self.lowerAscii() == 'search'";
             let names = Module::ALL.map(Module::name);
-            require(schema, rule(format!("!({is_search})"), Module::NO_SEARCH));
-            require(
-                schema,
-                rule(
-                    format!("{is_search} || self in {names:?}"),
-                    Module::NO_OTHER,
-                ),
-            );
+            require(schema, rule(format!("self in {names:?}"), Module::NO_OTHER));
         }
         _ => {}
     }
@@ -89,8 +105,10 @@ impl DynomiteClusterSpec {
         let names = modules
             .iter()
             .filter_map(|it| it.name.parse::<Module>().err());
+        let has_search = modules.iter().any(|it| it.name == Module::Search.name());
         let conflicts = CONFLICTS
             .iter()
+            .chain(SEARCH_CONFLICTS.iter().filter(move |_| has_search))
             .filter(|it| !modules.is_empty() && (it.is_in)(self));
         names.chain(conflicts.map(|it| it.message))
     }

@@ -9,6 +9,7 @@ use dynomite_protocol::resp::{Request, reply};
 use dynomite_protocol::store::{Info, Module, Vendor};
 
 use super::refusal::Refusal;
+use super::search::NOT_OFFERED;
 use super::table::row;
 use super::{
     Access, Class, Command, Greeting, Keys, MAX_NAME, Vocabulary, Wording, in_table, is_of_module,
@@ -53,6 +54,7 @@ impl StoreAbility {
 const UNSUITABLE: &[&str] = &["admin", "blocking", "movablekeys", "noscript", "pubsub"];
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Catalog {
     vocabulary: &'static Vocabulary,
     by_name: HashMap<Vec<u8>, &'static Command>,
@@ -63,6 +65,7 @@ pub(crate) struct Catalog {
     wording: Wording,
     has_touch: bool,
     has_redis_modules: bool,
+    has_search: bool,
     is_greeted: bool,
 }
 
@@ -78,10 +81,12 @@ fn described(name: &str, description: &Bytes) -> Option<Command> {
     };
     let arity = i16::try_from(reply::integer(arity)?).ok()?;
     let is_of_module = is_of_module(name.as_bytes());
+    let flags = reply::elements(flags)?;
+    let has = |flag: &&str| flags.contains(&format!("+{flag}\r\n").into());
     let categories = rest
         .first()
         .filter(|_| is_of_module)
-        .map_or(&[][..], categories_in);
+        .map_or(&[][..], |it| categories_in(it, has(&"write")));
     if let Some(known) = lookup(name.as_bytes()) {
         return Some(Command {
             // A module that declares no arity checks the arguments itself, but the keys must be there.
@@ -91,8 +96,6 @@ fn described(name: &str, description: &Bytes) -> Option<Command> {
             ..*known
         });
     }
-    let flags = reply::elements(flags)?;
-    let has = |flag: &&str| flags.contains(&format!("+{flag}\r\n").into());
     let places = [first, last, step].map(|it| reply::integer(it).unwrap_or(0));
     let access = if has(&"readonly") {
         Access::Read
@@ -100,7 +103,7 @@ fn described(name: &str, description: &Bytes) -> Option<Command> {
         Access::Write
     };
     let class = match (places, access) {
-        _ if name.starts_with("ft.") => Class::Refused(Refusal::OfModule(Module::NO_SEARCH)),
+        _ if name.starts_with("ft.") => Class::Refused(Refusal::OfModule(NOT_OFFERED)),
         _ if UNSUITABLE.iter().any(has) => Class::Refused(Refusal::NotBuilt),
         ([1, 1, _], _) => Class::Keyed(Keys::First),
         // A repair takes the first argument of an unknown write for its only key, unless a module has made it.
@@ -122,9 +125,12 @@ fn described(name: &str, description: &Bytes) -> Option<Command> {
     })
 }
 
-/// The list is leaked with its command.
-fn categories_in(list: &Bytes) -> &'static [usize] {
-    let names = reply::elements(list).unwrap_or_default();
+/// The list is leaked with its command. A command that `writes` is in `@write`, even if its module leaves that out.
+fn categories_in(list: &Bytes, writes: bool) -> &'static [usize] {
+    let mut names = reply::elements(list).unwrap_or_default();
+    if writes && !names.is_empty() {
+        names.push(Bytes::from_static(b"+@write"));
+    }
     let find =
         |name: &Bytes| find_category(str::from_utf8(name.strip_prefix(b"+@")?).ok()?.trim_end());
     names.iter().filter_map(find).collect::<Vec<_>>().leak()
@@ -140,6 +146,7 @@ impl Catalog {
             wording: Wording::default(),
             has_touch: false,
             has_redis_modules: false,
+            has_search: false,
             is_greeted: false,
         }
     }
@@ -151,6 +158,8 @@ impl Catalog {
     pub(crate) fn take_greeting(&mut self, greeting: &Greeting) {
         self.lacks.clear();
         self.is_greeted = true;
+        let mut needed = Module::Search.settings().iter();
+        self.has_search = needed.all(|(name, value)| greeting.has_setting(name, value));
         let known = std::mem::replace(&mut self.fatal_commands, greeting.fatal_commands.clone());
         if let Some(fatal) = &self.fatal_commands {
             if known.is_none() {
@@ -224,6 +233,12 @@ impl Catalog {
     /// Whether the store's modules are Redis' own. Valkey's modules answer alike in both protocols.
     pub(crate) fn has_redis_modules(&self) -> bool {
         self.has_redis_modules
+    }
+
+    /// Whether the store has the module Search with the settings that a ring needs. The image of Redis 8 loads that
+    /// module unasked, and a ring beside such a store must keep its databases.
+    pub(crate) fn has_search(&self) -> bool {
+        self.has_search
     }
 
     pub(crate) fn has(&self, ability: StoreAbility) -> bool {
@@ -311,7 +326,7 @@ mod tests {
                 "FT.SUGADD",
                 "write",
                 [1, 1],
-                Class::Refused(Refusal::OfModule(Module::NO_SEARCH)),
+                Class::Refused(Refusal::OfModule(NOT_OFFERED)),
             ),
             ("newmerge", "write", [1, -1], refused),
             ("newpop", "blocking", [1, 1], refused),

@@ -1,6 +1,7 @@
 //! What the driver asks over a new connection to the store, before the store gets a request.
 
 use bytes::Bytes;
+use dynomite_protocol::resp::reply;
 
 use super::{Class, all};
 
@@ -24,7 +25,13 @@ impl Greeting {
         &["COMMAND"],
         &["HELLO"],
         &["INFO", "server"],
-        &["CONFIG", "GET", "enable-*"],
+        &[
+            "CONFIG",
+            "GET",
+            "enable-*",
+            "search-on-*",
+            "aof-use-rdb-preamble",
+        ],
         &[UNKNOWN_NAME],
     ];
 
@@ -44,6 +51,13 @@ impl Greeting {
             )
         });
         of_store.map(|it| it.name).chain(["config", "acl"])
+    }
+
+    /// Whether the store has given this value for this setting.
+    pub(super) fn has_setting(&self, name: &str, value: &str) -> bool {
+        let words = reply::elements(&self.switches).unwrap_or_default();
+        let words: Vec<_> = words.iter().filter_map(reply::string).collect();
+        words.chunks(2).any(|pair| pair == [name, value])
     }
 
     /// Takes the answers to [`QUESTIONS`](Self::QUESTIONS), in their order.

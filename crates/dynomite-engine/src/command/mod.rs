@@ -11,6 +11,7 @@ mod modules;
 mod netflix;
 mod plain;
 mod refusal;
+mod search;
 mod table;
 mod vocabulary;
 mod weight;
@@ -36,6 +37,7 @@ pub(crate) use self::modules::is_of_module;
 pub(crate) use self::netflix::may_send;
 pub(crate) use self::plain::{may_be_local, plain_kind};
 pub(crate) use self::refusal::Refusal;
+pub(crate) use self::search::{IndexUse, is_definition, queried_index, unsafe_option};
 pub(crate) use self::table::row;
 pub(crate) use self::vocabulary::Vocabulary;
 pub(crate) use self::weight::is_heavy;
@@ -152,6 +154,8 @@ pub enum Class {
     Script,
     /// Sent to every node of one rack.
     WholeRing(Gather),
+    /// Sent to the leader of the only token, at quorum.
+    Search(IndexUse),
     /// Empties the deciding store of every token.
     Flush,
     /// Reads the libraries of one token, or changes those of every token.

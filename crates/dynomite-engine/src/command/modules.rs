@@ -60,5 +60,6 @@ pub(super) fn find(name: &[u8]) -> Option<&'static Command> {
     let commands = is_of_module(name).then_some(COMMANDS)?;
     commands
         .iter()
+        .chain(super::search::COMMANDS)
         .find(|it| it.name.as_bytes().eq_ignore_ascii_case(name))
 }

@@ -169,6 +169,7 @@ impl Features {
             Class::WholeRing(gather) => {
                 cx.router().plan_whole_ring(command, gather, request).into()
             }
+            Class::Search(_) => cx.router().plan_search(id, command, request).into(),
             Class::Flush => cx.router().plan_flush(id, command, request).into(),
             Class::Function => plan_function(cx, id, command, request).into(),
             Class::Scan(scanned) => cx.router().plan_scan(command, scanned, request).into(),

@@ -4,14 +4,14 @@ use dynomite_protocol::dnode::ExecutionHints;
 
 use super::context::Context;
 use crate::answer::{Merge, resp3};
-use crate::command::{Command, StoreAbility};
+use crate::command::{Class, Command, IndexUse, StoreAbility};
 use crate::interface::SessionId;
 use crate::job::JobPlan;
 use crate::session::Mode;
 
 /// Whether a store runs this read in a thread, while it serves other connections. `COMMAND` has no flag for that.
 fn is_threaded(command: &Command) -> bool {
-    command.name == "vsim"
+    command.name == "vsim" || command.class == Class::Search(IndexUse::Query)
 }
 
 /// Gives the plan of a client's request its hints.

@@ -2,6 +2,7 @@
 --
 -- The code is in database `here`, and may use `first` to `last`. `places` has the store's numbers that
 -- differ. `flushes` has the databases that the code may flush, and `all`; nil allows every flush.
+-- Only a ring with search has 0 as `last`. It could neither await an index nor demand a quorum inside a script.
 
 -- A name that was harmless once costs only a lookup.
 local harmless = {}
@@ -13,12 +14,13 @@ local function checked(call)
   return function(...)
     if harmless[...] then return call(...) end
     local c = word((...))
-    if not (' SELECT MOVE COPY SWAPDB FLUSHDB FLUSHALL '):find(' ' .. c .. ' ', 1, true) then
+    local why = last == 0 and c:find('^_?FT%.') and 'Dynomite: search is refused in scripts: send it outside the script'
+    if not why and not (' SELECT MOVE COPY SWAPDB FLUSHDB FLUSHALL '):find(' ' .. c .. ' ', 1, true) then
       harmless[... or c] = true
       return call(...)
     end
 
-    local a, count, why, n = {...}, select('#', ...)
+    local a, count, n = {...}, select('#', ...)
     if c == 'SWAPDB' or c == 'FLUSHALL' and flushes and not flushes.all then
       why = 'Dynomite: ' .. c .. ' is refused: remove it from the script'
     elseif c == 'FLUSHDB' and flushes and not flushes[here] then

@@ -5,11 +5,12 @@
 use dynomite_protocol::database::{Database, DatabaseSet};
 use memchr::memmem;
 
+use crate::command::is_definition;
 use crate::lua::include_lua;
 
 const CHECKS: &str = include_lua!("database_guard.lua");
 
-/// The commands that [`CHECKS`] looks at.
+/// The commands that [`CHECKS`] looks at, beside those of the module Search.
 const CHECKED: [&str; 6] = ["select", "move", "copy", "swapdb", "flushdb", "flushall"];
 
 /// What code may do with databases.
@@ -17,6 +18,8 @@ const CHECKED: [&str; 6] = ["select", "move", "copy", "swapdb", "flushdb", "flus
 pub(crate) enum DatabaseScope {
     /// It may use and flush each database.
     All,
+    /// It has only database 0, and no command of the module Search.
+    BesideIndexes,
     Limited {
         start: Database,
         reaches_zero: bool,
@@ -29,7 +32,7 @@ impl DatabaseScope {
     /// Statements in one line that replace `redis` and `server`.
     pub(super) fn checks(self) -> String {
         let limits = match self {
-            Self::All => "0,0".to_owned(),
+            Self::All | Self::BesideIndexes => "0,0".to_owned(),
             Self::Limited {
                 start,
                 reaches_zero,
@@ -42,7 +45,10 @@ impl DatabaseScope {
             }
         };
         let places = fields(|it| it.is_renumbered().then(|| it.in_store().0));
-        let last = Database::COUNT - 1;
+        let last = match self {
+            Self::BesideIndexes => 0,
+            _ => Database::COUNT - 1,
+        };
         format!("local places,last,here,first,flushes={{{places}}},{last},{limits} {CHECKS}")
     }
 }
@@ -57,9 +63,10 @@ fn fields(value: impl Fn(Database) -> Option<u32>) -> String {
 /// [may reach `set_repl`](super::may_reach_set_repl) has further ways to call, and needs the guard too.
 pub(crate) fn may_call_for_databases(code: &[u8]) -> bool {
     let is_checked = |name: &[u8]| {
-        CHECKED
-            .iter()
-            .any(|it| name.eq_ignore_ascii_case(it.as_bytes()))
+        let name = name.to_ascii_lowercase();
+        name.starts_with(b"ft.")
+            || is_definition(&name)
+            || CHECKED.iter().any(|it| name == it.as_bytes())
     };
     memmem::find_iter(code, "call").any(|at| {
         matches!(code[..at], [.., b'.'] | [.., b'.', b'p'])
@@ -92,6 +99,7 @@ mod tests {
             ("redis.call('sel'..'ect',1)", true),
             ("redis.call('\\115elect',1)", true),
             ("redis.call(ARGV[1])", true),
+            ("redis.call('Ft.Create',a)", true),
             ("redis.call'flushdb'", true),
             ("local rcall = redis.call", true),
         ] {

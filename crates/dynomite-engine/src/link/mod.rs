@@ -519,6 +519,8 @@ impl Links {
             link.codec.tick(&mut link.out);
         }
         self.flush_store_pipe();
+        self.side_reads.tick();
+        self.flush_side_reads();
     }
 
     fn connect_if_due(&mut self, now: Now, id: LinkId) {

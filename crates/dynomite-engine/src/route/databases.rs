@@ -45,11 +45,14 @@ impl Router<'_> {
     }
 
     fn check_has_databases(&self) -> Result<(), Bytes> {
-        if self.ring.first_group().is_some() {
+        let has_search = self.catalog.has_search();
+        if self.ring.first_group().is_some() && !has_search {
             return Ok(());
         }
         self.ring.check_known()?;
-        let advice = if !self.settings.store_kind.has(Ability::Databases) {
+        let advice = if has_search {
+            "its module Search would mix their keys up: set the client's database to 0"
+        } else if !self.settings.store_kind.has(Ability::Databases) {
             "its kind of store has no others: set the client's database to 0"
         } else if self.ring.topology().datacenters().len() > 1 {
             "it has several datacenters and no home: set spec.home"

@@ -6,13 +6,14 @@
 //! | `split` | requests with keys of several nodes |
 //! | `databases` | which databases a client may use |
 //! | `decider` | requests that one store must decide |
-//! | `whole_ring`, `scan` | requests without keys |
+//! | `whole_ring`, `scan`, `search` | requests without keys |
 //! | `memcached` | the commands of memcached |
 
 mod databases;
 mod decider;
 mod memcached;
 mod scan;
+mod search;
 mod split;
 mod whole_ring;
 

@@ -5,7 +5,7 @@
 //! | `kind`, `redis/`, `kvrocks/`, `memcached/` | what differs between the kinds of store |
 //! | `greeting` | whether the store is of the expected kind |
 //! | `pipe`, `block`, `watches`, `selection`, `protocol` | transactions, databases and RESP3 over a connection that all clients share |
-//! | `side_reads` | searches, which would hold up that connection |
+//! | `side_reads`, `index_state` | searches, which would hold up that connection, and must wait for a complete index |
 //! | `effect_request` | a write that is answered together with its effects |
 //! | `carrier` | a key on its way to another store, which may have another release |
 //! | `stamp` | a write that is valid only in one epoch of the ring map |
@@ -20,6 +20,7 @@ pub(crate) mod carrier;
 mod effect_request;
 mod fence;
 mod greeting;
+mod index_state;
 mod kind;
 mod kvrocks;
 pub(crate) mod memcached;

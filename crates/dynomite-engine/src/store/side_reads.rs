@@ -2,6 +2,9 @@
 //!
 //! A store executes nothing more for a connection until such a read ends. So each read gets a connection to itself,
 //! and the connection that all clients share goes on.
+//!
+//! A question about its index precedes each query in the same write. While the index is being built, the query's
+//! answer is dropped, and only that question is repeated with each tick.
 
 use std::collections::VecDeque;
 
@@ -10,19 +13,30 @@ use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::reply;
 
+use super::index_state::IndexState;
 use super::protocol::hello;
 use super::selection::select;
 use super::side_connection::{SideConnection, SideEvent};
-use crate::command::split_database;
+use crate::command::{queried_index, split_database};
 use crate::error_text;
 use crate::interface::{Attempt, LinkId, Output};
-use crate::limits::{MAX_SIDE_READS, MAX_WAITING_SIDE_READS};
+use crate::limits::{INDEX_WAIT_TICKS, MAX_SIDE_READS, MAX_WAITING_SIDE_READS};
 
 #[derive(Debug)]
 struct Read<T> {
     asker: T,
     payload: Bytes,
     takes_resp3: bool,
+    /// Whether its index was incomplete at the last question. A repeated query could leave a cursor open each time.
+    awaits_index: bool,
+    waited_ticks: u32,
+}
+
+enum Outcome {
+    Answer(Bytes),
+    IndexBuilding,
+    /// The index that the read has waited for is no longer being built.
+    IndexSettled,
 }
 
 #[derive(Debug)]
@@ -32,6 +46,8 @@ struct Connection<T> {
     is_in_resp3: bool,
     /// How many answers to `SELECT` and `HELLO` precede that of the read.
     preparations: u8,
+    /// `None` until the store has answered the question about the read's index.
+    index: Option<IndexState>,
     read: Option<Read<T>>,
 }
 
@@ -51,24 +67,52 @@ impl<T> Connection<T> {
             self.store.send(command);
             self.preparations += 1;
         }
-        self.store.send(&read.payload.slice_ref(request));
+        let question = queried_index(request).map(IndexState::question);
+        self.index = question.is_none().then_some(IndexState::Complete);
+        if let Some(question) = &question {
+            self.store.send(question);
+        }
+        if !read.awaits_index {
+            self.store.send(&read.payload.slice_ref(request));
+        }
         self.read = Some(read);
     }
 
-    fn next_answer(&mut self) -> Option<Bytes> {
+    fn next_outcome(&mut self) -> Option<Outcome> {
         while let Some(answer) = self.store.next_reply() {
-            if self.preparations == 0 && self.is_in_resp3 {
-                return Some(reply::mark_as_resp3(answer));
-            } else if self.preparations == 0 {
-                return Some(answer);
-            } else if reply::is_error(&answer) {
-                // The read runs in the wrong database or protocol.
-                self.store.close();
-                return Some(answer);
+            if self.preparations > 0 {
+                if reply::is_error(&answer) {
+                    // The read runs in the wrong database or protocol.
+                    self.store.close();
+                    return Some(Outcome::Answer(answer));
+                }
+                self.preparations -= 1;
+            } else if let Some(index) = self.index {
+                return Some(self.outcome(index, answer));
+            } else if self.read.as_ref().is_some_and(|it| it.awaits_index) {
+                return Some(match IndexState::of(&answer) {
+                    IndexState::Building => Outcome::IndexBuilding,
+                    _ => Outcome::IndexSettled,
+                });
+            } else {
+                self.index = Some(IndexState::of(&answer));
             }
-            self.preparations -= 1;
         }
-        (!self.store.is_open()).then(|| error_text::reply(error_text::NOT_SENT_AGAIN))
+        let lost = || Outcome::Answer(error_text::reply(error_text::NOT_SENT_AGAIN));
+        (!self.store.is_open()).then(lost)
+    }
+
+    fn outcome(&self, index: IndexState, answer: Bytes) -> Outcome {
+        match index {
+            _ if reply::is_error(&answer) => Outcome::Answer(answer),
+            // An unknown index has been created between the question and the query.
+            IndexState::Building | IndexState::Unknown => Outcome::IndexBuilding,
+            IndexState::Stopped => Outcome::Answer(error_text::reply(error_text::INDEX_INCOMPLETE)),
+            IndexState::Complete if self.is_in_resp3 => {
+                Outcome::Answer(reply::mark_as_resp3(answer))
+            }
+            IndexState::Complete => Outcome::Answer(answer),
+        }
     }
 }
 
@@ -79,6 +123,8 @@ pub(crate) struct SideReads<T> {
     first_link: LinkId,
     connections: Vec<Connection<T>>,
     waiting: VecDeque<Read<T>>,
+    /// Queries whose index is being built. They hold no connection until the next tick.
+    delayed: Vec<Read<T>>,
     answered: VecDeque<(Read<T>, Bytes)>,
     faults: u64,
     outputs: VecDeque<Output>,
@@ -92,6 +138,7 @@ impl<T> SideReads<T> {
             first_link,
             connections: Vec::new(),
             waiting: VecDeque::new(),
+            delayed: Vec::new(),
             answered: VecDeque::new(),
             faults: 0,
             outputs: VecDeque::new(),
@@ -104,7 +151,9 @@ impl<T> SideReads<T> {
 
     /// Whether every answer has been taken.
     pub(crate) fn is_empty(&self) -> bool {
-        self.answered.is_empty() && self.connections.iter().all(|it| it.read.is_none())
+        self.answered.is_empty()
+            && self.delayed.is_empty()
+            && self.connections.iter().all(|it| it.read.is_none())
     }
 
     /// How many connections were out of step.
@@ -117,14 +166,29 @@ impl<T> SideReads<T> {
             asker,
             payload,
             takes_resp3,
+            awaits_index: false,
+            waited_ticks: 0,
         };
-        if self.waiting.len() < MAX_WAITING_SIDE_READS {
+        if self.waiting.len() + self.delayed.len() < MAX_WAITING_SIDE_READS {
             self.waiting.push_back(read);
             self.begin_waiting();
         } else {
             let error = error_text::reply(error_text::OVERLOADED);
             self.answered.push_back((read, error));
         }
+    }
+
+    pub(crate) fn tick(&mut self) {
+        for mut read in std::mem::take(&mut self.delayed) {
+            read.waited_ticks += 1;
+            if read.waited_ticks > INDEX_WAIT_TICKS {
+                let error = error_text::reply(error_text::INDEX_BUILDING);
+                self.answered.push_back((read, error));
+            } else {
+                self.waiting.push_back(read);
+            }
+        }
+        self.begin_waiting();
     }
 
     fn begin_waiting(&mut self) {
@@ -148,6 +212,7 @@ impl<T> SideReads<T> {
                 database: Database::ZERO,
                 is_in_resp3: false,
                 preparations: 0,
+                index: None,
                 read: None,
             });
             Some(self.connections.len() - 1)
@@ -163,10 +228,15 @@ impl<T> SideReads<T> {
         if !connection.store.handle(attempt, event) {
             return false;
         }
-        if let Some(answer) = connection.next_answer()
-            && let Some(read) = connection.read.take()
+        if let Some(outcome) = connection.next_outcome()
+            && let Some(mut read) = connection.read.take()
         {
-            self.answered.push_back((read, answer));
+            read.awaits_index = matches!(outcome, Outcome::IndexBuilding);
+            match outcome {
+                Outcome::Answer(answer) => self.answered.push_back((read, answer)),
+                Outcome::IndexBuilding => self.delayed.push(read),
+                Outcome::IndexSettled => self.waiting.push_front(read),
+            }
         }
         connection.store.shrink();
         connection.store.flush(&mut self.outputs);
@@ -188,6 +258,7 @@ impl<T> SideReads<T> {
             connection.store.close();
             connection.store.flush(&mut self.outputs);
         }
+        reads.extend(self.delayed.drain(..));
         reads.append(&mut self.waiting);
         reads
     }

@@ -63,8 +63,16 @@ pub(super) fn allows_key(selector: &Selector, key: &[u8], wanted: KeyUse) -> boo
 }
 
 pub(super) fn reads_all_keys(selector: &Selector) -> bool {
+    allows_all_keys(selector, Read)
+}
+
+pub(super) fn writes_all_keys(selector: &Selector) -> bool {
+    allows_all_keys(selector, Write)
+}
+
+fn allows_all_keys(selector: &Selector, wanted: KeyUse) -> bool {
     let mut rules = selector.keys().iter();
-    rules.any(|it| it.pattern == "*" && it.right.covers(KeyUse::Read))
+    rules.any(|it| it.pattern == "*" && it.right.covers(wanted))
 }
 
 impl Users {

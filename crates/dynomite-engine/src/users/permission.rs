@@ -8,10 +8,10 @@ use dynomite_protocol::resp::Request;
 use super::Users;
 use super::accounts::{Rights, UserAccount};
 use super::database_use::forbidden_database;
-use super::key_use::{allows_key, reads_all_keys, used_keys};
+use super::key_use::{allows_key, reads_all_keys, used_keys, writes_all_keys};
 use super::sandbox::function_objection;
 use crate::command;
-use crate::command::{Access, Class, Command, Gather, glob};
+use crate::command::{Access, Class, Command, Gather, IndexUse, glob};
 use crate::error_text::shown;
 use crate::interface::SessionId;
 use crate::link::{Topic, TopicKind};
@@ -143,7 +143,12 @@ pub(super) fn denial<'a>(
         return user.selectors().find_map(forbidden).map(Denial::Database);
     }
     let keys = used_keys(command, request);
-    let reads_unnamed_keys = command.class == Class::WholeRing(Gather::OneNode);
+    let allows_unnamed_keys = |it: &Selector| match command.class {
+        // `FT.DROPINDEX` may delete the documents.
+        Class::Search(IndexUse::Change) => reads_all_keys(it) && writes_all_keys(it),
+        Class::Search(_) | Class::WholeRing(Gather::OneNode) => reads_all_keys(it),
+        _ => true,
+    };
     let mut denial = Denial::Command(named.map_or(command.name, |it| it.name));
     for selector in selectors.filter(allows_command) {
         let mut topics = request.args_from(1).take(topics);
@@ -152,7 +157,7 @@ pub(super) fn denial<'a>(
             .find(|(key, wanted)| !allows_key(selector, key, *wanted));
         denial = match key {
             Some((key, _)) => Denial::Key(key),
-            None if reads_unnamed_keys && !reads_all_keys(selector) => Denial::Key(b"*"),
+            None if !allows_unnamed_keys(selector) => Denial::Key(b"*"),
             None => Denial::Channel(topics.find(|it| !allows_topic(selector, kind, it))?),
         };
     }

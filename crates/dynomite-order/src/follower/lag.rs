@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dynomite_protocol::order::Term;
+use dynomite_protocol::order::{EntryId, Term};
 
 use super::backfill::Backfill;
 use crate::interface::Now;
@@ -26,6 +26,8 @@ pub(crate) struct Lag {
     gap_ticks: u32,
     /// The term of a leader for which the uncommitted suffix is too large.
     unrepairable: Option<Term>,
+    /// The end of a suffix that a leader has merged, and that only a copy can undo.
+    merged: Option<EntryId>,
     /// When the store last had all entries of the leader.
     in_sync_at: Option<Duration>,
 }
@@ -62,6 +64,14 @@ impl Lag {
 
     pub(crate) fn give_up_repair(&mut self, term: Term) {
         self.unrepairable = Some(term);
+    }
+
+    pub(crate) fn note_merge(&mut self, last: EntryId) {
+        self.merged = Some(last);
+    }
+
+    pub(crate) fn merged(&self) -> Option<EntryId> {
+        self.merged
     }
 
     pub(crate) fn is_repairable_in(&self, term: Term) -> bool {

@@ -237,11 +237,15 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             return;
         };
         let format = self.driver.store().effect_format();
-        let Some(keys) = repair::keys_of(format, log.after(common.number)) else {
+        let Some(mut keys) = repair::keys_of(format, log.after(common.number)) else {
             self.lag.give_up_repair(follower.term());
             self.must_review = true;
             return;
         };
+        // A copy will follow the merge, so the leader need not read any values.
+        if repair::has_definition(format, log.after(common.number)) {
+            keys.clear();
+        }
         let mut join = Join {
             term: follower.term(),
             attempt,
@@ -278,6 +282,19 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         };
         if welcome.too_large {
             self.lag.give_up_repair(follower.term());
+            self.must_review = true;
+            return;
+        }
+        let format = self.driver.store().effect_format();
+        if repair::has_definition(format, log.after(common.number)) {
+            tracing::info!(
+                "an uncommitted change of an index cannot be undone: the store needs a copy"
+            );
+            self.lag.give_up_repair(follower.term());
+            // Nothing is merged after a seal.
+            if follower.term().heir().is_none() {
+                self.lag.note_merge(log.position().entry());
+            }
             self.must_review = true;
             return;
         }

@@ -65,6 +65,7 @@ pub(crate) fn facts(
         knows_homes: true,
         knows_databases: true,
         knows_modules: true,
+        knows_search: true,
         knows_archive: true,
         rescale: None,
         resumable: view.data_id() == Some(view.saved_data_id()),

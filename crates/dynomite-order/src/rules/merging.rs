@@ -82,12 +82,15 @@ pub(crate) fn loan<'a>(view: &View<'a>) -> Option<(&'a Peer, Span)> {
         })
 }
 
-/// The last own entry that is committed, or that such a peer has.
+/// The last own entry that is committed or merged, or that such a peer has.
 fn last_shared_with(view: &View, log: &Log, counts: fn(&Status) -> bool) -> LogIndex {
     let statuses = view.group.peers().filter_map(Peer::status);
     let statuses = statuses.filter(|it| counts(it));
     let shared = statuses.filter_map(|it| shared_with(log, it, LogIndex::ZERO));
-    shared.fold(log.committed(), LogIndex::max)
+    let merged = view.lag.merged().filter(|it| log.reaches(*it));
+    shared
+        .chain(merged.map(|it| it.number))
+        .fold(log.committed(), LogIndex::max)
 }
 
 pub(crate) fn lone_writes(view: &View) -> Option<LoneWrites> {

@@ -122,6 +122,9 @@ pub struct Unit {
     pub unbounded: bool,
     /// The commands among `commands` that delete all keys, or all keys of a database. Each can be executed alone.
     pub flushes: Vec<Bytes>,
+    /// The commands among `commands` that change a definition without a key, such as a search index. No repair
+    /// undoes them.
+    pub definitions: Vec<Bytes>,
     /// The commands among `commands` that publish a message.
     pub messages: Vec<Bytes>,
 }
@@ -133,8 +136,9 @@ impl Unit {
         }
     }
 
-    pub(crate) fn write_flushes(&self, out: &mut BytesMut) {
-        for command in &self.flushes {
+    /// Writes the commands whose changes no value of a key can replace.
+    pub(crate) fn write_keyless(&self, out: &mut BytesMut) {
+        for command in self.flushes.iter().chain(&self.definitions) {
             out.extend_from_slice(command);
         }
     }

@@ -192,7 +192,7 @@ impl FakeCluster {
             Seen::Unknown("it does not answer".to_owned())
         } else {
             life.order.knows_databases |= self.knows_databases || self.engines.is_some();
-            life.order.knows_modules = true;
+            (life.order.knows_modules, life.order.knows_search) = (true, true);
             let at = if self.has_running_clocks {
                 self.now
             } else {

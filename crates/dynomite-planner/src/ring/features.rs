@@ -13,6 +13,7 @@ pub(crate) enum Feature {
     Databases,
     Archive,
     Modules,
+    Search,
 }
 
 impl Feature {
@@ -26,6 +27,7 @@ impl Feature {
             Self::Databases => DesiredLog::FEATURE_DATABASES,
             Self::Archive => ArchiveOrder::FEATURE,
             Self::Modules => NodeDesired::FEATURE_MODULES,
+            Self::Search => NodeDesired::FEATURE_SEARCH,
         };
         Some(node.heard()?.has_feature(name))
     }
@@ -39,6 +41,7 @@ impl Feature {
             Self::Databases => facts.knows_databases,
             Self::Archive => facts.knows_archive,
             Self::Modules => facts.knows_modules,
+            Self::Search => facts.knows_search,
         }
     }
 }

@@ -69,11 +69,19 @@ fn why_kept(ring: &Ring<'_>, module: Module, wanted: Modules) -> Option<String> 
         .filter_map(Node::heard)
         .any(|it| it.module_use.needed.has(module))
     {
+        if module == Module::Search {
+            return Some(
+                "because indexes need it. Name the module again, or drop the indexes that FT._LIST names"
+                    .to_owned(),
+            );
+        }
+        let indexes = (module == Module::Json).then_some(", and drop the indexes ON JSON");
         let types = DATA_TYPES.iter().filter(|it| it.module == Some(module));
         let types: Vec<&str> = types.map(|it| it.name).collect();
         return Some(format!(
-            "because keys need it. Name the module again, or delete the keys of type {} in all databases, which SCAN finds with its option TYPE",
-            types.join(", ")
+            "because keys need it. Name the module again, or delete the keys of type {} in all databases, which SCAN finds with its option TYPE{}",
+            types.join(", "),
+            indexes.unwrap_or_default()
         ));
     }
     // Otherwise a store with a new module could rank below the others, and lead too early.

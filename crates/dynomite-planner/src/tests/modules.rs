@@ -1,6 +1,6 @@
 //! Modules come to a ring, and leave it.
 
-use dynomite_api::contract::ModuleUse;
+use dynomite_api::contract::{ModuleUse, NodeReport};
 use dynomite_protocol::store::{Module, Modules, Release};
 use kube::ResourceExt;
 use serde_json::{Value, from_value, json};
@@ -9,7 +9,7 @@ use crate::fake_cluster::FakeCluster;
 use crate::observed::Seen;
 use crate::observed::pod_status::module_files;
 use crate::plan::Action;
-use crate::reason::{MODULE_KEPT, MODULE_REFUSED, STORE_IMAGE_REFUSED};
+use crate::reason::{MODULE_KEPT, MODULE_REFUSED, RESCALE_UNSUPPORTED, STORE_IMAGE_REFUSED};
 use crate::spec::{Cluster, ObjectKind};
 
 /// Stands for a module that logs so much that the kubelet cuts its name off.
@@ -233,8 +233,7 @@ fn the_home_gets_a_module_after_the_datacenters_that_follow_it() {
 #[test]
 fn a_spec_is_refused_if_its_modules_cannot_work() {
     for (name, consistency, words) in [
-        ("Search", json!({}), "a ring has no search"),
-        ("Graph", json!({}), "JSON, Bloom or TimeSeries"),
+        ("Graph", json!({}), "JSON, Bloom, TimeSeries or Search"),
         (
             "JSON",
             json!({"order": "Classical"}),
@@ -249,4 +248,62 @@ fn a_spec_is_refused_if_its_modules_cannot_work() {
             .unwrap_err();
         assert!(format!("{refusal:?}").contains(words), "{refusal:?}");
     }
+}
+
+#[test]
+fn a_spec_with_search_has_one_node_in_each_rack_and_no_unsafe_setting() {
+    for (nodes, setting, words) in [
+        (2, "search-timeout", "set nodesPerRack to 1"),
+        (1, "Search-On-OOM", "remove them from store.settings"),
+        (1, "aof-use-rdb-preamble", "remove them from store.settings"),
+    ] {
+        let mut world = FakeCluster::settled(3, nodes);
+        name_modules(&mut world, &["Search"]);
+        world.edit(|spec| spec.store.settings.insert(setting.into(), "no".into()));
+        let refusal = Cluster::new(&world.resource, &world.defaults).map(drop);
+        assert!(format!("{refusal:?}").contains(words), "{refusal:?}");
+    }
+}
+
+#[test]
+fn search_comes_only_to_redis_8_with_keys_in_database_0_and_new_sidecars() {
+    let spoil_nothing: fn(&mut NodeReport) = |_| ();
+    for (store, spoil, words) in [
+        ("Redis version=8.8.0", spoil_nothing, ""),
+        ("Valkey version=9.1.0", spoil_nothing, "needs Redis 8.4"),
+        (
+            "Redis version=8.8.0",
+            |it| it.store.iter_mut().for_each(|it| it.other_keys = 3),
+            "ring-b-0 has 3 keys in the others",
+        ),
+        (
+            "Redis version=8.8.0",
+            |it| it.features.retain(|it| it != "search"),
+            "ring-b-0 is too old",
+        ),
+    ] {
+        let mut world = ring_of("8.1.1", &[]);
+        name_modules(&mut world, &["Search"]);
+        check(&mut world, store, "search-0", "search");
+        if let Some(Seen::Known(report)) = world.observed.reports.get_mut("ring-b-0") {
+            spoil(report);
+        }
+        let said = world.says(MODULE_REFUSED) + &world.says(STORE_IMAGE_REFUSED);
+        assert!(said.contains(words), "{said}");
+        assert_eq!(rolls(&world), words.is_empty(), "{:?}", world.waits());
+    }
+}
+
+#[test]
+fn a_ring_keeps_search_and_its_size_while_it_has_an_index() {
+    let mut world = ring_of("8.8.0", &["Search"]);
+    name_modules(&mut world, &[]);
+    world.edit(|spec| spec.nodes_per_rack = 2);
+    let search = [Module::Search].into_iter().collect();
+    report(&mut world, &["ring-a-0"], search, Modules::NONE);
+    world.settle();
+    assert!(world.says(MODULE_KEPT).contains("drop the indexes"));
+    let refusal = world.says(RESCALE_UNSUPPORTED);
+    assert!(refusal.contains("the module Search"), "{:?}", world.waits());
+    assert_eq!(world.observed.pods.len(), 3);
 }

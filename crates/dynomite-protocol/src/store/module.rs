@@ -6,18 +6,20 @@
 use std::fmt;
 use std::str::FromStr;
 
+use super::{Release, Vendor};
+
 /// The numbers are sent between nodes, as the bits of [`Modules`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Module {
     Json = 1,
     Bloom = 2,
     TimeSeries = 4,
+    Search = 8,
 }
 
 impl Module {
-    pub const ALL: [Self; 3] = [Self::Json, Self::Bloom, Self::TimeSeries];
-    pub const NO_SEARCH: &str = "a ring has no search, because an index spans the keys of all nodes: keep an index in sorted sets, or use a server outside the ring";
-    pub const NO_OTHER: &str = "name the module JSON, Bloom or TimeSeries";
+    pub const ALL: [Self; 4] = [Self::Json, Self::Bloom, Self::TimeSeries, Self::Search];
+    pub const NO_OTHER: &str = "name the module JSON, Bloom, TimeSeries or Search";
 
     /// The name as it stands in the spec.
     pub fn name(self) -> &'static str {
@@ -25,7 +27,32 @@ impl Module {
             Self::Json => "JSON",
             Self::Bloom => "Bloom",
             Self::TimeSeries => "TimeSeries",
+            Self::Search => "Search",
         }
+    }
+
+    /// The settings that a store must have beside this module.
+    pub fn settings(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Self::Search => &[
+                // By default, a query finds nothing above `maxmemory`, and only a part after its timeout.
+                ("search-on-oom", "ignore"),
+                ("search-on-timeout", "fail"),
+                // A rewrite without the preamble drops all indexes.
+                ("aof-use-rdb-preamble", "yes"),
+            ],
+            _ => &[],
+        }
+    }
+
+    /// Fails with the reason if this store cannot have the module's [settings](Self::settings).
+    pub fn check_store(self, store: Release) -> Result<(), String> {
+        if self == Self::Search && !store.is_at_least(Vendor::Redis, (8, 4)) {
+            return Err(format!(
+                "the module Search means RediSearch, and needs Redis 8.4 or later in place of {store}"
+            ));
+        }
+        Ok(())
     }
 
     /// The module that a store lists under this name.
@@ -34,6 +61,7 @@ impl Module {
             "ReJSON" | "json" => Some(Self::Json),
             "bf" | "bloom" => Some(Self::Bloom),
             "timeseries" => Some(Self::TimeSeries),
+            "search" => Some(Self::Search),
             _ => None,
         }
     }
@@ -50,6 +78,7 @@ impl Module {
                 "/usr/lib/valkey/libvalkey_bloom.so",
             ],
             Self::TimeSeries => &["/usr/local/lib/redis/modules/redistimeseries.so"],
+            Self::Search => &["/usr/local/lib/redis/modules/redisearch.so"],
         }
     }
 }
@@ -64,13 +93,8 @@ impl FromStr for Module {
     type Err = &'static str;
 
     fn from_str(name: &str) -> Result<Self, Self::Err> {
-        let is_search = name.eq_ignore_ascii_case("search");
         let found = Self::ALL.into_iter().find(|it| it.name() == name);
-        found.ok_or(if is_search {
-            Self::NO_SEARCH
-        } else {
-            Self::NO_OTHER
-        })
+        found.ok_or(Self::NO_OTHER)
     }
 }
 
@@ -196,7 +220,7 @@ const fn made(
 
 #[rustfmt::skip]
 pub const DATA_TYPES: &[DataType] = &[
-    made("ReJSON-RL", Some(Module::Json), "json.set", "Redis 8 or Valkey's bundle"),
+    made(DataType::JSON, Some(Module::Json), "json.set", "Redis 8 or Valkey's bundle"),
     made("MBbloom--", Some(Module::Bloom), "bf.scandump", "Redis 8"),
     made("MBbloomCF", Some(Module::Bloom), "cf.add", "Redis 8"),
     made("CMSk-TYPE", Some(Module::Bloom), "cms.incrby", "Redis 8"),
@@ -204,10 +228,16 @@ pub const DATA_TYPES: &[DataType] = &[
     made("TDIS-TYPE", Some(Module::Bloom), "tdigest.add", "Redis 8"),
     made("bloomfltr", Some(Module::Bloom), "bf.load", "Valkey's bundle"),
     made("TSDB-TYPE", Some(Module::TimeSeries), "ts.add", "Redis 8"),
+    made(DataType::INDEXES, Some(Module::Search), "ft.create", "Redis 8"),
+    made("scdtype00", Some(Module::Search), "ft.create", "Redis 8"),
     made("vectorset", None, "vadd", "Redis 8"),
 ];
 
 impl DataType {
+    pub const JSON: &str = "ReJSON-RL";
+    /// The definitions of all indexes, which stand before the first key of a snapshot.
+    pub const INDEXES: &str = "ft_index0";
+
     pub fn named(name: &str) -> Option<&'static Self> {
         DATA_TYPES.iter().find(|it| it.name == name)
     }
@@ -227,10 +257,9 @@ mod tests {
 
     #[test]
     fn a_file_is_read_as_it_is_written() {
-        for text in ["JSON", "Bloom=/a=b.so"] {
+        for text in ["JSON", "Bloom=/a=b.so", "Search"] {
             assert_eq!(text.parse::<ModuleFile>().unwrap().to_string(), text);
         }
-        assert_eq!("Search=/a".parse::<ModuleFile>(), Err(Module::NO_SEARCH));
         assert_eq!("json".parse::<ModuleFile>(), Err(Module::NO_OTHER));
     }
 

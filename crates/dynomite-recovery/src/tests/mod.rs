@@ -1,6 +1,7 @@
 //! Backups of real stores, read back by the tools of this crate. They use the sidecar's test bench.
 
 mod databases;
+mod indexes;
 mod key_tools;
 mod kvrocks;
 mod matrix;

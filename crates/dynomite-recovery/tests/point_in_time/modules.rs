@@ -1,4 +1,4 @@
-//! The values of a module in the archive, and the end of a module.
+//! The values and indexes of modules in the archive, and the end of a module.
 
 use dynomite_api::contract::{ModuleUse, NodeReport};
 use dynomite_protocol::store::{Module, Modules};
@@ -95,5 +95,47 @@ fn a_module_is_unused_when_neither_keys_nor_files_need_it() {
             let bytes = std::fs::read(file.unwrap().path()).unwrap_or_default();
             assert!(!String::from_utf8_lossy(&bytes).contains("JSON.SET"));
         }
+    }
+}
+
+#[test]
+fn an_index_goes_back_to_a_time_and_keeps_its_modules() {
+    let (json, search) = (TestModule::build(), TestModule::search());
+    let programs = stores::release("8.8").and_then(|it| SidecarRing::programs(crate::SIDECAR, it));
+    let Some(mut programs) = programs else { return };
+    programs.modules = [(Module::Json, json.file()), (Module::Search, search.file())].into();
+    let mut ring = SidecarRing::start(programs.clone(), 1, |_| ());
+    let (archive, scratch) = (Archive::start(&mut ring, 1), Scratch::start(&programs));
+    ring.client(0)
+        .expect("FT.CREATE saved ON JSON SCHEMA a", "+OK");
+    let (bases, _) = archive.back_up(&mut ring);
+    ring.client(0).expect("FT.CREATE logged SCHEMA a", "+OK");
+    let time = Timestamp::now();
+    ring.wait_until("the clock moves", |_| Timestamp::now() > time + MILLISECOND);
+    let later = "FT.DROPINDEX saved; FT.CREATE later SCHEMA a";
+    ring.client(0).expect(later, "+OK; +OK");
+    Archive::wait_for(&mut ring, Timestamp::now());
+    let part = archive.derive(&ring, &scratch, &bases[0], time);
+    archive.restore(&mut ring, &[part]);
+    for node in ring.nodes() {
+        ring.store(node).expect("FT._LIST", "*[+saved +logged]");
+    }
+
+    let both: Modules = programs.modules.into_keys().collect();
+    for node in ring.nodes() {
+        ring.change(node, |it| it.leaving_modules = both);
+    }
+    for (requests, needed) in [
+        ("PING", both),
+        ("FT.DROPINDEX saved", [Module::Search].into_iter().collect()),
+        ("FT.DROPINDEX logged", Modules::NONE),
+    ] {
+        ring.wait_until_all_serve();
+        assert!(ring.client(0).ask_text(requests).starts_with('+'));
+        let unused = both.without(needed);
+        let says = |it: &NodeReport| it.module_use == ModuleUse { needed, unused };
+        ring.wait_until("all nodes have searched", |ring| {
+            ring.nodes().all(|it| ring.report(it).is_some_and(says))
+        });
     }
 }

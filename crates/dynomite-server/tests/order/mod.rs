@@ -15,6 +15,7 @@ mod expiry;
 mod following;
 mod forwarding;
 mod heavy;
+mod indexes;
 mod kvrocks;
 mod load;
 mod local_writes;

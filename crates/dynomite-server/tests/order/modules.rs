@@ -76,7 +76,7 @@ fn what_a_ring_cannot_keep_safe_is_refused() {
                 "EVAL return~redis.call('bf.load',KEYS[1],'x') 1 a",
                 "use DUMP and RESTORE",
             ),
-            ("FT.SUGADD a b 1", "a ring has no search"),
+            ("FT.SUGADD a b 1", "replicates only indexes"),
             ("TS.MGET FILTER a=b", "needs all keys on one node"),
             (
                 "EVAL return~redis.call('TS.MGET','FILTER','a=b') 1 a",

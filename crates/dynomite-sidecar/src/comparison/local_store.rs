@@ -8,12 +8,14 @@ use dynomite_api::contract::{
 };
 use dynomite_lifecycle::vote_without_key;
 use dynomite_protocol::database::{Database, QualifiedKey};
-use dynomite_protocol::store::{Info, StoreKind};
+use dynomite_protocol::store::{Info, Module, StoreKind};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, ConnectionAddr, FromRedisValue, Value};
 
 use super::key_names::database_of;
-use crate::store::{self, StoreError, redis::facts};
+use crate::store::redis::facts;
+use crate::store::redis::modules::DEFINITIONS;
+use crate::store::{self, StoreError};
 
 static VOTES: LazyLock<String> =
     LazyLock::new(|| [DIGEST_SCRIPT, include_str!("votes.lua")].concat());
@@ -24,6 +26,9 @@ const LACKS: &str = "local found = {} \
 
 /// A vote of `pieces.lua`: a word for its kind, digest, expiry, weight, and the expiry of fields.
 type Row = (String, String, i64, usize, Vec<i64>);
+
+/// `pieces.lua` takes the definitions of all indexes for the value of this key.
+const INDEXES: &[u8] = b"\0dynomite:indexes";
 
 /// Keys that one `SCAN` covers.
 const STEP: usize = 128;
@@ -45,6 +50,7 @@ pub(super) struct LocalStore {
     asked: u64,
     value_readers: Option<&'static str>,
     has_field_expiry: bool,
+    has_search: bool,
     /// The key at which the last call ended, and the script's progress in it.
     unfinished: Option<(Key, Hidden<Vec<u8>>)>,
 }
@@ -61,6 +67,7 @@ impl LocalStore {
             asked: 0,
             value_readers: store::of(kind).value_readers(),
             has_field_expiry: false,
+            has_search: false,
             unfinished: None,
         };
         let info: String = own
@@ -68,6 +75,7 @@ impl LocalStore {
             .await
             .map_err(|why| away(&why))?;
         let info = Info::parse(&info);
+        own.has_search = info.modules().has(Module::Search);
         let policy = info.text("maxmemory_policy");
         own.evicts = info.number("maxmemory") > 0 && policy != "noeviction";
         let known = own
@@ -126,6 +134,12 @@ impl LocalStore {
             self.selected = database;
         }
         Ok(())
+    }
+
+    /// The key that stands for the definitions of the indexes, if the store has search.
+    pub(super) fn key_of_indexes(&self) -> Option<Key> {
+        let key = Key(Database::ZERO.qualify(INDEXES).encode().into());
+        self.has_search.then_some(key)
     }
 
     /// Scans one database after the other. Beyond database 0, a cursor has the form `database:cursor`.
@@ -204,6 +218,7 @@ impl LocalStore {
         let source = [
             include_str!("readers.lua"),
             readers,
+            DEFINITIONS,
             include_str!("pieces.lua"),
         ];
         let mut script = self.script(&source.concat(), keys).await?;

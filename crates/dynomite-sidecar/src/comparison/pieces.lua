@@ -18,6 +18,10 @@ end
 
 -- Returns nothing if the key needs another call.
 local function vote()
+  if key == '\0dynomite:indexes' then
+    -- No repair carries a definition. This weight makes a replica that differs take a copy.
+    return { 'whole', 'indexes:' .. sha1(table.concat(definitions(), '\n')), -1, 1024 * MIB, {} }
+  end
   local kind, limit = call('TYPE', key).ok, work + CALL_WORK
   local length = lengths[kind] and call(lengths[kind], key) or 0
   if read and (read.kind ~= kind or read.length ~= length) then

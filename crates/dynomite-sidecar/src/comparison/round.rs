@@ -37,6 +37,12 @@ impl Comparer {
         let mut round = Comparison::default();
         if meet(&mut replicas, work).await? {
             replicas.read_in_pieces();
+            let lent = self.own().await?;
+            let key = lent.own.key_of_indexes();
+            if let Some(key) = lent.back(Ok(key)).map_err(|why| local_store::away(&why))? {
+                let votes = replicas.votes(std::slice::from_ref(&key)).await?.concat();
+                round.first(key, votes, began.elapsed());
+            }
         }
         // First the local keys, then the keys that only other replicas have.
         let own = replicas.own;

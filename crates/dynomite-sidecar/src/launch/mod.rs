@@ -95,10 +95,14 @@ fn name(text: &str) -> anyhow::Result<String> {
 }
 
 /// Only the store's container can see which vendor's file exists. If none does, the store says so.
-fn load_option(module: &ModuleFile) -> [OsString; 2] {
+fn load_options(module: &ModuleFile) -> Vec<OsString> {
     let paths = module.paths();
     let found = paths.iter().find(|it| Path::new(it).exists());
-    ["--loadmodule".into(), found.unwrap_or(&paths[0]).into()]
+    let file = ("loadmodule", *found.unwrap_or(&paths[0]));
+    let options = [&[file], module.module.settings()].concat().into_iter();
+    options
+        .flat_map(|(name, value)| [format!("--{name}").into(), value.into()])
+        .collect()
 }
 
 /// Runs the launcher. `plain_port` finds that port in the arguments of `run`.
@@ -122,7 +126,7 @@ pub async fn main(
         args: args
             .iter()
             .cloned()
-            .chain(arguments.modules.iter().flat_map(load_option))
+            .chain(arguments.modules.iter().flat_map(load_options))
             .collect(),
         grace: Duration::from_secs(arguments.grace),
     };

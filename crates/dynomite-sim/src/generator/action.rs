@@ -181,6 +181,7 @@ impl Action {
         match self {
             Self::CutDatacenter | Self::Switchover => is_linked,
             Self::KillAllBut(..) => shape.is_reckless && shape.racks > 2,
+            Self::SetSize(_) | Self::SwitchOrder if shape.has_search => false,
             Self::Flush => shape.has_databases,
             Self::Reject => !shape.is_classical,
             Self::FailVolume(_) => !shape.is_in_memory,

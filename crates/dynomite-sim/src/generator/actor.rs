@@ -72,6 +72,9 @@ impl Actor {
         if is_alone && step.action.needs_replicas() {
             return Ok(());
         }
+        if self.shape.has_search {
+            self.all.at(datacenter, World::send_index_changes);
+        }
         let is_reckless = self.shape.is_reckless && !is_final;
         let victim = |all: &mut Federation, who| {
             all.at(datacenter, |world| {

@@ -49,6 +49,8 @@ impl Schedule {
         // The ring draws from the seed itself.
         let random = &mut Random::new(seed.rotate_left(17) ^ 0x5eed);
         let shape = Shape::draw(random);
+        let searching = shape.with_search().filter(|_| seed.is_multiple_of(3));
+        let shape = searching.unwrap_or(shape);
         let mut kinds = KINDS.to_vec();
         kinds.retain(|draw| (0..4).any(|_| draw(random).fits(&shape)));
         random.shuffle(&mut kinds);

@@ -23,6 +23,8 @@ pub(super) struct Shape {
     pub(super) is_durable: bool,
     pub(super) is_in_memory: bool,
     pub(super) has_databases: bool,
+    /// Whether clients create and drop indexes at each fault.
+    pub(super) has_search: bool,
     /// Whether engines start on standby.
     pub(super) starts_on_standby: bool,
     /// Whether the faults begin while the ring is created.
@@ -54,6 +56,7 @@ impl Default for Shape {
             is_durable: false,
             is_in_memory: false,
             has_databases: false,
+            has_search: false,
             starts_on_standby: false,
             begins_at_once: false,
             is_reckless: false,
@@ -83,6 +86,7 @@ impl Shape {
                 is_durable: random.one_in(4),
                 is_in_memory: random.one_in(3),
                 has_databases: random.one_in(4),
+                has_search: false,
                 starts_on_standby: random.one_in(2),
                 begins_at_once: random.one_in(8),
                 is_reckless: random.one_in(3),
@@ -99,12 +103,22 @@ impl Shape {
         }
     }
 
+    /// The same shape with search, if that is valid.
+    pub(super) fn with_search(&self) -> Option<Self> {
+        let shape = Self {
+            has_search: true,
+            ..self.clone()
+        };
+        shape.is_valid().then_some(shape)
+    }
+
     /// Whether the API accepts such a ring, and the simulation can judge it.
     pub(super) fn is_valid(&self) -> bool {
         let is_linked = self.datacenters > 1;
         (self.racks >= 3 || self.is_dc_one)
             && !(self.is_classical && (self.is_durable || self.has_databases || is_linked))
             && !(self.is_durable && (self.is_dc_one || self.is_in_memory))
+            && !(self.has_search && (self.is_classical || self.has_databases || self.nodes > 1))
             // A person must decide what follows the loss of a home's data.
             && !(is_linked && (self.racks != 3 || self.is_reckless || self.begins_at_once))
             // No copy can catch up with a log that overflows within a second.
@@ -135,7 +149,7 @@ impl Shape {
 
     /// Sets what a [`WorldConfig`] does not have.
     pub(super) fn equip(&self, world: &mut World) {
-        world.ring.log_bytes = self.log_bytes;
+        (world.ring.log_bytes, world.ring.has_search) = (self.log_bytes, self.has_search);
         if self.has_plain_writes && world.application.races.is_some() {
             world.application.races = Some(Mix::infallible());
         }

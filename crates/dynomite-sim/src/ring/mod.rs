@@ -111,6 +111,8 @@ pub struct Ring {
     pub(crate) elections: usize,
     /// The engines' limit for their logs, if it is lower than the product's.
     pub(crate) log_bytes: Option<u64>,
+    /// Whether the stores have the module Search.
+    pub(crate) has_search: bool,
     without: Without,
     map: Option<RingMap>,
     /// The group of the first node, which must hold databases 1 to 15.
@@ -156,6 +158,7 @@ impl Ring {
             reached: BTreeSet::new(),
             elections: 0,
             log_bytes: None,
+            has_search: false,
             without,
             map: None,
             first_group: None,
@@ -295,6 +298,13 @@ impl Ring {
         let running = || self.nodes.iter().filter(|it| it.has_pod());
         running().find_map(|node| {
             let first = running().find(|it| it.token() == node.token())?;
+            let [here, there] = [first, node].map(|it| Some(&it.store.as_ref()?.data.indexes));
+            if here.zip(there).is_some_and(|(here, there)| here != there) {
+                let (first, node) = (&first.name, &node.name);
+                return Some(format!(
+                    "the indexes are {here:?} at {first} and {there:?} at {node}"
+                ));
+            }
             let (ours, theirs) = (first.keys(), node.keys());
             let differs = |key: &&String| match (ours.get(*key), theirs.get(*key)) {
                 (Some(a), Some(b)) if !equal_clocks => {

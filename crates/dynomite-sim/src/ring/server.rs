@@ -6,7 +6,9 @@ use dynomite_api::contract::{
     ConsistencyLevel, EngineFacts, EngineState, NodeDesired, Persistence, Received,
 };
 use dynomite_engine::limits::POSTPONED_TICK_KEPT;
-use dynomite_engine::{Backlog, Committed, Engine, LinkId, Now, RunState, Settings, VolumeJob};
+use dynomite_engine::{
+    Backlog, Committed, Engine, Greeting, LinkId, Now, RunState, Settings, VolumeJob,
+};
 use dynomite_lifecycle::{Command, EngineInfo, PingAnswer, ProcessName};
 use dynomite_protocol::config::Config;
 use dynomite_protocol::consistency::Consistency;
@@ -121,6 +123,10 @@ impl Ring {
         let mut engine = Engine::new(settings);
         if let Without::Engine(protection) = self.without {
             engine.take_out(protection);
+        }
+        if self.has_search {
+            let greeted = engine.handle_store_greeting(&greeting_with_search());
+            greeted.expect("the store is of its kind");
         }
         if let Some(bytes) = self.log_bytes {
             engine.limit_log(bytes);
@@ -364,5 +370,20 @@ impl Ring {
                 + report.counters.client_write_requests,
             in_flight: Some(report.client_in_flight as u64),
         })
+    }
+}
+
+/// An engine knows all other commands of the model store without a greeting.
+fn greeting_with_search() -> Greeting {
+    let names = ["getex", "lmpop", "ft.create", "ft.dropindex"];
+    let described = names.map(|it| {
+        let length = it.len();
+        format!("*6\r\n${length}\r\n{it}\r\n:-2\r\n*0\r\n:0\r\n:0\r\n:0\r\n")
+    });
+    let settings = Module::Search.settings().iter();
+    Greeting {
+        commands: format!("*{}\r\n{}", names.len(), described.concat()).into(),
+        switches: write::strings_reply(settings.flat_map(|it| [it.0, it.1]).collect::<Vec<_>>()),
+        ..Greeting::default()
     }
 }

@@ -8,7 +8,7 @@ use dynomite_protocol::database::{Database, ENGINE_DATABASES, StoreDatabase};
 use dynomite_protocol::order::POSITION_KEY;
 use dynomite_protocol::resp::{Request, write};
 
-use super::keyspace::{Execution, Expiry, Outcome, is_write};
+use super::keyspace::{Execution, Expiry, Outcome, is_write, ok};
 use super::{Item, Keys, SEQUENCE_PREFIX, Store, Value};
 use crate::key_name;
 
@@ -23,6 +23,8 @@ pub(super) type Effect = (usize, Request);
 pub struct StoreFiles {
     /// All databases of the clients. The key `list` of database 3 has the name `list@3`.
     pub keys: Keys,
+    /// The names of the search indexes, which are definitions without keys.
+    pub indexes: BTreeSet<String>,
     /// The engine's databases: for the applied position and the ledger, and for overlays.
     further: [Keys; OF_ENGINE],
     /// The databases above the engine's that a command has used. Periodic work skips the rest.
@@ -135,6 +137,11 @@ impl Store {
             };
             connection.is_dirty |= connection.watched.iter().any(is_written);
         }
+        if let [name, index, ..] = *words
+            && name.contains("FT.")
+        {
+            return self.change_index(name, index, effects);
+        }
         let ["COPY", from, to, _, target, ref replace @ ..] = *words else {
             return self.within(selected, expiry, effects, |it| it.run(words));
         };
@@ -158,6 +165,23 @@ impl Store {
             self.within(selected, expiry, effects, |it| it.effect(words));
         }
         Ok(write::integer_reply(is_copied.into()))
+    }
+
+    /// As in `RediSearch`, an effect succeeds whatever indexes the store has, so no rejection shows a difference.
+    fn change_index(&mut self, name: &str, index: &str, effects: &mut Vec<Effect>) -> Outcome {
+        let (has_changed, effect) = if name.contains("CREATE") {
+            (
+                self.data.indexes.insert(index.to_owned()),
+                "_FT._CREATEIFNX",
+            )
+        } else {
+            (self.data.indexes.remove(index), "_FT._DROPINDEXIFX")
+        };
+        if !has_changed && name != effect {
+            return Err("ERR the index is as it was");
+        }
+        effects.push((0, Request::from_args(&[effect, index])));
+        Ok(ok())
     }
 
     pub(super) fn note_append(&mut self, selected: usize, key: &str) {

@@ -96,6 +96,8 @@ pub(super) fn is_write(name: &str) -> bool {
             | "COPY"
             | "FLUSHDB"
             | "XADD"
+            | "FT.CREATE"
+            | "FT.DROPINDEX"
     )
 }
 

@@ -59,6 +59,8 @@ pub(super) enum Use {
     Name,
     /// It is the name or value of an auxiliary field.
     Aux,
+    /// It is part of a module's data outside of keys, and may name the type that an index reads.
+    Definition,
     /// It is 16 bytes: the first id of a part of a stream.
     StreamId,
     /// It is a packed value; its number of elements must be a multiple of this.
@@ -93,6 +95,9 @@ pub(super) const MODULE_INTEGER: &[Item] = &[Length];
 pub(super) const MODULE_FLOAT: &[Item] = &[Bytes(4)];
 pub(super) const MODULE_DOUBLE: &[Item] = &[Bytes(8)];
 pub(super) const MODULE_STRING: &[Item] = &[SKIP];
+pub(super) const MODULE_AUX_STRING: &[Item] = &[Text(Use::Definition)];
+/// The string with which an index is defined `ON JSON`.
+pub(super) const ON_JSON: &[u8] = b"JSON\0";
 
 const fn packed(form: PackedForm, multiple: u64) -> Item {
     Text(Use::Packed(form, multiple))

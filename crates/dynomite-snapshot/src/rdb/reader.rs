@@ -43,6 +43,7 @@ pub struct Reader {
     fields: [Vec<u8>; 2],
     numbers: [u64; 2],
     module_ids: BTreeSet<u64>,
+    has_index_on_json: bool,
     /// How many of `fields` or `numbers` are there.
     parts: usize,
 }
@@ -125,6 +126,7 @@ impl Reader {
             fields: [Vec::new(), Vec::new()],
             numbers: [0; 2],
             module_ids: BTreeSet::new(),
+            has_index_on_json: false,
             parts: 0,
         }
     }
@@ -137,13 +139,14 @@ impl Reader {
         self.version
     }
 
-    /// The names of the modules' types that were read so far.
-    pub(super) fn module_types(&self) -> BTreeSet<String> {
-        self.module_ids
-            .iter()
-            .copied()
-            .map(DataType::name_in)
-            .collect()
+    /// The names of the modules' types that a store needs for what was read so far.
+    pub fn module_types(&self) -> BTreeSet<String> {
+        let ids = self.module_ids.iter().copied();
+        let mut names: BTreeSet<_> = ids.map(DataType::name_in).collect();
+        if self.has_index_on_json && names.contains(DataType::INDEXES) {
+            names.insert(DataType::JSON.to_owned());
+        }
+        names
     }
 
     /// Reads up to the next event and says how many bytes of `input` that took. Without an event
@@ -459,6 +462,10 @@ impl Reader {
                 1 | 2 => self.push(grammar::MODULE_INTEGER, 1),
                 3 => self.push(grammar::MODULE_FLOAT, 1),
                 4 => self.push(grammar::MODULE_DOUBLE, 1),
+                5 if self.record == RecordKind::ModuleAux => {
+                    self.fields[0].clear();
+                    self.push(grammar::MODULE_AUX_STRING, 1);
+                }
                 5 => self.push(grammar::MODULE_STRING, 1),
                 _ => return Err(RdbFault::Module(number)),
             },
@@ -505,6 +512,7 @@ impl Reader {
         }
         let kept = match purpose {
             Use::Aux => &mut self.fields[self.parts.min(1)],
+            Use::Definition => &mut self.fields[0],
             _ => &mut self.key.name,
         };
         let Some(text) = &mut self.text else {
@@ -517,6 +525,7 @@ impl Reader {
         match purpose {
             Use::Name => self.key.whole = whole,
             Use::Aux => self.parts += 1,
+            Use::Definition => self.has_index_on_json |= self.fields[0] == grammar::ON_JSON,
             _ => {}
         }
         self.done();
@@ -553,7 +562,7 @@ impl Reader {
                     return Text::plain(length, purpose).map(Some);
                 }
                 Length::Special(form @ 0..=2) => {
-                    if !matches!(purpose, Use::Skip | Use::Name | Use::Aux) {
+                    if !matches!(purpose, Use::Skip | Use::Name | Use::Aux | Use::Definition) {
                         return Err(RdbFault::Encoding(form));
                     }
                     if !self.gather(input, 1 + (1 << form)) {

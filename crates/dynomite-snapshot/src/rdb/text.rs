@@ -92,7 +92,7 @@ impl Sink {
         Ok(match purpose {
             Use::Skip => Self::Nowhere,
             Use::Name => kept(MAX_KEY),
-            Use::Aux => kept(MAX_AUX),
+            Use::Aux | Use::Definition => kept(MAX_AUX),
             Use::StreamId if length == 16 => Self::Nowhere,
             Use::StreamId => return Err(RdbFault::Number(length)),
             Use::Packed(form, multiple) => Self::Packed(Packed::new(form, multiple, length)),

@@ -22,8 +22,9 @@ const RECIPE: u32 = 4;
 pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
     let version = VALKEY.version();
     let source = workspace::root().join("crates/dynomite-rig/src/module.c");
+    let header = filesystem::read_text(&source.with_extension("h"))?;
     let inputs = redis::inputs(
-        &format!("{version} {}", filesystem::read_text(&source)?),
+        &format!("{version} {header}{}", filesystem::read_text(&source)?),
         RECIPE,
     );
     if !fresh && unchanged("valkey", &inputs).is_some() {

@@ -155,6 +155,8 @@ fn script_scope(cx: &Context<'_>) -> KeyScope {
 fn key_scope(cx: &Context<'_>) -> KeyScope {
     if cx.ring.is_spread() {
         KeyScope::Declared(cx.settings.placement.hash_tag)
+    } else if cx.catalog.has_search() {
+        KeyScope::Databases(DatabaseScope::BesideIndexes)
     } else if cx.ring.first_group().is_some() {
         KeyScope::Databases(DatabaseScope::All)
     } else {

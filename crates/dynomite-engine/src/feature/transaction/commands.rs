@@ -95,7 +95,11 @@ pub(super) fn prepare(
             cx.router().check_ability(command.name, Ability::Flush)?;
             AnswerSource::Store
         }
-        Class::WholeRing(_) | Class::Function | Class::Scan(_) | Class::Everywhere => {
+        Class::WholeRing(_)
+        | Class::Search(_)
+        | Class::Function
+        | Class::Scan(_)
+        | Class::Everywhere => {
             return Err(not_in_transaction(command));
         }
     };

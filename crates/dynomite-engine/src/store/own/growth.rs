@@ -18,6 +18,8 @@ const HARMLESS: &[&str] = &[
     "delifeq",
     "flushall",
     "flushdb",
+    "ft.dropindex",
+    "ft.cursor",
     "expire",
     "expireat",
     "pexpire",

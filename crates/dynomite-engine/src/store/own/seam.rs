@@ -69,6 +69,7 @@ impl Store for OwnStore {
     fn tick(&mut self, is_in_sync: bool) {
         self.window.tick();
         self.links.tick();
+        self.side_reads.tick();
         // A marker between two pieces would put effects into an entry without their request.
         if self.backlog_read.is_none() {
             self.links.repeat_markers();

@@ -9,7 +9,7 @@
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::crd::WriteOrder;
 use dynomite_protocol::ring_map::Owners;
-use dynomite_protocol::store::Ability;
+use dynomite_protocol::store::{Ability, Module};
 use jiff::SignedDuration;
 
 use super::capacity;
@@ -17,6 +17,7 @@ use super::readiness::facts;
 use crate::helpers::{digest, quantity};
 use crate::observed::trial::{Growth, Obstacle};
 use crate::plan::{Action, Pass, Step};
+use crate::ring::Node;
 use crate::ring::rescale::hint_at_keys;
 use crate::spec::Cluster;
 use crate::wait::Notice;
@@ -104,6 +105,14 @@ fn unsupported(pass: &Pass<'_>) -> Option<Obstacle> {
     if let Err(missing) = spec.store.kind.require(Ability::Resharding) {
         let remedy = "Set nodesPerRack back. Give the nodes more room, or create a second ring";
         return Some(Obstacle::new(missing.to_string(), remedy));
+    }
+    let mut modules = pass.ring.all().filter_map(Node::modules);
+    if modules.any(|it| it.has(Module::Search)) {
+        let remedy = "Set nodesPerRack back, and give the nodes more memory. Or drop all indexes, and remove the module";
+        return Some(Obstacle::new(
+            "the stores have the module Search, which needs all keys on one node",
+            remedy,
+        ));
     }
     if spec.consistency.order == Some(WriteOrder::Classical) {
         let why = "a classical ring has no leaders that could move keys";

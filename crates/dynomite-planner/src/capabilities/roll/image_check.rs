@@ -69,13 +69,14 @@ pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
     let is_unheard = |node: &Node<'_>| node.may_serve() && release(node).is_none();
     let (reason, message) = match finding {
         CheckResult::Starts => return true,
-        CheckResult::Store(store) if is_first => match reads_the_data(pass, store) {
-            Ok(()) => return true,
-            Err(why) => (
-                reason::STORE_IMAGE_REFUSED,
-                format!("{why} as spec.store.image"),
-            ),
-        },
+        CheckResult::Store(store) if is_first => {
+            let reads =
+                reads_the_data(pass, store).map_err(|why| format!("{why} as spec.store.image"));
+            match reads.and_then(|()| module_check::suit(pass, store)) {
+                Ok(()) => return true,
+                Err(why) => (reason::STORE_IMAGE_REFUSED, why),
+            }
+        }
         CheckResult::Pending if is_first => {
             (reason::CHECKING_IMAGES, "the images are tried".to_owned())
         }

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use crate::objects::module_trials;
 use crate::observed::pod_status;
 use crate::plan::Pass;
-use crate::ring::{Feature, home};
+use crate::ring::{Feature, Ring, home};
 
 /// The bytes that the kubelet keeps of each log in a pod with twelve containers.
 const SHORTEST_CUT: usize = 1024;
@@ -15,8 +15,14 @@ const SHORTEST_CUT: usize = 1024;
 /// Why no pod may get the modules, whatever the image has.
 pub(super) fn obstacle(pass: &Pass<'_>) -> Option<String> {
     let (cluster, ring) = (pass.cluster, pass.ring);
+    let has_search = ring.modules.set().has(Module::Search);
+    let feature = if has_search {
+        Feature::Search
+    } else {
+        Feature::Modules
+    };
     let earlier = ring
-        .node_without(Feature::Modules)
+        .node_without(feature)
         .filter(|_| !ring.modules.files().is_empty());
     let remedy = match &cluster.spec.dynomite.image {
         Some(_) => Some(
@@ -35,11 +41,40 @@ pub(super) fn obstacle(pass: &Pass<'_>) -> Option<String> {
             node.name
         ));
     }
+    if has_search && let Some(why) = obstacle_to_search(ring) {
+        return Some(why);
+    }
     let risk = home::stores::risk_of_modules(cluster, ring).filter(|_| !cluster.skips_checks())?;
     Some(format!(
         "after this change of spec.store.modules, {risk}. To accept the risk instead: `{}`",
         cluster.skip_checks_command()
     ))
+}
+
+/// What the ring still has, although its spec allows search.
+fn obstacle_to_search(ring: &Ring<'_>) -> Option<String> {
+    ring.node_lacking([Module::Search].into_iter().collect())?;
+    if ring.tokens.by_ordinal.len() > 1 {
+        return Some(
+            "Search needs all keys on one node: take it out of spec.store.modules until each rack has shrunk to one node"
+                .to_owned(),
+        );
+    }
+    ring.all().find_map(|node| {
+        let name = &node.name;
+        let keys = node.heard()?.store.as_ref()?.other_keys;
+        let home = node.engine().and_then(|it| it.order.as_ref()?.home.as_ref());
+        let local = home.and_then(|it| it.local_writes.as_ref());
+        if keys > 0 {
+            Some(format!(
+                "a ring with Search has only database 0, and node {name} has {keys} keys in the others: INFO keyspace lists those databases; move or delete their keys"
+            ))
+        } else {
+            local.filter(|it| it.is_on || it.pending > 0).map(|_| {
+                format!("Search excludes local writes, and node {name} still has some: wait until the home has taken them")
+            })
+        }
+    })
 }
 
 /// Whether the pod of the check has tried all modules. Fails if the image lacks one.
@@ -65,7 +100,8 @@ fn may_have_loaded(log: &str, module: Module) -> bool {
 }
 
 fn lacking(pass: &Pass<'_>, file: &ModuleFile) -> String {
-    let bundle = (file.module != Module::TimeSeries).then_some(" or valkey/valkey-bundle:8.1");
+    let bundle = matches!(file.module, Module::Json | Module::Bloom)
+        .then_some(" or valkey/valkey-bundle:8.1");
     format!(
         "the store of {} loads no module {} from {}: set spec.store.image to an image of redis:8.8{}, or give the right path in spec.store.modules",
         pass.cluster.spec.store.image,
@@ -78,6 +114,9 @@ fn lacking(pass: &Pass<'_>, file: &ModuleFile) -> String {
 /// Whether the modules allow a change to this store.
 pub(super) fn suit(pass: &Pass<'_>, store: Release) -> Result<(), String> {
     let (ring, next) = (pass.ring, pass.ring.modules.set());
+    next.iter()
+        .try_for_each(|it| it.check_store(store))
+        .map_err(|why| format!("{why}: set spec.store.image to an image of redis:8.8"))?;
     for node in ring.all() {
         let Some((release, own)) = node.release().zip(node.modules()) else {
             continue;

@@ -229,3 +229,30 @@ async fn a_repair_fails_after_a_write_an_election_or_a_refusal_of_the_store() {
     led.ring.mend();
     assert_eq!(led.read("GET key"), written);
 }
+
+#[tokio::test]
+async fn a_follower_with_another_definition_of_an_index_takes_a_copy() {
+    let Some(server) = stores::release("8.8") else {
+        return;
+    };
+    let module = dynomite_rig::TestModule::search();
+    for (schema, different) in [("a", 0), ("other", 1)] {
+        let prepare = |led: &LedRing| {
+            let (term, follower) = (led.term(), led.ring.racks_without(led.ring.leader())[0]);
+            led.write("FT.CREATE i SCHEMA a; FT.CREATE j SCHEMA a");
+            let change = format!(
+                "CONFIG SET replica-read-only no; FT.DROPINDEX i; FT.CREATE i SCHEMA {schema}"
+            );
+            led.ring.store(follower).expect(&change, "+OK; +OK; +OK");
+            (term, follower)
+        };
+        let Some((led, found, follower)) = compared(&module.within(&server), prepare).await else {
+            return;
+        };
+        assert_eq!((found.different, found.repaired), (different, 0));
+        assert_eq!(
+            led.outvoted(),
+            Vec::from_iter((different > 0).then_some(follower))
+        );
+    }
+}

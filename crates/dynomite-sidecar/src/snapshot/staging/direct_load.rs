@@ -8,6 +8,7 @@
 //!
 //! A store accepts a copy only after its last byte, so it never accepts an unverified copy.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,11 +19,12 @@ use dynomite_api::contract::{FAILURE_DIGEST_DIFFERS, RestoreOrder};
 use dynomite_protocol::hash::Placement;
 use dynomite_snapshot::filter::Duplicates;
 use dynomite_snapshot::manifest::Snapshot;
-use dynomite_snapshot::rdb::{Counts, ValueType};
+use dynomite_snapshot::rdb::{Counts, RdbEvent, Reader, RecordKind, ValueType};
+use jiff::Timestamp;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::sync::mpsc;
 
-use super::{StagedFile, Staging, StagingInputs, Written, digest};
+use super::{StagedFile, Staging, StagingInputs, Unpacker, digest};
 use crate::copy_stream::{Opened, Primary, Source};
 use crate::job_failure::JobFailure;
 use crate::snapshot::SnapshotService;
@@ -50,14 +52,15 @@ impl Staging {
         entry: &Snapshot,
     ) -> Result<StagedFile, JobFailure> {
         let counts = entry.counts();
-        let mut read = Written::default();
-        // The manifest does not say which modules its keys need.
-        if counts.keys.contains_key(&ValueType::Module) {
+        // The manifest does not say which modules its keys and its indexes need.
+        let module_types = if counts.keys.contains_key(&ValueType::Module) {
             self.say(RestoreState::Downloading);
-            read = self
-                .write(ready, Duplicates::new(), &mut Nowhere(Vec::new()))
-                .await?;
-        }
+            let nowhere = &mut Nowhere(Vec::new());
+            let read = self.write(ready, Duplicates::new(), nowhere).await?;
+            read.module_types
+        } else {
+            self.types_before_keys(ready).await?
+        };
         let mut results = self.snapshots.results();
         let current = results.restore.as_ref();
         if current.is_some_and(|report| report.restore == self.order.restore) {
@@ -71,8 +74,37 @@ impl Staging {
             elsewhere: Counts::from_database(&entry.keys, self.share().first_unreachable()),
             expired: None,
             is_first_group: false,
-            module_types: read.module_types,
+            module_types,
+            other_keys: Counts::from_database(&entry.keys, 1),
         })
+    }
+
+    /// Reads the only object up to its first key.
+    async fn types_before_keys(
+        &self,
+        ready: &StagingInputs<'_>,
+    ) -> Result<BTreeSet<String>, JobFailure> {
+        let (part, mut reader, mut raw) = (&ready.parts[0], Reader::new(), Vec::new());
+        let mut source = Unpacker::new(part, Timestamp::now())?;
+        let mut object = self.bucket(ready).download(&part.ordered.key).await?;
+        let mut is_done = false;
+        while !is_done {
+            let piece = object.next().await?;
+            let mut rest = piece.as_deref().unwrap_or_default();
+            while !is_done && (piece.is_none() || !rest.is_empty()) {
+                if piece.is_some() {
+                    source.push(&mut rest, &mut raw)?;
+                } else {
+                    is_done = source.finish(&mut raw)?.is_some();
+                }
+                // The unpacker verifies the same bytes, and reports their faults.
+                let _ = reader.read_all(&std::mem::take(&mut raw), |event| {
+                    is_done |= event == RdbEvent::Began(RecordKind::Entry);
+                    Ok(())
+                });
+            }
+        }
+        Ok(reader.module_types())
     }
 }
 

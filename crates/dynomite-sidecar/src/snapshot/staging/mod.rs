@@ -43,7 +43,7 @@ use super::file_writer::{FileWriter, Out};
 use super::restore_files::in_format;
 use super::{SnapshotService, backups_of, restore_room};
 use crate::job_failure::{JobFailure, unwritable};
-use crate::store::redis::modules::check_types;
+use crate::store::redis::modules::{check_databases, check_types};
 use crate::volume::{bytes_below, remove_data};
 use placement::{Keep, check_placement, unfiltered};
 use unpacker::Unpacker;
@@ -79,6 +79,9 @@ pub struct StagedFile {
     /// The types in the objects that only a store with their module can load.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub module_types: BTreeSet<String>,
+    /// The objects' keys outside of database 0.
+    #[serde(default)]
+    other_keys: u64,
 }
 
 /// One object of the order, with its manifest entry and encryption key.
@@ -98,6 +101,7 @@ struct Written {
     duplicates: Duplicates,
     is_first_group: bool,
     module_types: BTreeSet<String>,
+    other_keys: u64,
 }
 
 pub struct StagingInputs<'a> {
@@ -131,6 +135,7 @@ impl Staging {
     async fn stage_for_store(&self) -> Result<StagedFile, JobFailure> {
         let staged = self.stage().await?;
         check_types(&self.snapshots.site, &staged.module_types).await?;
+        check_databases(&self.snapshots.site, staged.other_keys).await?;
         Ok(staged)
     }
 
@@ -195,6 +200,7 @@ impl Staging {
             expired: Some(written.counts.expired),
             is_first_group: written.is_first_group,
             module_types: written.module_types,
+            other_keys: written.other_keys,
         };
         let text = serde_json::to_vec(&note).unwrap_or_default();
         fs::write(self.note_file(), text)
@@ -367,6 +373,7 @@ impl Staging {
                 let mut fields = summary.aux.keys();
                 written.is_first_group |= fields.any(|it| it.as_bytes() == FIRST_GROUP_FIELD);
                 written.counts.extend(&summary.counts());
+                written.other_keys += Counts::from_database(&summary.databases, 1);
                 written.module_types.extend(summary.module_types);
                 written.elsewhere +=
                     Counts::from_database(&summary.databases, self.share().first_unreachable());

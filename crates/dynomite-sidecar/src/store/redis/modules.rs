@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use dynomite_protocol::database::Database;
-use dynomite_protocol::store::{DataType, Info, Modules};
+use dynomite_protocol::store::{DataType, Info, Module, Modules};
 use redis::RedisResult;
 use tokio::time::{Instant, sleep};
 
@@ -15,12 +15,25 @@ use crate::store::resp::connect_own;
 const TYPES: &str = "local page = redis.call('SCAN', ARGV[1], 'COUNT', 500) \
     for i, key in ipairs(page[2]) do page[2][i] = redis.call('TYPE', key).ok end return page";
 
-/// The types in which Redis and Valkey save their indexes.
-const SEARCH_TYPES: [&str; 3] = ["ft_index0", "scdtype00", "Vk-Search"];
+/// Defines the Lua function `definitions`.
+pub(crate) const DEFINITIONS: &str = include_str!("indexes.lua");
 
-/// The modules that some key needs. The search ends once it has found all `sought` modules.
+/// The type in which valkey-search saves its indexes.
+const VALKEY_INDEXES: &str = "Vk-Search";
+
+/// The modules that some key or index needs. The search ends once it has found all `sought` modules.
 pub(crate) async fn in_use(site: &Site, sought: Modules) -> RedisResult<Modules> {
-    let (mut store, mut missing) = (connect_own(site).await?, sought);
+    let mut store = connect_own(site).await?;
+    let definitions: Vec<Vec<u8>> = redis::cmd("EVAL")
+        .arg(format!("{DEFINITIONS} return definitions()"))
+        .arg(0)
+        .query_async(&mut store)
+        .await?;
+    let of_indexes = definitions.iter().flat_map(|it| {
+        let is_on_json = String::from_utf8_lossy(it).contains("key_type JSON");
+        [Some(Module::Search), is_on_json.then_some(Module::Json)]
+    });
+    let mut missing = sought.without(of_indexes.flatten().collect());
     for database in Database::all() {
         redis::cmd("SELECT")
             .arg(database.in_store().0)
@@ -64,9 +77,28 @@ pub async fn check_types(site: &Site, types: &BTreeSet<String>) -> Result<(), Jo
     Ok(())
 }
 
+/// Fails if the store has search, whose indexes would mix up these keys of other databases with those of database 0.
+pub(crate) async fn check_databases(site: &Site, other_keys: u64) -> Result<(), JobFailure> {
+    if other_keys > 0 && loaded(site).await.is_ok_and(|it| it.has(Module::Search)) {
+        let message = format!(
+            "the backup has {other_keys} keys outside of database 0, and a ring with the module Search has only that database: restore it in a ring without Search"
+        );
+        return Err(JobFailure::permanent("DoesNotFit", message));
+    }
+    Ok(())
+}
+
+async fn loaded(site: &Site) -> RedisResult<Modules> {
+    let mut store = connect_own(site).await?;
+    let info: String = redis::cmd("INFO")
+        .arg("modules")
+        .query_async(&mut store)
+        .await?;
+    Ok(Info::parse(&info).modules())
+}
+
 /// `None` if the store may have the type.
 async fn remedy_for(site: &Site, name: &str) -> RedisResult<Option<String>> {
-    let mut store = connect_own(site).await?;
     let Some(DataType {
         module,
         command,
@@ -75,15 +107,12 @@ async fn remedy_for(site: &Site, name: &str) -> RedisResult<Option<String>> {
     }) = DataType::named(name)
     else {
         // A later release of a module may bring further types.
-        let info: String = redis::cmd("INFO")
-            .arg("modules")
-            .query_async(&mut store)
-            .await?;
-        let may_have = !Info::parse(&info).modules().is_empty() && !SEARCH_TYPES.contains(&name);
+        let may_have = !loaded(site).await?.is_empty() && name != VALKEY_INDEXES;
         let remedy =
             "no ring loads its module, so delete such keys and indexes where the data comes from";
         return Ok((!may_have).then(|| remedy.to_owned()));
     };
+    let mut store = connect_own(site).await?;
     let [known]: [redis::Value; 1] = redis::cmd("COMMAND")
         .arg("INFO")
         .arg(command)

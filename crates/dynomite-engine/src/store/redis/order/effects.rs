@@ -143,6 +143,9 @@ fn add_effect(unit: &mut Unit, database: StoreDatabase, effect: &Request) {
         unit.unbounded = true;
         unit.flushes.push(within(database, effect.raw().clone()));
     }
+    if command::is_definition(effect.arg(0)) {
+        unit.definitions.push(effect.raw().clone());
+    }
     if is_any(effect, &["publish", "spublish"]) {
         unit.messages.push(effect.raw().clone());
     }
@@ -210,6 +213,7 @@ pub(super) fn key_places(effect: &Request) -> Vec<usize> {
     let places = known.and_then(|known| command::all_keys_of(known, effect));
     match places {
         Some(places) => places.into_vec(),
+        None if command::is_definition(effect.arg(0)) => Vec::new(),
         None if command::is_of_module(effect.arg(0)) => (1..effect.len()).collect(),
         // Effects that clients cannot send, such as `XCLAIM` and `HPEXPIREAT`, begin with their key.
         None => vec![1],
@@ -272,6 +276,16 @@ pub(super) mod tests {
             found,
             expected.map(|(keys, all)| (keys.as_bytes().to_vec(), all))
         );
+    }
+
+    #[test]
+    fn a_change_of_an_index_names_no_key_and_cannot_be_repaired() {
+        let drop = "_FT._DROPINDEXIFX i _FORCEKEEPDOCS";
+        let all = effects(&format!("MULTI; DEL a; {drop}; EXEC"));
+        let unit = Commands.units(&all).next().unwrap();
+        assert_eq!(unit.keys, ["a"]);
+        assert_eq!(unit.definitions, [effects(drop)]);
+        assert!(!unit.unbounded && !Commands.is_repairable(&all));
     }
 
     #[test]

@@ -30,8 +30,8 @@ use dynomite_order::{
     CutId, DumpLimit, EffectFormat, LocalFormat, Marking, StoreEvent, StorePhase, Syncing,
 };
 use dynomite_protocol::order::OrderPosition;
-use dynomite_protocol::store::Format;
 use dynomite_protocol::store::lifted_limits::UnreadLimit;
+use dynomite_protocol::store::{Format, Module, Modules};
 
 use self::applied_position::marked;
 use self::effect_stream::EffectStream;
@@ -41,6 +41,7 @@ use self::repair_sizes::{Dump, RepairSizes};
 use self::repair_values::RepairValues;
 use self::replies::Expected;
 use self::syncs::Syncs;
+use crate::command::is_named;
 use crate::error_text;
 use crate::interface::{Now, SessionId};
 use crate::store::carrier::Recipient;
@@ -85,6 +86,7 @@ struct Redis {
     rejected_effects: u64,
     largest_write: Option<u64>,
     evicts_by_use: bool,
+    has_other_databases: bool,
     format: Option<Format>,
     rank: u64,
     is_before_redis_7: bool,
@@ -130,7 +132,9 @@ impl Backend for Redis {
     }
 
     fn local_format(&self) -> Option<&'static dyn LocalFormat> {
-        (!self.is_before_redis_7).then_some(&Commands)
+        // Local writes flush a database of their own, and any flush drops all indexes.
+        let has_search = Modules::split_rank(self.rank).1.has(Module::Search);
+        (!self.is_before_redis_7 && !has_search).then_some(&Commands)
     }
 
     fn recipient(&self) -> Recipient {
@@ -304,6 +308,9 @@ impl Backend for Redis {
     }
 
     fn refusal_of(&self, write: &Bytes) -> Option<&'static [u8]> {
+        if self.has_other_databases && is_named(write, &["ft.create"]) {
+            return Some(error_text::OTHER_DATABASES);
+        }
         let bytes = write.len();
         (bytes > STORE_BYTES && self.largest_write.is_some_and(|it| bytes as u64 > it))
             .then_some(error_text::NO_ROOM)

@@ -157,6 +157,7 @@ impl Redis {
         self.syncs.note_info(info);
         self.recipient = Recipient::new(info.release());
         self.evicts_by_use = info.eviction_basis().is_some();
+        self.has_other_databases = info.total("keys") > info.count("keys");
         self.format = info.release().map(Release::format);
         self.rank = info
             .modules()
@@ -182,6 +183,7 @@ impl Redis {
         self.is_copied = info.number("connected_slaves") > u64::from(leads);
         self.largest_write = largest_write(info);
         self.evicts_by_use = info.eviction_basis().is_some();
+        self.has_other_databases = info.total("keys") > info.count("keys");
         Ok(())
     }
 }

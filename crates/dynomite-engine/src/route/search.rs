@@ -1,0 +1,47 @@
+//! Queries and changes of indexes.
+
+use dynomite_protocol::consistency::Consistency;
+use dynomite_protocol::resp::Request;
+
+use super::{Reach, Router};
+use crate::answer::Merge;
+use crate::command::{Command, unsafe_option};
+use crate::error_text;
+use crate::interface::SessionId;
+use crate::job::{JobOrAnswer, JobPlan};
+
+const NOT_SET_UP: &str = "needs the module Search in spec.store.modules. Without the operator, start each store \
+    with search-on-oom ignore, search-on-timeout fail and aof-use-rdb-preamble yes";
+
+const SPREAD: &str =
+    "needs all keys on one node, and each rack has several: use a ring with one node in each rack";
+
+impl Router<'_> {
+    /// The leader executes it at quorum, whatever the client's level is. So no merge must repeat a change of an index.
+    pub(crate) fn plan_search(
+        &self,
+        id: SessionId,
+        command: &Command,
+        request: &Request,
+    ) -> JobOrAnswer {
+        let objection = if self.ring.is_spread() {
+            Some(SPREAD)
+        } else if self.catalog.has_search() {
+            unsafe_option(command, request)
+        } else {
+            Some(NOT_SET_UP)
+        };
+        if let Some(why) = objection {
+            return Err(error_text::about(command.name, why));
+        }
+        let segment = self.keyless_segment();
+        self.check_decider(command.name, segment)?;
+        let reach = Reach {
+            level: Consistency::DcQuorum,
+            client: Some(id),
+        };
+        let mut part = self.part(command, request.raw().clone(), segment, reach);
+        part.needs_decider = true;
+        Ok(JobPlan::new(command, vec![part], Merge::Only))
+    }
+}
