@@ -1,7 +1,7 @@
 //! The benchmarks. Each measures the project beside a baseline, and most write a section of
 //! `docs/reference/performance.md`. `cargo xtask bench` builds and starts this program.
 //!
-//! - `writes`, `durability`, `power_cut`, `order`, `protocols`, `slow_leader`, `engine`, `stores`, `datacenters`, `rescale`, `snapshot`, `archive`: benchmarks on loopback
+//! - `writes`, `durability`, `power_cut`, `order`, `protocols`, `search`, `slow_leader`, `engine`, `stores`, `datacenters`, `rescale`, `snapshot`, `archive`: benchmarks on loopback
 //! - `cluster`: benchmarks on Kubernetes
 //! - `programs`: builds and fetches what a benchmark starts; `candidate`, `credentials`: starts it
 //! - `uniform_load`, `redis_benchmark`: the clients; `applied`: waits for the replicas
@@ -27,6 +27,7 @@ mod protocols;
 mod redis_benchmark;
 mod rescale;
 mod samples;
+mod search;
 mod slow_leader;
 mod snapshot;
 mod stores;
@@ -92,6 +93,8 @@ enum Benchmark {
     /// Processor time in RESP2 and RESP3, and the latency of writes beside vector searches, against an earlier
     /// release.
     Protocols(protocols::ProtocolsOptions),
+    /// The rate of a small query of the module Search, and the latency of writes beside it, against a bare store.
+    Search(search::SearchOptions),
     /// A leader whose engine, store, disk or network is twenty times slower: how soon other racks have half
     /// of their rate again. Then the elections of a healthy ring under a saturating load.
     SlowLeader(slow_leader::SlowLeaderOptions),
@@ -129,6 +132,7 @@ fn main() -> anyhow::Result<()> {
         Benchmark::PowerCut(options) => power_cut::run(options, common),
         Benchmark::Order(options) => order::run(options, common),
         Benchmark::Protocols(options) => protocols::run(options, common),
+        Benchmark::Search(options) => search::run(options, common),
         Benchmark::SlowLeader(options) => slow_leader::run(options, common),
         Benchmark::Engine(options) => engine::run(options, common),
         Benchmark::Stores(options) => stores::run(options, common),
