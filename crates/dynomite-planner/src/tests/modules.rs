@@ -301,7 +301,8 @@ fn a_ring_keeps_search_and_its_size_while_it_has_an_index() {
     world.edit(|spec| spec.nodes_per_rack = 2);
     let search = [Module::Search].into_iter().collect();
     report(&mut world, &["ring-a-0"], search, Modules::NONE);
-    world.settle();
+    // The refused change of size waits for good.
+    assert!((0..20).any(|_| world.pass().actions.is_empty()));
     assert!(world.says(MODULE_KEPT).contains("drop the indexes"));
     let refusal = world.says(RESCALE_UNSUPPORTED);
     assert!(refusal.contains("the module Search"), "{:?}", world.waits());

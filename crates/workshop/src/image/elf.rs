@@ -88,17 +88,20 @@ pub fn ensure_static(path: &Path) -> Result<()> {
     }
 }
 
-/// Adds the libraries and the loader of the host's `binary` to `tree`, at the paths the loader
-/// found them at.
+/// Adds the libraries and the loader of the host's `binary` to `tree`. All libraries go beside the C library,
+/// because the image has no `ld.so.cache` that would name other folders, such as that of a newer GCC.
 pub fn add_libraries(tree: &mut Tree, binary: &Path) -> Result<()> {
     let content = filesystem::read(binary)?;
     let Some(loader) = interpreter(&content)? else {
         return Ok(());
     };
     let listing = process::read(Command::new(&loader).arg("--list").arg(binary))?;
-    for library in libraries(&listing)? {
-        let path = library.display().to_string();
-        tree.add_copy(&path, &library)?;
+    let libraries = libraries(&listing)?;
+    let libc = libraries.iter().find(|it| it.ends_with("libc.so.6"));
+    for library in &libraries {
+        let name = library.file_name().context("a library has a name")?;
+        let path = libc.unwrap_or(library).with_file_name(name);
+        tree.add_copy(&path.display().to_string(), library)?;
     }
     tree.add_copy(&loader, Path::new(&loader))
 }
