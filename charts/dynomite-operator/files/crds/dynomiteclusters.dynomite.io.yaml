@@ -3034,14 +3034,12 @@ spec:
                       description: A module that all stores load.
                       properties:
                         name:
-                          description: JSON, Bloom or TimeSeries.
+                          description: JSON, Bloom, TimeSeries or Search.
                           maxLength: 32
                           type: string
                           x-kubernetes-validations:
-                          - message: 'a ring has no search, because an index spans the keys of all nodes: keep an index in sorted sets, or use a server outside the ring'
-                            rule: '!(self.lowerAscii() == ''search'')'
-                          - message: name the module JSON, Bloom or TimeSeries
-                            rule: self.lowerAscii() == 'search' || self in ["JSON", "Bloom", "TimeSeries"]
+                          - message: name the module JSON, Bloom, TimeSeries or Search
+                            rule: self in ["JSON", "Bloom", "TimeSeries", "Search"]
                         path:
                           description: 'Its file in the store''s image. Absent: where the images redis and valkey/valkey-bundle have it.'
                           maxLength: 256
@@ -3455,6 +3453,10 @@ spec:
               rule: '!(has(self.store.modules) && size(self.store.modules) > 0 && size(self.remoteDatacenters) > 0 && !has(self.home))'
             - message: 'store.modules: modules exclude home.localWrites, which knows only Redis'' own types: remove one of the two'
               rule: '!(has(self.store.modules) && size(self.store.modules) > 0 && has(self.home) && has(self.home.localWrites) && self.home.localWrites)'
+            - message: 'store.modules: Search needs all keys on one node: set nodesPerRack to 1'
+              rule: '!(has(self.store.modules) && self.store.modules.exists(m, m.name == ''Search'') && self.nodesPerRack > 1)'
+            - message: 'store.modules: with Search, the operator sets search-on-oom, search-on-timeout and aof-use-rdb-preamble, so that no answer is partial: remove them from store.settings'
+              rule: '!(has(self.store.modules) && self.store.modules.exists(m, m.name == ''Search'') && [''search-on-oom'', ''search-on-timeout'', ''aof-use-rdb-preamble''].exists(key, dyn(self.store).?settings[?key].hasValue()))'
             - message: 'consistency.order: a store of kind kvrocks lacks the ability "a classical ring", because every restart would copy the whole node: remove this field'
               rule: self.store.kind != 'kvrocks' || !(has(self.consistency.order) && self.consistency.order == 'Classical')
             - message: 'storage.medium: a store of kind kvrocks lacks the ability "data in memory only", because Kvrocks keeps its data in files: remove this field'
