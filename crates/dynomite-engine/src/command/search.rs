@@ -19,8 +19,8 @@ pub enum IndexUse {
     Change,
 }
 
-pub(super) const NOT_OFFERED: &str = "a ring replicates only indexes and their aliases: use FT.CREATE and \
-    FT.SEARCH, and put the module's settings into spec.store.settings";
+pub(super) const NOT_OFFERED: &str = "a ring replicates only indexes and their aliases: use FT.CREATE, \
+    FT.SEARCH and FT.DROPINDEX, and put the module's settings into spec.store.settings";
 
 const fn query(name: &'static str) -> Command {
     row(name, -2, Read, Class::Search(IndexUse::Query))

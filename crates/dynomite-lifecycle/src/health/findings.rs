@@ -172,8 +172,8 @@ impl View<'_> {
             let refusal = self
                 .findings
                 .refused_at
-                .is_some_and(has_refused)
-                .then(|| refusal(facts));
+                .filter(|at| has_refused(*at))
+                .and_then(|_| refusal(facts));
             symptoms.extend(complaint(facts, cx.volume.percent()).or(refusal));
         }
         symptoms.extend(self.volume_symptoms());

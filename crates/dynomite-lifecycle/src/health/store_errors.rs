@@ -13,13 +13,14 @@ const LOADING_LONG: Duration = Duration::from_mins(10);
 const MORE_MEMORY: &str =
     "give it more memory, let keys expire, or set maxmemory-policy to evict keys";
 
-/// A store refuses large writes before its memory is full.
-pub(super) fn refusal(facts: &StoreFacts) -> Symptom {
-    let used = facts.used_memory_bytes.saturating_mul(100) / facts.max_memory_bytes.max(1);
+/// A store refuses large writes before its memory is full. `None` if the limit has been lifted since.
+pub(super) fn refusal(facts: &StoreFacts) -> Option<Symptom> {
+    let used = facts.used_memory_bytes.saturating_mul(100);
+    let used = used.checked_div(facts.max_memory_bytes)?;
     let message = format!(
         "the store has refused writes in the last minute, and uses {used} % of its maxmemory: {MORE_MEMORY}"
     );
-    Symptom::new(reason::MEMORY_NEARLY_FULL, message)
+    Some(Symptom::new(reason::MEMORY_NEARLY_FULL, message))
 }
 
 /// The problem that the store itself reports. `percent` is the used share of its volume.
@@ -50,4 +51,20 @@ pub(super) fn complaint(facts: &StoreFacts, percent: Option<u64>) -> Option<Symp
         (reason::STORE_COMPLAINS, "look at the store's log")
     };
     Some(Symptom::new(reason, format!("{text}; {remedy}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_store_without_a_limit_is_not_nearly_full() {
+        let facts = |max_memory_bytes| StoreFacts {
+            used_memory_bytes: 900,
+            max_memory_bytes,
+            ..StoreFacts::default()
+        };
+        assert!(refusal(&facts(1000)).is_some());
+        assert!(refusal(&facts(0)).is_none());
+    }
 }

@@ -10,7 +10,7 @@ use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_FIRST_GROUP;
 use dynomite_api::contract::{DatacenterId, DesiredLog, OrderRole, RemoteFacts};
 use dynomite_api::crd::WriteOrder;
-use dynomite_protocol::store::Ability;
+use dynomite_protocol::store::{Ability, Module};
 use kube::ResourceExt;
 
 use super::write_order::{self, facts};
@@ -223,6 +223,12 @@ pub(crate) fn condition(ring: &Ring<'_>) -> Option<(Option<bool>, &'static str, 
             message.push_str(". Their keys stay in the stores, where no client reaches them");
         }
         return Some((Some(false), why, message));
+    }
+    // The engines refuse the other databases by themselves, so the nodes' documents keep the group.
+    let mut modules = ring.all().filter_map(Node::modules);
+    if modules.any(|it| it.has(Module::Search)) {
+        let message = "databases 1 to 15 need a ring without the module Search".to_owned();
+        return Some((Some(false), reason::ONE_DATABASE, message));
     }
     let ordinal = ring.holders((*group)?).next()?.ordinal;
     let message =

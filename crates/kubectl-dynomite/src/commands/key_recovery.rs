@@ -67,7 +67,8 @@ pub(super) async fn recover(ring: &Ring, asked: &RestoreArguments, pattern: &str
                 damaged_until,
                 undo: asked
                     .undo
-                    .then(|| super::writes::logged_commands(&asked.command)),
+                    .then(|| super::writes::logged_commands(&asked.command))
+                    .transpose()?,
             })
         },
     };

@@ -46,7 +46,7 @@ pub(super) async fn list(ring: &Ring, asked: &WritesArguments) -> Result<()> {
         task: KeyTask::Writes(WriteSearch {
             since,
             until,
-            commands: logged_commands(&asked.command),
+            commands: logged_commands(&asked.command)?,
             limit: asked.limit,
         }),
     };
@@ -73,12 +73,16 @@ pub(super) async fn list(ring: &Ring, asked: &WritesArguments) -> Result<()> {
 }
 
 /// The commands as the log may name them.
-pub(super) fn logged_commands(typed: &[String]) -> Vec<String> {
+pub(super) fn logged_commands(typed: &[String]) -> Result<Vec<String>> {
     let mut commands: Vec<_> = typed.iter().map(|it| it.to_uppercase()).collect();
+    ensure!(
+        !commands.iter().any(|it| it.starts_with("FT.")),
+        "a change of an index names no key, so it is neither listed nor undone: create the index again, or restore the whole ring with --time. For the documents of FT.DROPINDEX DD, use --command DEL"
+    );
     if commands.iter().any(|it| DELETIONS.contains(&it.as_str())) {
         commands.extend(DELETIONS.map(String::from));
     }
-    commands
+    Ok(commands)
 }
 
 fn row(write: &LoggedWrite) -> [String; 4] {

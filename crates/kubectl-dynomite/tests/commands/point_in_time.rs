@@ -192,4 +192,9 @@ fn writes_prints_several_commands_or_none_where_one_would_be_wrong() {
         let said = server.expect("writes a --command del", 0, words);
         assert_eq!(said.matches("\n  kubectl").count(), commands, "{said}");
     }
+    server.expect(
+        "writes a --command ft.dropindex",
+        1,
+        "create the index again",
+    );
 }

@@ -244,3 +244,15 @@ fn keys_in_further_databases_hold_back_an_unknown_engine() {
         assert_eq!(is_held, other_keys > 0);
     }
 }
+
+#[test]
+fn the_status_of_a_ring_with_search_names_only_database_0() {
+    let mut world = serving(3, 1);
+    "8.8.0".clone_into(&mut world.stores.version);
+    let modules = from_value(json!([{"name": "Search"}])).expect("modules");
+    world.edit(|spec| spec.store.modules = modules);
+    world.settle();
+    let status = world.resource.status.as_ref().expect("a status");
+    let said = crd::condition(&status.conditions, ConditionType::Databases).expect("a condition");
+    assert_eq!((&*said.status, &*said.reason), ("False", "OneDatabase"));
+}
