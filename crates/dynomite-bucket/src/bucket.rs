@@ -497,6 +497,8 @@ fn google(
 ) -> object_store::Result<GoogleCloudStorage> {
     let mut builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(bucket)
+        // A batch needs Google's JSON API. All our other requests use its XML API.
+        .with_disable_bulk_delete(true)
         .with_client_options(client)
         .with_http_connector(connector)
         .with_retry(patience.retry());
