@@ -9,11 +9,13 @@ exclude_files = {'**/src/guard/*.lua', '**/faults/call_guard.lua'}
 -- Some files are joined into one script. The first part defines names that only a later part uses.
 files['**/contract/digest.lua'].ignore = {'211'}
 files['**/comparison/readers.lua'].ignore = {'211'}
+files['**/redis/indexes.lua'].ignore = {'211'}
 local of_readers = {
   'ELEMENT_MAX', 'ELEMENT_WORK', 'KIB', 'MIB', 'STEP_BYTES', 'add', 'add_pairs', 'call', 'key', 'lengths',
   'may_be_damaged', 'named', 'number', 'oversized', 'part', 'plus', 'prepare', 'read', 'readers', 'work',
 }
 files['**/comparison/pieces.lua'].globals = of_readers
+files['**/comparison/pieces.lua'].read_globals = {'definitions', 'sha1'}
 files['**/kvrocks/readers.lua'].globals = of_readers
 files['**/comparison/votes.lua'].read_globals = {'digest', 'expiry', 'work'}
 files['**/commands/key.lua'].read_globals = {'BYTES', 'digest', 'expiry'}

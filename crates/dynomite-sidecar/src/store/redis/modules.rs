@@ -30,7 +30,7 @@ pub(crate) async fn in_use(site: &Site, sought: Modules) -> RedisResult<Modules>
         .query_async(&mut store)
         .await?;
     let of_indexes = definitions.iter().flat_map(|it| {
-        let is_on_json = String::from_utf8_lossy(it).contains("key_type JSON");
+        let is_on_json = it.array_windows().any(|it| it == b"key_type JSON");
         [Some(Module::Search), is_on_json.then_some(Module::Json)]
     });
     let mut missing = sought.without(of_indexes.flatten().collect());
