@@ -79,8 +79,9 @@ async fn google_takes_objects_in_parts() {
     let (Some((endpoint, authority)), Some(key)) = (identity::moto(), service("MOTO_KEY")) else {
         return;
     };
+    // Google's client escapes a hyphen in a bucket's name, and moto does not decode it.
     let made = identity::client(&authority)
-        .put(format!("{endpoint}/of-google"))
+        .put(format!("{endpoint}/ofgoogle"))
         .send();
     assert_eq!(made.await.expect("moto answers").status(), 200);
     let account = serde_json::json!({
@@ -97,8 +98,8 @@ async fn google_takes_objects_in_parts() {
         let place = place(google(bucket, &endpoint), Some(&keys));
         Bucket::open(&place, Some(&keys)).expect("opens")
     };
-    keeps_what_it_is_given(&open("of-google")).await;
-    super::pages::lists_beyond_a_page(&open("of-google")).await;
+    keeps_what_it_is_given(&open("ofgoogle")).await;
+    super::pages::lists_beyond_a_page(&open("ofgoogle")).await;
     let error = open("elsewhere").list("ring", None, 1).await;
     let error = error.expect_err("is not there");
     assert_eq!(error.reason, FailureReason::NoSuchBucket, "{error}");
