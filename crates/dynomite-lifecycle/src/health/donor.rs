@@ -73,7 +73,10 @@ impl View<'_> {
             return Err(CopyRefusal::MissedWrites);
         }
         let order = cx.order_facts();
-        if order.is_some_and(|it| it.home.is_some() && it.needs_copy) {
+        // A store that has lost its engine's feed refuses replicas, and the peer would wait for its stall limit.
+        let is_cut_off = cx.store.last().is_some_and(|it| it.is_fed)
+            && order.is_some_and(|it| it.position.is_none());
+        if order.is_some_and(|it| it.needs_copy && (it.home.is_some() || is_cut_off)) {
             return Err(CopyRefusal::NeedsCopy);
         }
         // A fresh copy learns only from the home that it is too old. Such copies could copy each other for ever.

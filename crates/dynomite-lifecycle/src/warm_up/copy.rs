@@ -63,12 +63,6 @@ impl WarmUp {
                 let why = "it has no leader, and lacks committed writes of this node".to_owned();
                 return Outcome::Fail(reason::DONOR_UNAVAILABLE, why);
             }
-            // Such a store may refuse replicas, which would show only after the stall limit.
-            let needs_copy = donor.order.as_ref().is_some_and(|it| it.needs_copy);
-            if needs_copy && self.attempt <= cx.desired.donors_in_round() {
-                let why = "it needs a copy itself".to_owned();
-                return Outcome::Fail(reason::DONOR_UNAVAILABLE, why);
-            }
             self.is_partial = self.may_miss_lost_writes(cx, donor);
             cx.record.inherit_acceptance(donor);
         }
