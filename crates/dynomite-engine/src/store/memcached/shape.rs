@@ -61,7 +61,9 @@ impl Shape {
     pub(super) fn judge(&self, reply: &[u8], hits: usize) -> Fit {
         let proven_if = |holds| if holds { Fit::Proven } else { Fit::Impossible };
         match self {
-            Self::Hits(keys) if hits > 0 => proven_if(are_among(keys, reply, hits)),
+            Self::Hits(keys) if hits > 0 => {
+                proven_if(are_among(keys, reply, hits) && has_own_end(reply))
+            }
             Self::NoOp => proven_if(reply == b"MN\r\n"),
             Self::Item(key) if reply.starts_with(b"VA ") => {
                 let mut flags = words(first_line(reply).unwrap_or_default());
@@ -95,6 +97,14 @@ impl Shape {
     }
 }
 
+/// If the `END` of a list of hits is lost, the parser takes the next reply for that end.
+fn has_own_end(reply: &[u8]) -> bool {
+    let mut lines = reply.split_inclusive(|byte| *byte == b'\n');
+    lines.next_back().is_some_and(|last| {
+        last == END || last.starts_with(b"SERVER_ERROR") || last.starts_with(b"CLIENT_ERROR")
+    })
+}
+
 /// Whether the hits of a reply are some of the keys, in their order.
 fn are_among(keys: &[u8], reply: &[u8], hits: usize) -> bool {
     // Most requests have one key, and their value need not be found a second time.
@@ -124,6 +134,9 @@ mod tests {
             ("get a", format!("{a}{b}END"), Fit::Impossible),
             ("get ab", format!("{a}END"), Fit::Impossible),
             ("get b a", format!("{a}{b}END"), Fit::Impossible),
+            ("get a", format!("{a}MN"), Fit::Impossible),
+            ("get a", format!("{a}VA 1 kb\r\n7"), Fit::Impossible),
+            ("get a b", format!("{a}SERVER_ERROR busy"), Fit::Proven),
             ("get a", "STORED".into(), Fit::Impossible),
             ("get a", "MN".into(), Fit::Impossible),
             ("get a", "SERVER_ERROR busy".into(), Fit::Possible),
