@@ -1,7 +1,7 @@
 //! Whether a reply of memcached can belong to a command.
 
 use bytes::Bytes;
-use dynomite_protocol::memcached::reply::{END, first_line, items};
+use dynomite_protocol::memcached::reply::{END, first_line, is_error, items};
 use dynomite_protocol::memcached::words;
 
 /// The replies that a command can get. Any command but `mn` can also get an error.
@@ -100,9 +100,9 @@ impl Shape {
 /// If the `END` of a list of hits is lost, the parser takes the next reply for that end.
 fn has_own_end(reply: &[u8]) -> bool {
     let mut lines = reply.split_inclusive(|byte| *byte == b'\n');
-    lines.next_back().is_some_and(|last| {
-        last == END || last.starts_with(b"SERVER_ERROR") || last.starts_with(b"CLIENT_ERROR")
-    })
+    lines
+        .next_back()
+        .is_some_and(|last| last == END || is_error(last))
 }
 
 /// Whether the hits of a reply are some of the keys, in their order.
