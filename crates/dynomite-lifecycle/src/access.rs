@@ -1,12 +1,13 @@
-//! The rules that keep a ring with passwords or TLS closed, even with an older operator, an older
-//! pod's document, or an older engine.
+//! The rules that keep a ring closed (requiring passwords or TLS), even with an older operator, an
+//! older engine, or a stale document that a previous pod left on the volume.
 
 use dynomite_api::contract::{NodeAccess, NodeDesired};
 
 use crate::event::EngineObservation;
 
-/// Completes the document `given` with the access of the document `held`. An older operator knows
-/// nothing of access, so only an explicit open access opens a node.
+/// If the new document `given` has no access settings, copies them from the current document
+/// `held`. An older operator sends no access settings, so only explicitly open settings turn off a
+/// node's passwords and TLS.
 pub fn keep_access(held: Option<&NodeDesired>, given: &mut NodeDesired) {
     if given.access.is_none() {
         given.access = held.and_then(|held| held.access.clone());
@@ -15,8 +16,9 @@ pub fn keep_access(held: Option<&NodeDesired>, given: &mut NodeDesired) {
 
 /// Whether the engine of the pod `pod_uid` gets the node's certificate for its peers.
 ///
-/// The ring may have closed since an earlier pod left an open document on the volume. Without a
-/// certificate, the engine then cannot pass strangers' requests on.
+/// A previous pod may have left a document on the volume that requires no passwords or TLS, while
+/// the ring has since been closed. The engine then gets no certificate, so that it cannot forward
+/// requests of unauthenticated clients to its peers.
 pub fn gets_peer_certificate(pod_uid: &str, desired: &NodeDesired) -> bool {
     let access = desired.access.as_ref();
     desired.node.pod_uid == pod_uid || access.is_some_and(|access| access.peer_tls_required)

@@ -1,34 +1,40 @@
-//! When a replica uploads its backlog to the archive, and when it begins a new chain.
+//! When a replica uploads its backlog to the point-in-time archive, and when it begins a new chain.
 //!
-//! Uploads take no lock. Two replicas that upload at once only cause overlapping segments. A new chain
-//! costs a backup and leaves a time that cannot be restored, so it is the last resort.
+//! A *chain* is a backup plus the unbroken series of log segments that follow it. Its *head* is an
+//! object in the bucket that records how far the archive of one token reaches. In each *round*, a
+//! replica reads the head, and may upload a segment and advance the head.
 //!
-//! A ring's last restorable time is the earliest among its heads. So a leader *idles*, and leaves its head as it
-//! is, only while no group gets writes.
+//! Uploads take no lock. Two replicas that upload at once only cause overlapping segments. A new
+//! chain costs a backup and leaves a period that cannot be restored, so it is the last resort.
 //!
-//! Times are durations since any fixed moment, so that no step of the wall clock ends a chain.
+//! A ring can be restored only up to the earliest time among the heads of its tokens. So while any
+//! token gets writes, all leaders keep advancing their heads. A leader *idles*, and leaves its head
+//! unchanged, only while no token gets writes.
+//!
+//! Times are durations since an arbitrary fixed moment, so that a jump of the wall clock cannot end
+//! a chain.
 
 use std::time::Duration;
 
 use dynomite_api::contract::{EngineState, NodePhase, NodeReport};
 use dynomite_protocol::order::OrderRole;
 
-/// The pause after a round that could not continue the archive.
+/// The backoff after a round that could not extend the archive.
 const RETRY: Duration = Duration::from_secs(2);
-/// A follower's time for one upload.
+/// How long the leader allows a follower for one upload.
 const UPLOAD: Duration = Duration::from_secs(20);
-/// An engine's time to write its last entries to the backlog.
+/// How long an engine may need to write its last entries to the backlog.
 const FLUSH: Duration = Duration::from_millis(500);
 /// The longest time between two writes of a head in an idle ring.
 const REST: Duration = Duration::from_mins(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ArchiveRole {
-    /// A leader with a majority. Only such a leader knows where the log goes on.
+    /// A leader with a majority. Only such a leader knows which entries come next in the log.
     Leader,
-    /// Any other replica, also with a dead engine.
+    /// Any other replica, including a replica whose engine is down.
     Follower,
-    /// A held node whose backlog gets no more entries.
+    /// A node that is held out of service, so that its backlog gets no more entries.
     Resting,
 }
 
@@ -47,12 +53,12 @@ impl ArchiveRole {
     }
 }
 
-/// How a round has ended.
+/// The result of one archiving round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ArchiveOutcome {
     /// The node has only read the head.
     Watched,
-    /// The head has moved, and more entries wait.
+    /// The head has advanced, and more entries are waiting to be uploaded.
     More,
     /// The head is at the end of the backlog.
     Complete,
@@ -68,24 +74,26 @@ pub enum ArchiveOutcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ArchiveStep {
     Wait(Duration),
-    /// Report that the node is drained, and wait.
+    /// Report that the node has archived its whole backlog, and wait.
     Drained(Duration),
     BeginChain,
 }
 
-/// The decisions of a replica, for as long as its role and its order stay the same.
+/// The archiving decisions of one replica. A duty lasts until the replica's role or its archiving
+/// order from the operator changes.
 #[derive(Clone, Debug)]
 pub struct ArchiveDuty {
     role: ArchiveRole,
     interval: Duration,
     /// When another replica was last seen to have written the head.
     moved_at: Duration,
-    /// Since when the bucket answers, and nobody continues the head.
+    /// Since when the head has been stuck: the bucket is reachable, but no replica advances the
+    /// head.
     stuck_since: Option<Duration>,
 }
 
 impl ArchiveDuty {
-    /// The duty begins at time zero.
+    /// Creates the duty. All times count from this moment.
     pub fn new(role: ArchiveRole, interval: Duration) -> Self {
         Self {
             role,
@@ -95,7 +103,7 @@ impl ArchiveDuty {
         }
     }
 
-    /// The pause of a follower. A working leader writes the head within this time.
+    /// How often a follower polls the head. A working leader updates the head within this interval.
     pub fn watch(&self) -> Duration {
         self.interval * 3 / 2 + RETRY
     }
@@ -109,24 +117,26 @@ impl ArchiveDuty {
         self.role != ArchiveRole::Follower || now >= self.moved_at + self.watch()
     }
 
-    /// The pause between two looks of an idle leader at its backlog and at the other groups. News of a write
-    /// needs three looks to reach all leaders, which takes little longer than an interval.
+    /// How often an idle leader polls its backlog and the heads of the other tokens. All leaders
+    /// learn of a write within three polls, which take only a little longer than one archive
+    /// interval.
     pub fn idle_look(&self) -> Duration {
         self.interval * 2 / 5
     }
 
-    /// Whether a leader counts as idle, whose last segment was so long ago. Until then the others write their
-    /// heads, which so pass that segment.
+    /// Whether a leader counts as idle, given the time since its last segment. Until it does, the
+    /// leaders of the other tokens keep updating their heads, so that their heads pass the time of
+    /// that segment.
     pub fn is_idle(&self, since_segment: Duration) -> bool {
         self.role == ArchiveRole::Leader && since_segment >= 2 * self.interval
     }
 
-    /// Whether an idle leader may stay idle, whose last round was so long ago.
+    /// Whether an idle leader may stay idle, given the time since its last round.
     pub fn may_idle(&self, since_round: Duration) -> bool {
         since_round + self.idle_look() < REST
     }
 
-    /// The step after a round from `began` until `now`.
+    /// The next step after a round that ran from `began` until `now`.
     pub fn next(&mut self, outcome: ArchiveOutcome, began: Duration, now: Duration) -> ArchiveStep {
         use ArchiveOutcome::{Behind, Broken, Complete, Failed, Gap, More, Watched};
         use ArchiveRole::{Follower, Leader, Resting};
@@ -138,13 +148,15 @@ impl ArchiveDuty {
             (Resting, Complete | Behind) if began < FLUSH => FLUSH,
             (Resting, Complete | Behind) => return ArchiveStep::Drained(self.interval),
             (Leader, Complete) => (began + self.interval).saturating_sub(now),
-            // A follower needs two looks to see that the head is stuck.
+            // A follower may have the missing entries. Wait for it: it needs two polls to see that
+            // the head is stuck, and then time to upload.
             (Leader, Gap | Behind) if now < stuck_since + 2 * self.watch() + UPLOAD => {
                 self.stuck_since = Some(stuck_since);
                 RETRY
             }
             (Leader, Gap | Behind | Broken) => {
-                // The next round tries again if the log has no stamp yet.
+                // A new chain cannot begin until the log has a timestamp. Keep `stuck_since`, so
+                // that the next round tries again without waiting.
                 self.stuck_since = Some(stuck_since);
                 return ArchiveStep::BeginChain;
             }

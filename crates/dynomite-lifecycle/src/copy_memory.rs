@@ -8,8 +8,8 @@
 
 use dynomite_api::settings::replica_buffer_bytes;
 
-/// A store may modify 1/`WRITTEN` of its data during a copy. A copy takes a minute, and most data
-/// is not written within a minute.
+/// Clients are assumed to modify at most 1/`WRITTEN` of a store's data during a copy. A copy takes
+/// about a minute, and most data is not written within a minute.
 const WRITTEN: u64 = 4;
 
 /// The value of `client-output-buffer-limit` for a store with `max_memory` bytes; 0 means no memory limit.
@@ -30,7 +30,8 @@ pub struct NoRoomForCopy {
     limit: u64,
 }
 
-/// Whether a store that uses `used` bytes of its container's `limit` has room to be copied.
+/// Checks that a store which uses `used` bytes of its container's `limit` has enough free memory to
+/// fork for a copy.
 pub fn room_for_copy(used: u64, limit: u64) -> Result<(), NoRoomForCopy> {
     if used.saturating_add(used / WRITTEN) > limit {
         return Err(NoRoomForCopy { used, limit });

@@ -1,11 +1,11 @@
-//! A round-robin search for a donor, before the node gives up data that only a copy can bring back.
+//! A round-robin search for a donor, before the node discards data that only a copy can bring back.
 //!
 //! The desired document lists every possible donor, including unreachable and unproven ones. A node
 //! must work without the operator, so it checks the donors itself. Otherwise a fault of all
 //! replicas at once, such as stalled storage or full volumes, would destroy the last copy.
 //!
-//! The node gives up data only once a donor has agreed, answers and accepts writes. A node that is
-//! itself searching for a donor does not qualify.
+//! The node discards data only once a donor has agreed to a copy, responds and accepts writes. A
+//! node that is itself searching for a donor does not qualify.
 
 use std::time::Duration;
 
@@ -19,14 +19,14 @@ use crate::event::{CommandId, DonorObservation};
 use crate::outbox::COMMAND_LIMIT;
 use crate::time::{after, elapsed};
 
-/// The pause after all donors failed once; it doubles with each round.
+/// The backoff after all donors have failed once. It doubles with each round.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 const ROUND_PAUSE_LIMIT: Duration = Duration::from_secs(10);
 
 /// The state of the search, while the node waits for a donor.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DonorSearch {
-    /// The request in flight, and its start.
+    /// The request in flight, and when it was sent.
     asked: Option<(CommandId, Timestamp)>,
     /// When the next donor is asked; `None` while no search runs.
     at: Option<Timestamp>,
@@ -36,7 +36,7 @@ pub(crate) struct DonorSearch {
     grants: u32,
     /// Whether a donor agreed in the current event.
     granted: bool,
-    /// Whether the current event still needs the search.
+    /// Whether the search was polled during the current event. If not, the search ends.
     awaited: bool,
 }
 
@@ -67,7 +67,7 @@ impl DonorSearch {
         self.at.and(cx.desired.donor_in_turn(tried))
     }
 
-    /// Why there is no donor yet, once one has refused.
+    /// The reason for the latest refusal, or `None` if no donor has refused yet.
     pub(crate) fn refusal(&self) -> Option<&str> {
         (self.refusals > 0).then_some(self.refusal.as_str())
     }
@@ -82,7 +82,7 @@ impl DonorSearch {
         self.grants as usize >= cx.desired.donors().len()
     }
 
-    /// Ends the request in flight if `id` names it, and returns whether it does.
+    /// Completes the request in flight if its ID is `id`. Returns whether it was.
     pub(crate) fn finish_request(&mut self, id: CommandId) -> bool {
         self.asked.take_if(|(asked, _)| *asked == id).is_some()
     }
@@ -104,15 +104,15 @@ impl DonorSearch {
         }
     }
 
-    /// A donor's sidecar refused or was unreachable. That is a better reason than the closed
-    /// connection that follows.
+    /// Handles a donor whose sidecar refused or was unreachable. The connection closes afterwards,
+    /// but this event has the more helpful error message.
     pub(crate) fn handle_refusal(&mut self, cx: &Context, donor: &str, why: &str) {
         if self.asked.is_some() && self.donor(cx).is_some_and(|it| it.name == donor) {
             self.skip_donor(cx, why);
         }
     }
 
-    /// Moves on to the next donor. After a whole round, the search pauses.
+    /// Moves on to the next donor. After all donors have been tried, the search backs off.
     pub(crate) fn skip_donor(&mut self, cx: &Context, why: &str) {
         let name = self.donor(cx).map(|donor| donor.name.clone());
         let donors = cx.desired.donors_in_round();
@@ -134,7 +134,7 @@ impl DonorSearch {
     }
 }
 
-/// The pause after every donor has failed `rounds` times.
+/// The backoff after every donor has failed `rounds` times.
 pub(crate) fn round_pause(rounds: u32) -> Duration {
     doubled(ROUND_PAUSE, rounds.saturating_sub(1), ROUND_PAUSE_LIMIT)
 }

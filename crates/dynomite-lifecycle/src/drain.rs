@@ -1,5 +1,9 @@
-//! A clean shutdown with connection draining: leave the endpoints, hand over, finish open requests,
-//! stand by, pass on the writes that no other replica has, stop the engine, stop the store, save the account.
+//! A graceful shutdown with connection draining.
+//!
+//! The node leaves the endpoints, hands over leadership, and finishes open requests. It puts the
+//! engine on standby, and passes its unreplicated writes to another replica. Then it stops the
+//! engine and the store. Last, it saves the *account*: the checkpoint of which writes the store's
+//! files hold.
 
 use std::time::Duration;
 
@@ -15,42 +19,45 @@ use crate::reason;
 use crate::record::ProofRecord;
 use crate::time::elapsed;
 
-/// After this long without a new or open request, the clients have gone.
+/// The clients count as drained after this long without a new or open request.
 const QUIET: Duration = Duration::from_secs(1);
-/// The longest wait for clients to go. The remaining ones keep their connections until the engine
-/// ends.
+/// The longest wait for clients to drain. Remaining clients keep their connections until the engine
+/// exits.
 const QUIET_LIMIT: Duration = Duration::from_secs(6);
-/// The longest wait for a leader that still serves to hand over. Its engine hears of the shutdown within a second, and
-/// gives open watches another second.
+/// The longest wait for a leader to hand over leadership while it still serves. Its engine learns
+/// of the shutdown within a second, and gives open `WATCH` transactions another second.
 const YIELD_LIMIT: Duration = Duration::from_secs(3);
-/// The longest wait for a fresh copy to reach the files. Until then the volume has no account, and a
-/// recovery would pass over its writes.
+/// The longest wait for the store to write freshly copied data to its files. Until then the volume
+/// has no account of its writes, so a recovery would ignore them.
 const REWRITE_LIMIT: Duration = Duration::from_secs(15);
 /// After this long, an engine that does not go to standby is stopped anyway.
 const STANDBY_LIMIT: Duration = Duration::from_secs(1);
-/// The longest shutdown before writes at `DC_ONE` are given up. The store needs the rest of the pod's grace period.
+/// This long after the shutdown begins, the node stops trying to pass on its unreplicated `DC_ONE`
+/// writes. The store needs the rest of the pod's grace period.
 const MERGE_LIMIT: Duration = Duration::from_secs(30);
-/// After this long, a leader on standby has handed over, and has heard which entries its successor has.
+/// After this long on standby, a leader has handed over leadership, and has learnt which entries
+/// its successor has.
 const HANDOVER: Duration = Duration::from_secs(2);
-/// The operator reads the report of a pod that leaves within this time.
+/// The operator reads the report of a terminating pod within this time.
 const REPORT_DELAY: Duration = Duration::from_secs(3);
-/// The engine's time to exit. It has nothing to save.
+/// How long the engine gets to exit. It has nothing to save.
 pub(crate) const ENGINE_GRACE: Duration = Duration::from_secs(3);
-/// The store's time to save its data. Its launcher shortens it to the rest of the pod's grace
+/// How long the store gets to save its data. Its launcher caps this at the rest of the pod's grace
 /// period.
 const STORE_GRACE: Duration = Duration::from_mins(2);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Drain {
     begun: Timestamp,
-    /// Whether the sidecar itself ends afterwards.
+    /// Whether the sidecar itself exits afterwards.
     exit: bool,
     /// The time of the proof that the node had when the shutdown began.
     proven_since: Option<Timestamp>,
-    /// Whether a container has restarted meanwhile. Then only that container was terminated, and
-    /// the node continues after both processes have ended.
+    /// Whether a container has restarted during the shutdown. That shows that only the container
+    /// was terminated, not the pod. The node then starts again after both processes have exited.
     back: bool,
-    /// The last account, kept until the store has ended.
+    /// The final account of the writes in the store's files. It is saved after the store has
+    /// exited.
     account: Option<Account>,
     step: DrainStep,
 }
@@ -58,23 +65,26 @@ pub(crate) struct Drain {
 /// The steps of a shutdown, in order.
 #[derive(Clone, Debug)]
 enum DrainStep {
-    /// Clients go elsewhere and open requests finish, under this proof.
+    /// Clients move to other nodes, and open requests finish. The node still serves under this
+    /// proof.
     Quiet(ClientDrain, ProofRecord),
-    /// The sidecar has restarted, and has no proof. Its engine may still serve, and await a merge.
+    /// The sidecar has restarted during the shutdown, and has no proof. The engine may still be
+    /// serving, and waiting for its unreplicated writes to be merged.
     Resumed,
     /// The engine is ordered to standby.
     Standby {
         since: Timestamp,
     },
-    /// The engine serves again, because only then can a leader merge its writes.
+    /// The engine serves again, because a leader can merge this node's unreplicated writes only
+    /// while the node serves.
     Merge {
         since: Timestamp,
     },
     Engine,
     Store,
-    /// The last account of its files is written to disk.
+    /// The final account of the writes in the store's files is being saved to disk.
     Account,
-    /// Both processes have ended.
+    /// Both processes have exited.
     Stopped,
 }
 
@@ -101,7 +111,7 @@ impl Drain {
         }
     }
 
-    /// A container was told to end. With `exit`, it is the sidecar's own container.
+    /// Handles the SIGTERM of a container. `exit` is true for the sidecar's own container.
     pub(crate) fn handle_termination(&mut self, cx: &mut Context, exit: bool) {
         if self.is_stopped() && exit && !self.exit {
             cx.outbox.push(NodeEffect::Exit);
@@ -110,8 +120,9 @@ impl Drain {
         self.back = false;
     }
 
-    /// Only one container was terminated, and it has restarted in the same pod. The node
-    /// continues, at the latest when its store has saved.
+    /// Handles a launcher that connects during the shutdown. That means that only its container was
+    /// terminated, and has restarted in the same pod. The node starts again, at the latest once its
+    /// store has saved.
     pub(crate) fn handle_launcher(&mut self) -> Option<Next> {
         self.back = true;
         (self.is_stopped() && !self.exit).then_some(Next::Restart)
@@ -174,7 +185,8 @@ impl Drain {
                 DrainStep::Merge { since: cx.now }
             }
             DrainStep::Merge { since } => {
-                // A leader with clients always has some lone writes.
+                // A leader with clients always has some unreplicated writes. So the wait also ends
+                // once the node is in sync with its replicas.
                 let is_in_step = cx.order_facts().is_some_and(OrderFacts::is_in_step);
                 if lone.is_some() && (!is_in_step || elapsed(cx.now, *since) < HANDOVER) {
                     if cx.engine_state() == Some(EngineState::Standby) {
@@ -204,7 +216,8 @@ impl Drain {
                 }
                 cx.outbox.abandon();
                 let has_saved = cx.store_process.has_stopped_cleanly();
-                // An unfinished snapshot leaves the previous snapshot, whose account is on disk.
+                // If the store did not finish its last snapshot, the previous snapshot remains. The
+                // account on disk already describes that snapshot.
                 let is_in_files = has_saved || cx.record.persistence() != Persistence::Rdb;
                 if let Some(mut account) = self.account.take().filter(|_| is_in_files) {
                     account.complete &= has_saved && !cx.volume.has_flaw();
@@ -227,7 +240,7 @@ impl Drain {
     }
 }
 
-/// Whether the node leads, and another replica could take over.
+/// Whether the node is the leader, and another replica could take over.
 fn may_yield(cx: &Context) -> bool {
     let voters = cx.order_facts().and_then(|it| it.voters.as_ref());
     cx.engine_process.is_up() && voters.is_some_and(|it| it.len() > 1)
@@ -239,21 +252,23 @@ fn writes_at_one(cx: &Context) -> bool {
         .is_some_and(|it| it.consistency.write == ConsistencyLevel::DcOne)
 }
 
-/// The entries that the node should pass on. Even without an acknowledged write in them, its next log would begin
-/// after the entry from which the other replicas go on, and could not merge their writes.
+/// The unreplicated log entries that the node should pass on before it stops. They matter even if
+/// none was acknowledged to a client. The node's log after a restart would begin beyond the entry
+/// from which the other replicas continue, so it could not merge their writes.
 fn lone_writes(cx: &Context) -> Option<LoneWrites> {
     let lone = cx.order_facts()?.lone_writes;
     lone.filter(|it| it.has_taker && (it.count > 0 || writes_at_one(cx)))
 }
 
-/// During a partition, each side may have writes at `DC_ONE` of its own. They are merged only while both serve.
+/// Whether the node must keep serving for a merge. During a partition, each side may accept its own
+/// `DC_ONE` writes. These are merged only while both sides serve.
 fn awaits_merge(cx: &Context) -> bool {
     cx.order_facts().is_some_and(|it| {
         it.awaits_writes && writes_at_one(cx) || lone_writes(cx).is_some() && !it.is_in_step()
     })
 }
 
-/// The wait for clients to go elsewhere, after the node has left the endpoints.
+/// The wait for clients to move to other nodes, after this node has left the endpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClientDrain {
     since: Timestamp,
@@ -269,8 +284,8 @@ impl ClientDrain {
         }
     }
 
-    /// Whether clients have stopped sending requests. The request count must stand still for
-    /// [`QUIET`]. An engine that counts open requests must also have none.
+    /// Whether clients have stopped sending requests. The request count must be unchanged for
+    /// [`QUIET`]. If the engine counts open requests, there must also be none.
     pub(crate) fn poll(&mut self, cx: &Context) -> bool {
         if elapsed(cx.now, self.since) >= QUIET_LIMIT || !cx.engine_process.is_up() {
             return true;
@@ -287,7 +302,8 @@ impl ClientDrain {
     }
 }
 
-/// The record of a loss lives only in the engines, and all of them may be stopping, as for a hibernation.
+/// Whether the engine has just recorded lost writes, which the operator may not have read yet. Only
+/// the engines' memory holds that record, and all engines may be stopping, as for a hibernation.
 fn has_fresh_loss(cx: &Context) -> bool {
     let losses = cx.order_facts().and_then(|it| it.losses.as_ref());
     let age = |loss: &Loss| cx.now.as_millisecond().abs_diff(loss.at.cast_signed());

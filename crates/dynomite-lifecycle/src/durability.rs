@@ -1,11 +1,12 @@
-//! What `durability: Disk` changes in a node's life: its files may be the last holder of an acknowledged write.
+//! How `durability: Disk` changes a node's lifecycle. The node's files may hold the last copy of an
+//! acknowledged write.
 //!
 //! | step | without `Disk` | with `Disk` |
 //! |---|---|---|
-//! | start | the node decides at once whether it copies | it first [reads the position](awaits_position) in its [`files`] |
+//! | start | the node decides at once whether it copies | it first [reads the log position](awaits_position) in its [`files`] |
 //! | warm-up | any donor with a proof will do | a donor must not be [behind](Standing) those files |
-//! | after a loss of all replicas | the accepted node begins a new history | it goes on with its log, so that an election finds the last writes |
-//! | the engine loses its store | the node copies | it [returns to its files](must_return_to_files) |
+//! | after a loss of all replicas | the chosen node starts a new log history | it continues its log, so that an election finds the last writes |
+//! | the engine loses track of its store | the node copies | it [resumes from its files](must_return_to_files) |
 
 use dynomite_api::contract::{AppliedPosition, Bound, OrderRole, StoreRole, StoredPosition};
 use jiff::Timestamp;
@@ -13,22 +14,26 @@ use jiff::Timestamp;
 use crate::context::Context;
 use crate::event::DonorObservation;
 
-/// Engines that have just started need a moment to hear each other.
+/// A replica counts as down after it has been unreachable for this long. Engines that have just
+/// started need a moment to connect to each other.
 const AWAY_SECONDS: u64 = 5;
 
-/// The position of files with which the node can take part in an election of a durable ring.
+/// The log position in the store's files, if the node can take part with it in an election of a
+/// durable ring.
 pub(crate) fn files(cx: &Context) -> Option<AppliedPosition> {
     let copies = cx.store.last()?.facts.role != StoreRole::Primary;
     let found = cx.applied_position().found().copied();
     found.filter(|it| it.claim.is_some() && it.position.history != 0 && !copies)
 }
 
-/// Only the applied position shows whether the files may be replaced.
+/// Whether the node must first read the log position in its files. Only that position shows whether
+/// a copy may replace the files.
 pub(crate) fn awaits_position(cx: &Context) -> bool {
     cx.desired.recovers_from_disk() && cx.applied_position() == StoredPosition::Unread
 }
 
-/// Whether the files of a durable ring and the donor have one history. Such a donor has given up no write.
+/// Whether, in a durable ring, this node's files and the donor belong to the same log history. Such
+/// a donor has discarded no write.
 pub(crate) fn shares_history(cx: &Context, donor: &DonorObservation) -> bool {
     let theirs = donor.order.as_ref().and_then(|it| it.position);
     let is_same =
@@ -36,16 +41,16 @@ pub(crate) fn shares_history(cx: &Context, donor: &DonorObservation) -> bool {
     cx.desired.recovers_from_disk() && cx.applied_position().found().is_some_and(is_same)
 }
 
-/// How a donor stands to the own files of a durable ring.
+/// How a donor's log position compares with this node's files, in a durable ring.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// A copy of it destroys no acknowledged write.
+    /// Copying the donor destroys no acknowledged write.
     Sufficient,
-    /// It lacks some of their entries, and gets them from its leader.
+    /// The donor is missing some entries of these files, but is getting them from its leader.
     CatchingUp,
-    /// These files may be the last holder of a write. For example, A and B have entry 9 on their disks and lose
-    /// their power, and B never returns. C ends at entry 8, and serves. So A must resume and be elected,
-    /// whatever else has told it to copy.
+    /// These files may hold the last copy of a write. For example, A and B have entry 9 on disk and
+    /// lose power, and B never returns. C has only entry 8, and serves. So A must resume and be
+    /// elected, even if it has other reasons to copy.
     Behind,
 }
 
@@ -68,7 +73,8 @@ pub(crate) fn standing(cx: &Context, donor: &DonorObservation) -> Standing {
     }
 }
 
-/// Whether this node has led, and a recovery has chosen one of its followers, which hears all other replicas.
+/// Whether this node was the leader, and a recovery has since chosen one of its followers, the
+/// donor, which reaches all other replicas.
 pub(crate) fn followers_elect(
     cx: &Context,
     donor: &DonorObservation,
@@ -82,8 +88,9 @@ pub(crate) fn followers_elect(
         })
 }
 
-/// Whether the engine has lost track of its store. The node then ends its proof, because the files still have a
-/// position, and the other replicas may need them.
+/// Whether the engine of a durable ring has lost track of its store. The node then drops its proof
+/// and resumes from its files. They still record a log position, and other replicas may need their
+/// writes.
 pub(crate) fn must_return_to_files(cx: &Context) -> bool {
     cx.desired.recovers_from_disk() && cx.has_engine_lost_store()
 }

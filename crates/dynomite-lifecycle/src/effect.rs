@@ -1,4 +1,4 @@
-//! The machine's output: immediate effects, and commands that get an answer.
+//! The state machine's output: immediate effects, and commands that get an answer.
 
 use std::time::Duration;
 
@@ -24,9 +24,10 @@ pub enum NodeEffect {
     },
     /// Move the store's socket away from the path that the engine connects to.
     Withdraw,
-    /// Let the donor's stream pass again.
+    /// Resume forwarding the donor's replication stream to the store.
     OpenStream,
-    /// Stop providing restore data: the tunnel carries only donors' streams again.
+    /// Stop serving restore data to the store. The tunnel then carries only donors' replication
+    /// streams.
     EndProviding,
     /// Save the record. Losing it costs a warm-up, never data.
     Save(Box<Record>),
@@ -36,22 +37,22 @@ pub enum NodeEffect {
     /// with this id.
     Command(CommandId, Command),
     Note(Note),
-    /// Everything is stopped: the sidecar may end.
+    /// Everything is stopped, and the sidecar may exit.
     Exit,
 }
 
 /// An action that gets an answer.
 ///
-/// Commands to one addressee and observations of it run in sequence. So an observation after the
-/// answer shows the result of the command.
+/// The commands to a component (the [`Addressee`]) and its health checks run in sequence. So an
+/// observation after the answer shows the result of the command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Save the record and sync it, before the node relies on it.
     Record(Box<Record>),
     /// Move the store's files out of its directory, and keep them.
     SetAside,
-    /// Move the store's files away and keep them for a while, if the volume has room for a copy
-    /// beside them.
+    /// Move the store's files aside and keep them for a while, if the volume has enough free space
+    /// for a donor's copy as well.
     KeepFiles,
     /// Rename the store's socket to the path that the engine connects to.
     Expose,
@@ -92,30 +93,31 @@ pub enum Command {
     /// Ask the other nodes of the datacenter whether their engines know this
     /// node's address; answered by [`Introduced`](crate::Event::Introduced).
     AskPeers,
-    /// Stop passing the donor's stream at its current offset, on this connection and on any later
-    /// one.
+    /// Pause the donor's replication stream at its current offset, on this connection and on any
+    /// later connection.
     PauseStream,
-    /// Read a cut of the donor: its offset, and the writes its engine had received by then.
-    /// Answered by [`Cut`](crate::Event::Cut).
+    /// Read a cut point from the donor: its replication offset, and the writes that its engine had
+    /// received by then. Answered by [`Cut`](crate::Event::Cut).
     ReadCut,
-    /// Ask the engine whether its captured writes follow these writes without a gap.
+    /// Ask the engine whether the writes that it has buffered (its capture) follow the given writes
+    /// without a gap.
     CheckCapture(Box<Received>),
-    /// Pass the stream up to this offset and no further. Done when the store has been sent all of
-    /// it.
+    /// Forward the donor's stream up to this offset and no further. The command is done when the
+    /// store has been sent all of it.
     LetThrough {
         /// The replication id that the offset belongs to.
         history: String,
-        /// Bytes.
+        /// The replication offset, in bytes.
         offset: u64,
     },
-    /// Have the engine count these writes as received, drop them from its capture, and send the
-    /// rest to the store. The engine is then RESUMING.
+    /// Have the engine count these writes as received, drop them from its buffer of captured
+    /// writes, and send the rest of that buffer to the store. The engine is then RESUMING.
     CommitCapture(Box<Received>),
-    /// Have the engine go on from the position in the store's files.
+    /// Have the engine resume from the log position in the store's files.
     Resume,
     EngineState(EngineState),
     Consistency(ReadWriteConsistency),
-    /// Set how long a request may take in the engine, milliseconds.
+    /// Set the engine's request timeout, in milliseconds.
     Timeout(u32),
     /// Set one setting of the store while it runs.
     StoreSetting {
@@ -124,7 +126,7 @@ pub enum Command {
     },
 }
 
-/// The part that carries out a command.
+/// The component that carries out a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Addressee {
     Files,
@@ -168,12 +170,12 @@ impl Command {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
-    /// Whether a person should look.
+    /// Whether the note is a warning for administrators.
     pub warning: bool,
     /// The reason, one `CamelCase` word.
     pub reason: &'static str,
     pub message: String,
 }
 
-/// A reason of one word, and a message for people.
+/// A `CamelCase` reason, and a human-readable message.
 pub(crate) type Why = (&'static str, String);

@@ -1,4 +1,4 @@
-//! The machine's input: events from the launchers, the store, the engine, the donor and the
+//! The state machine's input: events from the launchers, the store, the engine, the donor and the
 //! operator.
 
 use std::time::Duration;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ProcessName {
-    /// The store, `redis-server` or another like it.
+    /// The store: `redis-server` or a similar server.
     Store,
     Engine,
 }
@@ -60,12 +60,13 @@ impl Container {
     }
 }
 
-/// What a program has lacked in the last seconds, as its launcher has measured it.
+/// A resource that a process has been short of in the last few seconds, as measured by its
+/// launcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Shortage {
-    /// The program has mostly waited for a processor, because of its container's CPU limit.
+    /// The process has mostly waited for CPU, because its container's CPU limit throttles it.
     Throttled,
-    /// The program has mostly waited for a processor, because its machine is busy.
+    /// The process has mostly waited for CPU, because its machine is busy.
     Contended,
     /// Like `Contended`, but the program has waited nearly all the time.
     Starved,
@@ -73,13 +74,14 @@ pub enum Shortage {
     Memory,
 }
 
-/// Describes the exit of a process that has finished its work.
+/// The exit description of a process that has exited successfully.
 pub(crate) const CLEAN_EXIT: &str = "exit status 0";
-/// Names the signal that ended a process. Launchers of earlier releases send only this text.
+/// Precedes the number of the signal that killed a process. Launchers of older releases report the
+/// signal only through this text.
 pub const KILLED_BY: &str = "killed by signal";
-/// Ends the description of a SIGKILL that the sidecar has not ordered.
+/// The suffix of the exit description after a SIGKILL that the sidecar did not order.
 pub const MEMORY_SUSPECTED: &str = "out of memory is the usual cause";
-/// Ends the description of a SIGKILL that the kernel has counted as a kill for memory.
+/// The suffix of the exit description after a SIGKILL that the kernel has counted as an OOM kill.
 pub const MEMORY_EXHAUSTED: &str = "it ran out of memory";
 
 /// A message of a launcher about its process.
@@ -98,13 +100,14 @@ pub enum ProcessEvent {
         incarnation: String,
         starts: u64,
     },
-    /// The process ended, or could not be started at all.
+    /// The process exited, or could not be started at all.
     Exited {
-        /// How, in words: `exit status 1`, `cannot start: ...`, or [`KILLED_BY`] and a number.
+        /// The exit description: `exit status 1`, `cannot start: ...`, or [`KILLED_BY`] and a
+        /// number.
         how: String,
     },
-    /// The container was told to end; the launcher keeps the process until it
-    /// is ordered to stop it.
+    /// The container got SIGTERM. The launcher keeps the process running until the sidecar orders
+    /// it to stop.
     Terminating,
     /// The connection to the launcher is lost, so the state of its process is unknown.
     LauncherGone,
@@ -118,7 +121,7 @@ pub enum StoreObservation {
         why: String,
     },
     Slow,
-    /// The store gave no answer in time, but its main thread works.
+    /// The store did not answer in time, but its main thread is doing work.
     Working,
     /// The store answered `BUSY`.
     RunsScript,
@@ -132,36 +135,40 @@ pub enum StoreObservation {
 )]
 pub struct StoreInfo {
     pub facts: StoreFacts,
-    /// Whether no database holds a key. With a home, the lifecycle ignores the engine's databases.
+    /// Whether no database holds a key. If the ring has a home datacenter, the engine's internal
+    /// databases are ignored.
     pub empty: bool,
     pub all_keys: u64,
-    /// Whether it is a replica of its own engine. Its role then counts as primary.
+    /// Whether the store replicates from its own engine, which feeds it the leader's writes. Its
+    /// role then counts as primary.
     pub is_fed: bool,
-    /// Whether the store's files hold the data that it has copied. A store rewrites its log after a
-    /// copy. If it ends before that, it loads the older data.
+    /// Whether the store's files hold the data that it has copied. A store rewrites its append-only
+    /// file after a copy. If it exits before that, it loads the older data at its next start.
     pub durable: bool,
-    /// Whether a write has failed, after which this process takes no other. Its data is in its files.
+    /// Whether a disk write has failed, after which the store accepts no writes until it restarts.
+    /// Its files hold all of its data.
     pub needs_restart: bool,
-    /// It is read only while the node has no proof, and may be that of a donor.
+    /// The log position that the store's data records. It is read only while the node has no proof,
+    /// and may have been copied from a donor.
     pub applied_position: StoredPosition,
     /// Changes since the last snapshot. The count grows while writes arrive.
     pub changes: u64,
     pub saving: bool,
-    /// When it last saved a snapshot, seconds by its own clock.
+    /// When the store last saved a snapshot, in Unix seconds by its own clock.
     pub saved_at: Option<u64>,
-    /// Whether the last rewrite of its log failed.
+    /// Whether the last rewrite of the append-only file failed.
     pub log_failed: bool,
     /// Present while the store keeps an append-only file.
     pub append_file: Option<AppendFile>,
-    /// How many writes it has refused for lack of memory since its start.
+    /// How many writes the store has refused for lack of memory since its start.
     pub refused_writes: u64,
-    /// How many commands of its primaries it has rejected since its start.
+    /// How many replicated commands the store has rejected since its start.
     pub rejected_effects: u64,
     pub replication_id: String,
-    /// The link to its donor, while it is a replica.
+    /// The replication link to the donor, while the store is a replica.
     pub link: Option<ReplicaLink>,
-    /// The previous replication id, and the offset reached in it, bytes; `None` when the store does
-    /// not say.
+    /// The previous replication id, and the offset in bytes that was reached under it; `None` if
+    /// the store does not report them.
     pub left: Option<(String, u64)>,
 }
 
@@ -171,26 +178,30 @@ pub struct AppendFile {
     pub bytes: u64,
     /// The size after the last rewrite, or at the store's start.
     pub base_bytes: u64,
-    /// The memory of the data, which a rewritten file rarely exceeds.
+    /// The memory that the data uses. A rewritten file is rarely larger.
     pub data_bytes: u64,
     pub is_rewriting: bool,
 }
 
-/// Why the store's files do not count as whole. A flaw ends when the files are written anew.
+/// Why the store's files may be incomplete or corrupt. A flaw is cleared when the files are
+/// rewritten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FileFlaw {
-    /// A write of the running store has failed. Its data is right, but its files may not load.
+    /// A disk write of the running store has failed. The data in memory is correct, but the files
+    /// may not load.
     FailedWrite,
-    /// The store has started from such files, or from mended files. So its data may lack writes too.
+    /// The store has started from files with a failed write, or from repaired files. So its data in
+    /// memory may be missing writes too.
     Loaded,
 }
 
-/// Why the store's files could not be mended. The numbers are bytes.
+/// Why the store's files could not be repaired. The numbers are bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unmended {
-    /// The files have a hole, and the volume has no room for a copy without it.
+    /// The files have a hole, and the volume has too little free space for a repaired copy.
     NoRoom { needed: u64, free: u64 },
-    /// The files have other damage. Cutting them off there drops a part of the `total`.
+    /// The files have other damage. Truncating them at the damage would drop `dropped` of their
+    /// `total` bytes.
     Damaged { dropped: u64, total: u64 },
 }
 
@@ -208,15 +219,15 @@ pub struct VolumeUse {
 /// A replica's view of its donor.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaLink {
-    /// Whether the stream runs.
+    /// Whether the replication link is up.
     pub up: bool,
-    /// Whether the first copy is being taken.
+    /// Whether the initial full sync is in progress.
     pub copying: bool,
-    /// Bytes of the first copy that have arrived.
+    /// Bytes of the full sync that have arrived.
     pub bytes_done: u64,
-    /// Bytes of the first copy; `None` when the donor does not say.
+    /// The size of the full sync in bytes; `None` if the donor does not announce it.
     pub bytes_total: Option<u64>,
-    /// How many first copies were begun since the sidecar started.
+    /// How many full syncs have begun since the sidecar started.
     pub copies: u64,
     /// How far this replica has applied the stream, bytes.
     pub offset: u64,
@@ -238,9 +249,9 @@ pub struct EngineInfo {
     pub facts: EngineFacts,
     /// The answer to `PING` at its client port.
     pub ping: PingAnswer,
-    /// Requests of clients since it started.
+    /// The number of client requests since the engine started.
     pub client_requests: u64,
-    /// Requests of clients that have no answer yet; `None` when it does not say.
+    /// The number of unanswered client requests; `None` if the engine does not report it.
     pub in_flight: Option<u64>,
 }
 
@@ -259,7 +270,7 @@ pub enum PingAnswer {
 /// The facts of the donor's store, read through the replication tunnel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DonorObservation {
-    /// Its incarnation.
+    /// The store's run id, which changes with every restart.
     pub run_id: String,
     pub replication_id: String,
     /// Its `master_repl_offset`, bytes.
@@ -267,33 +278,35 @@ pub struct DonorObservation {
     /// Keys in all databases of the clients.
     pub keys: u64,
     pub primary: bool,
-    /// Memory that its data takes, bytes; 0 when it does not say.
+    /// The memory that the data uses, in bytes; 0 if the store does not report it.
     pub data_bytes: u64,
     /// The error that the store returns for writes, if it refuses them.
     pub refuses: Option<String>,
-    /// When the donor's data was last accepted without a proof; `None` if that was not asked.
+    /// When the donor's data was last accepted without a proof; `None` if this was not requested.
     pub accepted: Option<Timestamp>,
-    /// The report of the donor's engine, if that was asked.
+    /// The report of the donor's engine, if it was requested.
     pub order: Option<Box<OrderFacts>>,
-    /// The donor's report, if that was asked. In a classical ring, also those of the other donors.
+    /// The donor's node report, if it was requested. In a classical ring, the reports of the other
+    /// donors are included.
     pub reports: Vec<NodeReport>,
 }
 
-/// How much of the donor's data a store without a replication stream has got.
+/// The progress of a key-by-key copy, which is used for stores without a replication stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FillProgress {
     pub bytes_done: u64,
     /// `None` while the donor lists its keys.
     pub bytes_total: Option<u64>,
-    /// The share of the donor's items that found no room in the store. Only the last report has it.
+    /// The percentage of the donor's items that did not fit into the store. Only the final report
+    /// has it.
     pub lost_percent: Option<u64>,
 }
 
-/// The donor's answer to a request for a cut.
+/// The donor's answer to a request for a cut point: where the copy ends and live writes take over.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CutObservation {
     Cut(Box<CutPoint>),
-    /// The donor's engine cannot say which writes it has received.
+    /// The donor's engine does not number writes, so it cannot report which it has received.
     Unnumbered {
         why: String,
     },
@@ -337,7 +350,7 @@ pub enum DataObservation {
         /// UID of the restore.
         restore: String,
         keys: u64,
-        /// How many of the keys have an expiry.
+        /// How many of the keys have a TTL.
         expiring: u64,
     },
     Failed {
@@ -360,7 +373,7 @@ pub struct Provided {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CommandId(pub u64);
 
-/// Why the configuration files could not be written, for people.
+/// A human-readable explanation of why the configuration files could not be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotRendered(pub String);
 
@@ -371,12 +384,12 @@ pub enum Event {
     Process(ProcessName, ProcessEvent),
     Store(StoreObservation),
     Engine(EngineObservation),
-    /// A check has timed out, wholly or in part, while the engine computed or waited for a processor.
-    /// The duration is the processor time that the engine has used during the check.
+    /// A health check has timed out, wholly or in part, while the engine was computing or waiting
+    /// for CPU. The duration is the CPU time that the engine used during the check.
     BusyEngine(EngineObservation, Duration),
-    /// Repeated every few seconds while the shortage lasts.
+    /// A container is short of CPU or memory. Repeated every few seconds while the shortage lasts.
     Shortage(Container, Shortage),
-    /// The kernel has killed the previous sidecar for its memory.
+    /// The previous sidecar was OOM-killed.
     SidecarOutOfMemory,
     Done(CommandId),
     Donor(CommandId, DonorObservation),
@@ -385,7 +398,7 @@ pub enum Event {
     /// The names of the nodes that do not know this node's address, or did not answer.
     Introduced(CommandId, Vec<String>),
     Failed(CommandId, String),
-    /// The volume has no room for the store's files beside a copy.
+    /// The volume has too little free space to keep the store's files as well as a donor's copy.
     NoRoomToKeep(CommandId, String),
     SettingRefused(CommandId, SettingFault, String),
     /// The configuration files were written, or could not be written.
@@ -398,7 +411,7 @@ pub enum Event {
     },
     /// The data volume is too small for a copy of the donor.
     NoRoomForCopy(String),
-    /// A person stops or starts a process with one of the old REST calls.
+    /// An administrator stops or starts a process with one of the legacy REST calls.
     ProcessCall {
         call: ProcessCall,
         /// The common name of the caller's certificate.
@@ -406,31 +419,34 @@ pub enum Event {
     },
     /// The staged or saved data has changed. Also sent once after the sidecar starts.
     Data(WhichData, DataObservation),
-    /// A command to make data ready for the store was carried out.
+    /// The answer to `Command::Provide`: the data is ready for the store to load.
     Provided(CommandId, Provided),
     /// The store is about to start, and its files were last written to at this time.
     FilesFound(Timestamp),
-    /// The store's files were checked before its start. If they could not be mended, this says why.
+    /// The store's files were checked before its start. If they could not be repaired, this holds
+    /// the cause.
     FilesChecked(Option<Unmended>),
-    /// Sent before the store starts, and repeated every second.
+    /// Whether the store's files have a flaw. Sent before the store starts, and repeated every
+    /// second.
     Flaw(Option<FileFlaw>),
-    /// The sidecar has looked through all keys for the types of these modules.
+    /// The sidecar has scanned all keys for the data types of the `sought` modules.
     ModulesSearched {
         sought: Modules,
         found: Modules,
     },
     VolumeUsed(VolumeUse),
-    /// The outcome of the sidecar's last writes to the volume. A lack of room is no error here.
+    /// The outcome of the sidecar's last writes to the volume. A full volume does not count as an
+    /// error here.
     VolumeWritten(Result<(), String>),
     /// A readiness probe was answered with "not ready".
     NotReadySeen,
-    /// The sidecar itself was told to end.
+    /// The sidecar itself got SIGTERM.
     Terminate,
-    /// Nothing but time has passed.
+    /// A timer tick: only time has passed.
     Tick,
 }
 
-/// One of the old REST calls that start or stop a process.
+/// One of the legacy REST calls that start or stop a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProcessCall {
     /// `stop`: the engine stays stopped.

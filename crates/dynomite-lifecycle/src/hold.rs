@@ -1,16 +1,16 @@
 //! A hold is a maintenance mode: out of the endpoints, engine on standby, data kept.
 //!
 //! ```text
-//!            told to stay out            clients are gone            seen
+//!            hold requested              clients drained          engine on standby
 //!   Open ----------------------> Quiet ------------------> Standby ------> Held
 //!     ^                            |                          |             |
-//!     +------- let go -------------+      let go, nothing missed            |
+//!     +------- released -----------+      released, no write missed         |
 //!     +--------------- (by way of Opening) ---------------------------------+
-//!   Unproven <----------- let go, but the others went on -------------------+
+//!   Unproven <----------- released, but writes were missed -----------------+
 //! ```
 //!
-//! The operator holds a node through the desired document. A person holds one pod through the old
-//! REST calls.
+//! The operator holds a node through the desired document. An administrator holds one pod through
+//! the legacy REST calls.
 //!
 //! When all nodes of the datacenter are held together, no node takes a write. The proof stays
 //! valid, and the node may be copied. A node that was held alone has missed writes and comes back
@@ -29,13 +29,13 @@ use crate::reason;
 use crate::record::{ProofRecord, Stopped};
 use crate::warm_up::give_up_proof;
 
-/// The store's time to save its data.
+/// How long the store gets to save its data.
 const STORE_GRACE: Duration = Duration::from_secs(20);
 
 /// The steps of a hold, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum HoldStep {
-    /// Clients go elsewhere and open requests finish.
+    /// Clients move to other nodes, and open requests finish.
     Quiet(ClientDrain),
     /// The engine is ordered to standby.
     Standby,
@@ -79,7 +79,7 @@ impl Hold {
         self.in_sync
     }
 
-    /// Whether the clients have gone, and the engine was seen on standby.
+    /// Whether the clients have drained, and the engine was seen on standby.
     pub(crate) fn is_at_rest(&self) -> bool {
         self.step == HoldStep::Held
     }
@@ -128,7 +128,8 @@ impl Hold {
     }
 }
 
-/// Saves one of the old REST calls in the record, from where it takes effect.
+/// Saves one of the legacy REST calls in the node record. The supervisor reads it there, and stops
+/// or starts the process.
 pub(crate) fn handle_rest_call(cx: &mut Context, call: ProcessCall, by: String) {
     let caller = Stopped { by, at: cx.now };
     if cx.record.apply_call(cx.desired.pod_uid(), call, caller) {

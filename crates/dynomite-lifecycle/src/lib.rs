@@ -1,22 +1,25 @@
-//! The life of one Dynomite node, as a state machine without IO.
+//! The lifecycle of one Dynomite node, as a state machine without IO.
 //!
 //! [`Lifecycle::handle`] takes one [`Event`] and returns effects. The sidecar carries them out and
 //! reports the results as events. The machine is level-triggered: it compares the last observations
-//! with the desired state. So it finds its way on after a command has timed out, or the sidecar has restarted.
+//! with the desired state. So it recovers by itself after a command has timed out, or the sidecar
+//! has restarted.
 //!
-//! The *store* is Redis or a similar server, and the *engine* is the proxy in front of it. A *launcher* in each
-//! container starts its process on the sidecar's order. A *hold* is a request to stay out of service. The
-//! engine's own states, such as NORMAL, are listed in `proof/opening.rs`.
+//! The *store* is Redis or a similar server, and the *engine* is the proxy in front of it. A
+//! *launcher* in each container starts its process on the sidecar's order. A *hold* is a request to
+//! stay out of service. A *grant* is the operator's permission to serve without copying a replica.
+//! The engine's own states, such as NORMAL, are listed in `proof/opening.rs`.
 //!
-//! A node serves only with a *proof*: a record on disk that its data was copied, resumed, restored or accepted
-//! by a grant, or that no donor has all of its writes.
-//! The proof holds for one pod, and one incarnation of store and engine.
-//! Unknown counts as unsafe, so a process without a recent observation is not healthy.
+//! A node serves only with a *proof*: a record on disk of why its data counts as complete. The data
+//! was copied, resumed, restored from a backup or accepted by a grant, or the node kept it because
+//! no donor has all of its writes. A proof is valid for one pod, and one run (*incarnation*) of the
+//! store and of the engine. Unknown counts as unsafe, so a process without a recent observation is
+//! not healthy.
 //!
-//! # A node's way from start to serving
+//! # From start to serving
 //!
-//! This pod has an empty volume, and its replicas serve. Each line is called by the line that it
-//! hangs from. Each block takes one or more calls of `Lifecycle::handle`.
+//! In this example, the pod has an empty volume, and its replicas serve. The trees show which
+//! function calls which. Each numbered block takes one or more calls of `Lifecycle::handle`.
 //!
 //! ```text
 //! Lifecycle::supervise                  1. Unproven: the desired document has arrived
@@ -75,13 +78,13 @@
 //! | module | part | contents |
 //! |---|---|---|
 //! | `lifecycle` | [`Lifecycle`] | owns the parts, passes events to them, and changes the state |
-//! | `health` | `Readiness`, `Findings`, `SlowRequest`, `BusyEngine`, `Shortages` | judges the node, restarts hung processes, and reports |
-//! | `state` | `State` | which part is at work |
+//! | `health` | `Readiness`, `Findings`, `SlowRequest`, `BusyEngine`, `Shortages` | checks the node's health, restarts hung processes, and reports |
+//! | `state` | `State` | which part is active |
 //! | `hold` | `Hold` | staying out of service |
 //! | `restore` | `Restore`, `Load` | loading a backup, and rolling back |
-//! | `warm_up` | `WarmUps`, `WarmUp`, `Renewal` | copying a donor, or going on from the node's files |
+//! | `warm_up` | `WarmUps`, `WarmUp`, `Renewal` | copying a donor, or resuming from the node's files |
 //! | `drain` | `Drain` | the clean shutdown |
-//! | `store_files` | `StoreFiles` | when the store's files are moved aside, or written anew |
+//! | `store_files` | `StoreFiles` | when the store's files are moved aside, or rewritten |
 //! | `donor_search` | `DonorSearch` | whether a replica could replace the data |
 //! | `proof` | `Prover`, `Opening` | when data counts as complete, and when it stops counting |
 //! | `rescale` | `Rescale` | saving the ring map, and moved keys |
@@ -89,7 +92,7 @@
 //! | `durability` | | the rules of a ring with `durability: Disk` |
 //! | `context` | | the five layers below, as one argument |
 //! | `recorder` | `Recorder` | every change of the node record |
-//! | `volume` | `DataVolume` | the room on the data volume, and the flaw of the store's files |
+//! | `volume` | `DataVolume` | free space on the data volume, and flaws of the store's files |
 //! | `process` | `Process`, `Observed` | restarts, and the last observations |
 //! | `desired` | `Desired` | the desired state, and which documents the node accepts |
 //! | `outbox` | `Outbox` | effects, and the command in flight |
@@ -98,9 +101,10 @@
 //! | `access`, `copy_memory` | | rules without state |
 //! | `effect`, `event`, `record`, [`reason`], `time` | | plain values |
 //!
-//! A part's fields are private to its folder. A higher part gets the `Context`, and any other lower
-//! part as an argument. A lower part never calls upwards: it returns a `Next`, and the owner changes
-//! the state. Only plain values have open fields, and `Context` and `View`, which bundle whole parts.
+//! A *part* is one component in the table above. Its fields are private to its folder. A higher
+//! part gets the `Context`, and any other lower part that it needs, as arguments. A lower part
+//! never calls upwards: it returns a `Next`, and `Lifecycle` changes the state. Only plain values
+//! have public fields, as do `Context` and `View`, which bundle whole parts.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]

@@ -1,7 +1,7 @@
 //! The outbox: the effects of the current event, and the command that waits for its answer.
 //!
-//! One command is in flight at a time, and it ends with an answer or a timeout. A part whose
-//! command is dropped for that reason gives it again on a later event.
+//! One command is in flight at a time, and it ends with an answer or a timeout. Another command
+//! that is issued meanwhile is dropped, and its sender issues it again on a later event.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub(crate) struct Outbox {
     is_emptied: bool,
     /// Whether the tunnel may be holding back the donor's stream.
     is_stream_paused: bool,
-    /// The newest remedy comes last.
+    /// The latest automatic fixes, the newest last.
     remedies: Vec<Remedy>,
 }
 
@@ -59,13 +59,14 @@ impl Outbox {
         std::mem::take(&mut self.effects)
     }
 
-    /// Gives a command, unless another command is in flight.
+    /// Issues a command, unless another command is in flight.
     pub(crate) fn command(&mut self, since: Timestamp, command: Command) {
         if self.is_busy() {
             return;
         }
         if command == Command::Expose {
-            // The socket counts as exposed from now on, so a failure always withdraws it.
+            // Count the socket as exposed before the command is answered, so that any failure
+            // fences the store again.
             self.is_exposed = true;
             self.is_emptied = false;
         }
@@ -74,7 +75,7 @@ impl Outbox {
         self.in_flight = Some(InFlight { id, command, since });
     }
 
-    /// Gives a command even while another command is in flight. The caller tracks the answer.
+    /// Issues a command even while another command is in flight. The caller tracks the answer.
     pub(crate) fn issue(&mut self, command: Command) -> CommandId {
         self.last_id += 1;
         let id = CommandId(self.last_id);
@@ -82,7 +83,7 @@ impl Outbox {
         id
     }
 
-    /// Ends and returns the command in flight, if `id` names it.
+    /// Completes and returns the command in flight, if its ID is `id`.
     pub(crate) fn finish(&mut self, id: CommandId) -> Option<Command> {
         Some(self.in_flight.take_if(|it| it.id == id)?.command)
     }
@@ -146,7 +147,7 @@ impl Outbox {
         }));
     }
 
-    /// Records a remedy. The operator reports it to people.
+    /// Records an automatic fix, which the operator reports to administrators.
     pub(crate) fn remedied(&mut self, now: Timestamp, reason: &'static str, message: String) {
         if self.remedies.len() >= REMEDIES_REPORTED {
             self.remedies.remove(0);

@@ -1,10 +1,10 @@
 //! The node record on disk. It tells a restarted sidecar which processes run and whether the data
 //! is proven.
 //!
-//! Format 2 adds `account`, with the position in one order, and `accepted` to format 1, and format 3
-//! adds `resumable`. These files hold no number, because each release reads all three formats.
-//! Format 4 adds `rescale`. Only a node with a ring map writes it, as `[4, record]`, which earlier releases refuse.
-//! `dynomite-sim/tests/recorded/` has samples.
+//! Format 2 adds `accepted` and `account` (with its log position) to format 1. Format 3 adds
+//! `resumable`. Files in these formats carry no format number, because every release reads all
+//! three. Format 4 adds `rescale`. Only a node with a ring map writes it, as `[4, record]`, which
+//! older releases refuse to read. `dynomite-sim/tests/recorded/` has samples.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 
 /// The node record.
 ///
-/// Every part names the incarnation that it describes, so a stale record proves nothing. The file
-/// must be written atomically, but need not be up to date.
+/// Every part identifies the process run (incarnation) that it describes, so a stale record proves
+/// nothing. The file must be written atomically, but need not be up to date.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 #[expect(clippy::struct_excessive_bools, reason = "the format of the file")]
@@ -35,12 +35,14 @@ pub struct Record {
     /// Whether the store's files on this volume hold data that was proven. Copied data counts only
     /// after the store has rewritten its files.
     pub before: bool,
-    /// Whether the files in the store's directory are older than the last proven data, because that
-    /// store wrote no files. A change of settings or a backup has left them there.
+    /// Whether the files in the store's directory are older than the last proven data, because the
+    /// store ran without persistence. Such files are left over from earlier settings or from a
+    /// backup.
     pub outlived: bool,
-    /// The hold, while the proven data is held.
+    /// Present while the node is held out of service with proven data.
     pub held: Option<HeldRecord>,
-    /// The processes that were stopped with the old REST calls. Existing volumes have the old key.
+    /// The processes that were stopped with the legacy REST calls. The JSON key stays `told`,
+    /// because existing volumes have it.
     #[serde(rename = "told")]
     pub halted: HaltedProcesses,
     pub load: Option<LoadRecord>,
@@ -48,7 +50,8 @@ pub struct Record {
     pub previous: Option<PreviousRecord>,
     /// Whether unloadable files were set aside since the data was last proven.
     pub set_aside: bool,
-    /// The last whole minute in which this volume's data served, or the time of its clean shutdown.
+    /// When this volume's data last served, rounded down to the minute, or the time of its clean
+    /// shutdown.
     pub served_until: Option<Timestamp>,
     /// Which writes of clients the store's files hold.
     pub account: Option<Account>,
@@ -57,24 +60,28 @@ pub struct Record {
     /// Present if the last proof came from the node's own data, in a classical ring.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rejoined: Option<Rejoined>,
-    /// [`Proof::is_partial`](dynomite_api::contract::Proof::is_partial). An earlier release drops this field.
+    /// [`Proof::is_partial`](dynomite_api::contract::Proof::is_partial). An older release drops
+    /// this field.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_partial: bool,
-    /// Whether only engines that keep the store's position have changed its data. An earlier release drops
-    /// this field, as it must.
+    /// Whether the log position in the store's files can be trusted: only engines that maintain it
+    /// have changed the data. An older release drops this field, which is correct, because it does
+    /// not maintain the position.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub resumable: bool,
-    /// The latest ring map of a ring that changes its size, or has changed it.
+    /// The latest ring map, if the ring is being rescaled or has been rescaled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rescale: Option<DesiredRescale>,
 }
 
-/// The data with which a node has rejoined its replicas. An earlier release drops it from the record.
+/// Describes the node's own data, with which it has rejoined its replicas without a copy. An older
+/// release drops this from the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Rejoined {
-    /// [`Account::since`] of that data. A later time would tell a recovery that the data replaces
-    /// the files of replicas which ended earlier.
+    /// [`Account::since`] of that data. The rejoin must not advance it. A recovery would take a
+    /// later time to mean that this data supersedes the files of replicas which stopped before that
+    /// time.
     pub since: Timestamp,
     /// [`Proof::is_approximate`](dynomite_api::contract::Proof::is_approximate).
     pub is_approximate: bool,
@@ -89,11 +96,12 @@ pub struct Rejoined {
 pub struct ProofRecord {
     pub pod_uid: String,
     pub run_id: String,
-    /// The engine's incarnation: with another one, writes may have been missed.
+    /// The engine's incarnation. If the engine has restarted since, writes may have been missed.
     pub engine: String,
     pub kind: ProofKind,
     pub since: Timestamp,
-    /// Whether a copy took over exactly; absent where nothing was copied.
+    /// Whether the switch from a copy to live writes was exact, with no write applied twice. Absent
+    /// if nothing was copied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exact: Option<bool>,
     /// The restore that the data came from, if it was loaded.
@@ -104,7 +112,7 @@ pub struct ProofRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Started<S> {
-    /// The incarnation the launcher gave it.
+    /// The ID that the launcher gave this run of the process.
     pub incarnation: String,
     pub settings: S,
 }
@@ -134,7 +142,7 @@ pub enum LoadStage {
     Begun,
     /// The store has loaded all data.
     Done {
-        /// Keys in the store then.
+        /// The number of keys in the store after the load.
         keys: u64,
     },
     Failed {
@@ -153,17 +161,17 @@ pub struct PreviousRecord {
     pub restore: String,
     pub keys: u64,
     pub expiring: u64,
-    /// Whether the data had no proof while a replica might have newer data. A revert to it then
-    /// gives no proof either.
+    /// Whether the data had no proof, while a replica might have had newer data. Reverting to this
+    /// data then gives no proof either.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unproven: bool,
 }
 
-/// The processes of a pod that were stopped with the old REST calls.
+/// The processes of a pod that were stopped with the legacy REST calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct HaltedProcesses {
-    /// The pod that got the calls. Its successor starts as usual.
+    /// The pod that got the calls. A replacement pod starts as usual.
     pub pod_uid: String,
     pub engine: Option<Stopped>,
     pub store: Option<Stopped>,
@@ -181,8 +189,8 @@ pub struct Stopped {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HeldRecord {
-    /// [`ProofRecord::since`] of the proof it kept.
+    /// [`ProofRecord::since`] of the proof that the node had when the hold began.
     pub proof_since: Timestamp,
-    /// Whether no other node can have taken writes meanwhile.
+    /// Whether the node is still in sync: no other node can have accepted writes during the hold.
     pub whole: bool,
 }

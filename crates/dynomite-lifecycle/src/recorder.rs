@@ -1,9 +1,10 @@
-//! The owner of the node record. Every part may read the record, and only this file changes it.
+//! The owner of the node record. Every component may read the record, and only this file changes
+//! it.
 //!
 //! A method that takes the outbox also saves the record, without waiting for the disk. Other
-//! changes go out with the next save. A part that relies on a change waits for [`Recorder::sync`].
-//! A used bootstrap takes the opposite way: `proof` syncs a changed copy of the record, and
-//! [`Recorder::handle_synced`] adopts the change.
+//! changes are written with the next save. A component that relies on a change waits for
+//! [`Recorder::sync`]. Marking a bootstrap grant as used works the other way round: `proof` first
+//! syncs a changed copy of the record, and [`Recorder::handle_synced`] then adopts the change.
 
 use dynomite_api::contract::{
     Account, EngineSettings, Grant, Persistence, RestoreGoal, StoreSettings,
@@ -25,7 +26,8 @@ pub(crate) struct Recorder {
     record: Record,
     /// Why the node must copy, once that is decided.
     why_copy: Option<String>,
-    /// The record before a grant was spent, while that grant's proof is on its way to the disk.
+    /// The record from before a grant was used, kept for a rollback until that grant's proof is on
+    /// disk.
     before_grant: Option<Box<Record>>,
 }
 
@@ -69,7 +71,8 @@ impl Recorder {
 
     // The proof, and grants.
 
-    /// `is_in_files` says whether the store's files already hold the proven data.
+    /// Records a new proof. `is_in_files` is true if the store's files already hold the proven
+    /// data.
     pub(crate) fn begin_proof(&mut self, proof: ProofRecord, is_in_files: bool, has_resumed: bool) {
         self.record.proof = Some(proof);
         self.record.resumable &= has_resumed;
@@ -78,7 +81,8 @@ impl Recorder {
         self.record.before = is_in_files && !self.outlived;
     }
 
-    /// The new proof is for the node's own data, which goes on from its account.
+    /// Records that the new proof is for the node's own data, so the existing account of its writes
+    /// continues.
     pub(crate) fn rejoin(&mut self, rejoined: Rejoined) {
         self.record.rejoined = Some(rejoined);
         if let Some(account) = &mut self.record.account {
@@ -107,14 +111,16 @@ impl Recorder {
         }
     }
 
-    /// Marks the grant at once, so that no save has its proof without the mark.
+    /// Marks the grant as used at once, so that no saved record has the grant's proof without that
+    /// mark.
     pub(crate) fn spend_grant(&mut self, now: Timestamp, grant: Grant) {
         self.before_grant = Some(Box::new(self.record.clone()));
         self.record.used.push(grant);
         self.record.accepted = Some(now);
     }
 
-    /// Whether a grant is used up, and cannot be refunded.
+    /// Whether a grant is used for good, so that [`Self::refund_grant`] cannot make it usable
+    /// again.
     pub(crate) fn has_spent(&self, grant: &Grant) -> bool {
         self.before_grant.is_none() && self.record.used.contains(grant)
     }
@@ -132,13 +138,15 @@ impl Recorder {
         }
     }
 
-    /// Forgets a used `AcceptLocal` that has left the document, so it can be granted again. A
-    /// bootstrap stays used: a token that has served may hold data.
+    /// Forgets a used `AcceptLocal` grant once it is gone from the desired document, so that it can
+    /// be granted again. A bootstrap grant stays used, because a token that has served may hold
+    /// data.
     pub(crate) fn forget_used_grant(&mut self, outbox: &mut Outbox, desired: &Desired) {
         let given = desired.get().and_then(|desired| desired.grant.clone());
         let before = self.record.used.len();
         self.record.used.retain(|used| match used {
-            // The bootstraps of earlier pods on this volume are never granted again.
+            // The bootstrap grants of previous pods on this volume are never issued again, so they
+            // can be dropped.
             Grant::Bootstrap { pod_uid } => *pod_uid == desired.pod_uid(),
             Grant::AcceptLocal { .. } => given.as_ref() == Some(used),
         });
@@ -147,7 +155,7 @@ impl Recorder {
         }
     }
 
-    /// A copy replaces the data, and with it the time at which that data was accepted.
+    /// Copied data inherits from the donor the time at which it was last accepted without a proof.
     pub(crate) fn inherit_acceptance(&mut self, donor: &DonorObservation) {
         self.record.accepted = donor.accepted;
     }
@@ -179,8 +187,8 @@ impl Recorder {
         self.record.served_until = Some(now);
     }
 
-    /// Records once a minute that the data serves. Without numbered writes, this identifies the
-    /// replica that served last.
+    /// Records once a minute that the data is being served. If writes have no sequence numbers,
+    /// this time identifies the replica that served last.
     pub(crate) fn track_service(&mut self, outbox: &mut Outbox, now: Timestamp) {
         let second = now.as_second();
         let minute = Timestamp::from_second(second - second.rem_euclid(60)).ok();
@@ -206,7 +214,8 @@ impl Recorder {
         self.save(outbox);
     }
 
-    /// A node without replicas must not accept the emptied volume as its own data.
+    /// Records that unloadable files were set aside. A node without replicas must not then accept
+    /// the emptied volume as its own data.
     pub(crate) fn files_set_aside(&mut self, outbox: &mut Outbox) {
         self.files_gone();
         self.record.set_aside = true;
@@ -214,14 +223,15 @@ impl Recorder {
         self.save(outbox);
     }
 
-    // Whether the next warm-up may resume from those files.
+    // Whether the next warm-up may resume from the store's files.
 
     pub(crate) fn allow_resumption(&mut self, outbox: &mut Outbox) {
         self.record.resumable = true;
         self.save(outbox);
     }
 
-    /// The next warm-up copies. `why` completes "it has copied a replica, because".
+    /// Makes the next warm-up a full copy. `why` completes the message "it has copied a replica,
+    /// because".
     pub(crate) fn require_copy(&mut self, outbox: &mut Outbox, why: &str) {
         self.why_copy.get_or_insert_with(|| why.to_owned());
         if std::mem::take(&mut self.record.resumable) {
@@ -297,7 +307,7 @@ impl Recorder {
         }
     }
 
-    /// Records one of the old REST calls. Returns whether the call changes anything.
+    /// Records one of the legacy REST calls. Returns whether the call changes anything.
     pub(crate) fn apply_call(&mut self, pod_uid: &str, call: ProcessCall, caller: Stopped) -> bool {
         if self.record.halted.pod_uid != pod_uid {
             self.record.halted = HaltedProcesses {
@@ -336,7 +346,7 @@ impl Recorder {
         goal == RestoreGoal::Revert && self.saved_before(restore).is_some_and(|it| it.unproven)
     }
 
-    /// Marks that a load has begun and that nothing is proven.
+    /// Records that loading a backup has begun, and that nothing is proven.
     pub(crate) fn begin_load(&mut self, load: LoadRecord) {
         self.record.proof = None;
         // Until the next proof, the files hold neither the old data nor the new.
@@ -345,7 +355,7 @@ impl Recorder {
         self.record.load = Some(load);
     }
 
-    /// Takes back the mark of a load that has changed no data.
+    /// Undoes [`Self::begin_load`] for a load that has changed no data.
     pub(crate) fn undo_load(&mut self, earlier: &Record, proof: Option<ProofRecord>) {
         self.record.proof = proof;
         self.record.before = earlier.before;
@@ -358,7 +368,7 @@ impl Recorder {
         }
     }
 
-    /// Adopts the desired ring map and its task, unless they lead backwards.
+    /// Adopts the desired ring map and its task, unless they are older than the recorded ones.
     pub(crate) fn adopt_ring_map(&mut self, given: &DesiredRescale) {
         let held = self.rescale.as_ref();
         if held.is_none_or(|held| held != given && may_follow(held, given)) {
@@ -367,7 +377,7 @@ impl Recorder {
     }
 }
 
-/// Whether `given` may replace `held`. Only a later map ends a move.
+/// Whether `given` may replace `held`. Only a newer ring map can end a move of keys.
 fn may_follow(held: &DesiredRescale, given: &DesiredRescale) -> bool {
     if given.map != held.map {
         return given.map.rank() > held.map.rank();

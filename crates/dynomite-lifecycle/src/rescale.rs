@@ -1,4 +1,4 @@
-//! Write-ahead rules for a change of the ring's size: the ring map and moved keys go to disk first.
+//! Write-ahead rules for a rescale: the ring map and the moved keys go to disk first.
 //!
 //! The engine gets the desired ring map and its task only once they are on disk. So a node that has
 //! taken part in a handover still knows that after a crash, and does not route by the old map.
@@ -18,9 +18,10 @@ use crate::reason;
 use crate::record::ProofRecord;
 use crate::time::{after, elapsed};
 
-/// The pause before a failed write of the ring map is retried.
+/// The backoff before a failed write of the ring map is retried.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// A replica that keeps up lags by a second at most, and syncs its append-only file each second.
+/// How long until moved keys are in the append-only file. A replica that keeps up lags by a second
+/// at most, and syncs that file every second.
 const SYNC_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default)]
@@ -28,16 +29,16 @@ pub(crate) struct Rescale {
     /// The ring map on disk. The record in memory may have a later ring map.
     saved: Option<DesiredRescale>,
     writing: Option<(CommandId, DesiredRescale)>,
-    /// No other write begins before this time.
+    /// The earliest time for the next write of the ring map.
     write_at: Timestamp,
     copy: Option<MovedKeys>,
 }
 
-/// The keys that a move has brought, on their way to the disk.
+/// The keys that a rescale has moved to this node, while they are being saved to disk.
 #[derive(Clone, Copy, Debug)]
 struct MovedKeys {
     epoch: u64,
-    /// A new proof means other data, which must be saved again.
+    /// Identifies the proof. A new proof means that the data was replaced, and must be saved again.
     proof_since: Timestamp,
     step: SaveStep,
 }
@@ -73,12 +74,13 @@ impl Rescale {
         }
     }
 
-    /// A snapshot that was running already may lack keys, so the save begins again.
+    /// Starts the save again after the store refused a snapshot. A snapshot that was already
+    /// running may be missing moved keys.
     pub(crate) fn snapshot_refused(&mut self) {
         self.copy = None;
     }
 
-    /// An engine that knows no ring map would look for keys on the wrong nodes. It counts as
+    /// An engine without support for ring maps would look for keys on the wrong nodes. It counts as
     /// unreachable, so the node does not serve.
     pub(crate) fn refuse_earlier_engine(
         &self,
@@ -106,7 +108,8 @@ impl Rescale {
             cx.record.adopt_ring_map(given);
         }
         let held = &cx.record.rescale;
-        // A command in flight may be writing more than the record in memory has.
+        // Wait for any record write in flight. It may contain changes that the record in memory
+        // does not have yet.
         let is_due = *held != self.saved
             && cx.now >= self.write_at
             && cx.outbox.is_settled(Addressee::Files);
@@ -136,7 +139,7 @@ impl Rescale {
         (keys.step == SaveStep::Saved).then_some(keys.epoch)
     }
 
-    /// Brings a move's keys to the disk, because the source deletes them after the handover.
+    /// Saves the moved keys to disk, because their previous owner deletes them after the handover.
     pub(crate) fn save_copy(&mut self, cx: &mut Context, proof: &ProofRecord) {
         let Some(epoch) = cx.desired.get().and_then(|it| it.save_copy) else {
             return;

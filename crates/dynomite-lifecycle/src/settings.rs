@@ -1,7 +1,7 @@
 //! Settings: which change at run time, which wait for a restart, and which the store rejects.
 //!
-//! A rejected line would keep the store from starting again. So the file keeps the earlier value,
-//! or omits the line, until the resource changes.
+//! A rejected line in its configuration file would keep the store from starting again. So the file
+//! keeps the earlier value, or omits the line, until the `DynomiteCluster` changes.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -31,7 +31,7 @@ struct RejectedSetting {
     why: String,
 }
 
-/// How far the desired settings have reached the configuration files and the processes.
+/// Tracks which desired settings have reached the configuration files and the running processes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Settings {
     /// The settings in the configuration files, once the files exist.
@@ -44,25 +44,28 @@ pub(crate) struct Settings {
     invalid: Option<String>,
     /// The store settings that the running store rejected, by name.
     refused: BTreeMap<String, RejectedSetting>,
-    /// When the store last left the command for each setting unanswered. It may have either value.
+    /// The settings whose change the store has not confirmed, each with the time of the last
+    /// attempt. The store may have the old or the new value.
     unanswered: BTreeMap<String, Timestamp>,
     /// The consistency that was set in the running engine.
     consistency: Option<ReadWriteConsistency>,
 }
 
-/// The wait before an unanswered setting is ordered again.
+/// The backoff before an unconfirmed setting is sent again.
 const SETTING_RETRY: Duration = Duration::from_secs(2);
 
 /// The store's name for its memory limit.
 const MAX_MEMORY: &str = "maxmemory";
 
-/// The backlog counts against that limit. So it shrinks first, or the store would evict keys for it.
+/// The replication backlog counts against `maxmemory`. So when both shrink, the backlog shrinks
+/// first. Otherwise the store would evict keys to keep it.
 const BACKLOG: &str = "repl-backlog-size";
 
 /// The store's setting for when it writes snapshots. It applies only to RDB persistence.
 const SAVE: &str = "save";
 
-/// How much the append-only file grows before the store rewrites it; never if it is 0.
+/// The store's setting for how much the append-only file grows before an automatic rewrite. 0
+/// disables such rewrites.
 const AUTO_REWRITE: &str = "auto-aof-rewrite-percentage";
 
 const SYNC: &str = "appendfsync";
@@ -76,7 +79,8 @@ fn settable(settings: &StoreSettings) -> BTreeMap<&str, String> {
         .map(|(name, value)| (name.as_str(), value.clone()))
         .collect();
     if settings.kind.has(Ability::Databases) {
-        // The store always has the clients' databases, so a lower number is not worth a restart.
+        // The store always has at least `Database::COUNT` databases, so a lower number is not worth
+        // a restart.
         let is_covered = |count: &str| count.parse().is_ok_and(|it: u8| it <= Database::COUNT);
         all.retain(|name, value| !(name.eq_ignore_ascii_case("databases") && is_covered(value)));
     }
@@ -100,7 +104,7 @@ fn settable(settings: &StoreSettings) -> BTreeMap<&str, String> {
 }
 
 impl Settings {
-    /// Other settings may end a rejection or a crash loop, so they are tried at once.
+    /// Changed settings may fix a rejection or a crash loop, so they are tried at once.
     pub(crate) fn handle_desired(&mut self, cx: &mut Context, before: &NodeDesired) {
         self.render_asked = false;
         let differs = |it: &NodeDesired| before.store != it.store || before.engine != it.engine;
@@ -175,7 +179,7 @@ impl Settings {
         self.consistency = None;
     }
 
-    /// Gives the command for the next setting that a running process lacks.
+    /// Issues the command for the next setting that a running process does not have yet.
     pub(crate) fn apply(&self, cx: &mut Context, is_store_busy: bool) {
         if !self.command_consistency(cx)
             && !self.command_timeout(cx)
@@ -186,7 +190,8 @@ impl Settings {
         }
     }
 
-    /// Sets the desired consistency if the engine lacks it. Returns whether the engine lacks it.
+    /// Sets the desired consistency level, unless the engine has it. Returns whether a change is
+    /// needed.
     pub(crate) fn command_consistency(&self, cx: &mut Context) -> bool {
         let Some(wanted) = cx.desired.get().map(|desired| desired.consistency) else {
             return false;
@@ -198,7 +203,7 @@ impl Settings {
         true
     }
 
-    /// Sets the desired timeout if the engine lacks it. Returns whether the engine lacks it.
+    /// Sets the desired timeout, unless the engine has it. Returns whether a change is needed.
     fn command_timeout(&self, cx: &mut Context) -> bool {
         let wanted = self.wanted().map(|(_, engine)| engine.timeout_ms);
         let runs = cx.record.engine.as_ref().map(|it| it.settings.timeout_ms);
@@ -223,7 +228,8 @@ impl Settings {
                     Some(since) => elapsed(cx.now, *since) >= SETTING_RETRY,
                     None => in_force(cx, name).as_ref() != Some(value),
                 };
-                // The engine takes a store that syncs each write for one with whole files.
+                // The engine assumes that a store which syncs every write has intact files. So
+                // `appendfsync` is not changed while the files have a flaw.
                 let awaits_files = name.eq_ignore_ascii_case(SYNC) && cx.volume.has_flaw();
                 is_due && !awaits_files && self.refused.get(*name).map(|r| &r.value) != Some(value)
             })
@@ -269,7 +275,8 @@ impl Settings {
         fault: SettingFault,
         why: &str,
     ) {
-        // A value may be a password under a mistyped name, and Redis 6 quotes it.
+        // Redis 6 quotes the value in its error. Remove it, because it may be a password under a
+        // mistyped setting name.
         let why = &why.replace(&format!("argument '{value}'"), "argument");
         let message = match fault {
             SettingFault::AtStart => format!("the store takes {name} only when it starts: {why}"),
@@ -291,7 +298,7 @@ impl Settings {
         }
     }
 
-    /// Checks whether the store ended because of a line in its configuration.
+    /// Checks whether the store exited because of a line in its configuration file.
     pub(crate) fn handle_store_exit(&mut self, cx: &mut Context) {
         let said = cx.store_process.last_exit().to_owned();
         let Some(named) = log::rejected_setting(&said) else {
@@ -317,8 +324,8 @@ impl Settings {
         })
     }
 
-    /// The settings for the store's file. A rejected setting keeps its earlier value, or is left
-    /// out.
+    /// The settings for the store's configuration file. A rejected setting keeps its earlier value,
+    /// or is left out.
     pub(crate) fn startable(&self, cx: &Context, settings: &StoreSettings) -> StoreSettings {
         let mut startable = settings.clone();
         for (name, refused) in self.bad_settings(cx) {
@@ -330,7 +337,7 @@ impl Settings {
         startable
     }
 
-    /// Which settings are left out, and why, with what a person can do.
+    /// Which settings are left out and why, with advice for an administrator.
     pub(crate) fn refused_why(&self, cx: &Context) -> Option<Why> {
         if let Some(why) = &self.invalid {
             let outcome = if self.is_rendered() {
@@ -360,7 +367,8 @@ impl Settings {
         })
     }
 
-    /// Whether the engine has started before the ring took the hash tag of a backup.
+    /// Whether the engine runs with another hash tag than the ring's. That happens when the ring
+    /// adopts the hash tag of a backup after the engine has started.
     pub(crate) fn has_other_hash_tag(&self, cx: &Context) -> bool {
         let both = cx.record.engine.as_ref().zip(self.wanted());
         both.is_some_and(|(started, (_, wanted))| {
@@ -421,8 +429,9 @@ fn is_own_engine(cx: &Context) -> Option<bool> {
     Some(!info.facts.incarnation.is_empty())
 }
 
-/// The wanted settings as far as the volume allows them, and the usual values of those that the node has changed
-/// before, as for a durable ring.
+/// The settings that the running store should have. These are the desired settings, with automatic
+/// rewrites off while the volume is too full for a rewrite. Settings that the node has overridden
+/// earlier, as it does for a durable ring, return to their defaults.
 fn running_settings<'a>(cx: &Context, wanted: &'a StoreSettings) -> BTreeMap<&'a str, String> {
     let mut all = settable(wanted);
     for (name, usual) in [
@@ -434,7 +443,7 @@ fn running_settings<'a>(cx: &Context, wanted: &'a StoreSettings) -> BTreeMap<&'a
             all.insert(name, usual.to_owned());
         }
     }
-    // Such a rewrite would fill the volume, and at all replicas at once.
+    // An automatic rewrite would fill the volume, and on all replicas at once.
     if cx.lack_for_rewrite().is_some() {
         all.insert(AUTO_REWRITE, "0".to_owned());
     }

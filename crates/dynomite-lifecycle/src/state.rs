@@ -1,4 +1,4 @@
-//! The states of a node. Each state holds the part that is at work in it.
+//! The states of a node. Each state holds the component that is active in it.
 
 use jiff::Timestamp;
 
@@ -21,13 +21,15 @@ pub(crate) enum State {
     Recording(Opening),
     /// The data is proven, the engine is on its way to NORMAL.
     Opening(Opening),
-    /// The data is proven and the engine has reached NORMAL. A renewal may take it out of NORMAL again.
+    /// The data is proven and the engine has reached NORMAL. A renewal (a resync after missed
+    /// writes) may take the engine out of NORMAL again.
     Open(ProofRecord),
     /// The data is proven, and the node is told to stay out of service.
     Held(Hold),
-    /// A backup is being loaded; there is a proof until the load begins.
+    /// A backup is being loaded. The old proof stays valid until the load begins to change the
+    /// data.
     Loading(Box<Load>),
-    /// The node shuts down, or has done so.
+    /// The node is shutting down, or has shut down.
     Draining(Box<Drain>),
 }
 
@@ -43,7 +45,8 @@ impl State {
         }
     }
 
-    /// The proof under which the store takes writes, or rests.
+    /// The proof, in the states in which the node keeps an account of its store's writes: while it
+    /// serves, is held, or drains its clients.
     pub(crate) fn accounted_proof(&self) -> Option<&ProofRecord> {
         match self {
             Self::Open(_) | Self::Held(_) => self.proof(),
@@ -52,13 +55,14 @@ impl State {
         }
     }
 
-    /// The proof, unless the engine's numbers may not yet describe the store's data.
+    /// The proof, except during a rejoin. Then the engine's sequence numbers may not describe the
+    /// store's data yet.
     pub(crate) fn numbered_proof(&self) -> Option<&ProofRecord> {
         let is_rejoining = matches!(self, Self::Opening(it) if it.is_rejoin());
         self.proof().filter(|_| !is_rejoining)
     }
 
-    /// The time of this pod's proof on disk, while it is unknown whether that proof still holds.
+    /// The time of this pod's proof on disk, while it is unknown whether that proof is still valid.
     pub(crate) fn remembered_since(&self, cx: &Context) -> Option<Timestamp> {
         let proof = cx.record.proof.as_ref();
         let proof = proof.filter(|proof| proof.pod_uid == cx.desired.pod_uid())?;
@@ -84,7 +88,7 @@ impl State {
         matches!(self, Self::Draining(_))
     }
 
-    /// Whether the node is held and misses no write that its replicas have.
+    /// Whether the node is held out of service, but has every write that its replicas have.
     pub(crate) fn is_held_in_sync(&self) -> bool {
         matches!(self, Self::Held(hold) if hold.is_in_sync())
     }
@@ -112,9 +116,9 @@ impl State {
         self.proof().is_none() && self.remembered_since(cx).is_none()
     }
 
-    /// Whether the store holds nothing of value beyond its files. That is so if it has never
-    /// served, or holds half of a restore. Without replicas, an unproven store has taken no write
-    /// since its start.
+    /// Whether the store's memory holds nothing of value beyond its files, so that a restart loses
+    /// nothing. That is so if it has never served, or holds half of a restore. It is also so for an
+    /// unproven store without replicas, which has accepted no write since its start.
     pub(crate) fn store_has_nothing(&self, cx: &Context) -> bool {
         let load = cx.record.load.as_ref();
         let half = load.is_some_and(|load| !matches!(load.stage, LoadStage::Done { .. }));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-/// How long after `since` it is at `now`; zero if it is before.
+/// The time from `since` to `now`, or zero if `now` is earlier.
 pub(crate) fn elapsed(now: Timestamp, since: Timestamp) -> Duration {
     Duration::try_from(now.duration_since(since)).unwrap_or(Duration::ZERO)
 }

@@ -5,7 +5,8 @@ use dynomite_protocol::store::volume::reserve;
 use crate::event::{AppendFile, FileFlaw, VolumeUse};
 
 const WARN_PERCENT: u64 = 80;
-/// The warning ends at a lower level, so that a volume near the limit causes no series of Events.
+/// The warning clears at a lower level than it is raised, so that a volume near the limit does not
+/// cause a stream of Events.
 const CLEAR_PERCENT: u64 = 75;
 
 #[derive(Clone, Debug, Default)]
@@ -23,7 +24,8 @@ impl DataVolume {
         self.used = Some(used);
     }
 
-    /// An observation may be older than the store's start, so only a proof lets a flaw end.
+    /// Only a proven node clears a flaw. For an unproven node, an observation without the flaw may
+    /// be from before the store's start.
     pub(crate) fn handle_flaw(&mut self, flaw: Option<FileFlaw>, is_proven: bool) {
         self.flaw = if is_proven { flaw } else { flaw.max(self.flaw) };
     }
@@ -32,7 +34,7 @@ impl DataVolume {
         self.failure = outcome.err();
     }
 
-    /// The used share, while that calls for a warning.
+    /// The used percentage, while it is high enough for a warning.
     pub(crate) fn high_percent(&self) -> Option<u64> {
         self.percent().filter(|_| self.is_high)
     }
@@ -41,7 +43,8 @@ impl DataVolume {
         Some(self.used?.percent)
     }
 
-    /// What makes room. Some provisioners give a directory on the machine's disk, whatever size is asked for.
+    /// The advice on how to get more free space. Some provisioners just provide a directory on the
+    /// machine's disk, whatever size is requested, and growing the volume does not help there.
     pub(crate) fn remedy(&self) -> String {
         let shared = self.used.and_then(|used| {
             let taken = used.capacity_bytes.saturating_sub(used.free_bytes);
@@ -61,7 +64,7 @@ impl DataVolume {
         self.flaw.is_some()
     }
 
-    /// Whether data that came from these files may lack writes.
+    /// Whether the store has started from flawed files, so that its data may be missing writes.
     pub(crate) fn has_loaded_flaw(&self) -> bool {
         self.flaw == Some(FileFlaw::Loaded)
     }
@@ -71,7 +74,8 @@ impl DataVolume {
         self.failure.as_deref()
     }
 
-    /// The volume once clients have written so many more bytes. The engine stops them at the reserve.
+    /// The volume as it will be after clients have written `bytes` more bytes. The engine refuses
+    /// further writes when only the reserve is free.
     pub(crate) fn after_writes(&self, bytes: u64) -> Self {
         let mut later = self.clone();
         if let Some(used) = &mut later.used {
@@ -81,15 +85,15 @@ impl DataVolume {
         later
     }
 
-    /// The free bytes that a rewrite needs, if the volume has fewer. It leaves half of the reserve to the store,
-    /// which a full volume may end.
+    /// The free bytes that a rewrite needs, if the volume has fewer. The number includes half of
+    /// the reserve for the store's own writes, because a store may exit on a full volume.
     pub(crate) fn lack_for_rewrite(&self, file: &AppendFile) -> Option<u64> {
         let used = self.used?;
         let needed = rewritten_bytes(file).saturating_add(reserve(used.capacity_bytes) / 2);
         (used.free_bytes < needed).then_some(needed)
     }
 
-    /// Whether the new file fits, with nothing to spare.
+    /// Whether the rewritten file would fit, without any safety margin.
     pub(crate) fn holds_rewritten(&self, file: &AppendFile) -> bool {
         self.used
             .is_none_or(|it| it.free_bytes >= rewritten_bytes(file))
@@ -108,7 +112,7 @@ fn rewritten_bytes(file: &AppendFile) -> u64 {
     file.bytes.min(file.data_bytes)
 }
 
-/// A size for people, rounded up.
+/// A human-readable size in MiB, rounded up.
 pub(crate) fn mebibytes(bytes: u64) -> String {
     format!("{} MiB", bytes.div_ceil(1 << 20))
 }

@@ -1,14 +1,17 @@
-//! Which differences between replicas are real, and how many one round repairs.
+//! Which differences between replicas are real, and how many of them one round repairs.
+//!
+//! A key that differs is read twice. Each replica's *vote* is its state of the key: a digest of the
+//! value, or that the key is absent.
 //!
 //! ```text
-//!  first look, all differ or not ──▶ suspect ──SETTLE later, second look──▶ the same votes: different ──▶ repaired, or left
-//!                                       │                                └▶ other votes: written meanwhile, next round
-//!                                       └ too many: the second look comes before more keys are looked at
+//!  first read differs ──▶ suspect ──SETTLE later, second read──▶ same votes: a real difference ──▶ repaired, or left
+//!                            │                                └▶ other votes: written meanwhile, wait for the next round
+//!                            └ too many suspects: they are read again before the scan continues
 //! ```
 //!
 //! A write in flight reaches the replicas within the engine's timeout. So a key that differs in the
 //! same way before and after that time has no write in flight. The key is repaired only while every
-//! replica still has its value from the second look. So a concurrent write is neither lost nor
+//! replica still has its value from the second read. So a concurrent write is neither lost nor
 //! applied twice.
 
 use std::collections::BTreeMap;
@@ -18,7 +21,7 @@ use dynomite_api::contract::{CompareTally, Coverage, Key, KeyVote};
 
 use super::verdict::{Verdict, same, verdict};
 
-/// The most keys that wait for their second look. At this limit the scan pauses.
+/// The most keys that wait for their second read. At this limit the scan pauses.
 const SUSPECTS_MAX: usize = 1024;
 
 const SUSPECT_BYTES_MAX: usize = 256 << 10;
@@ -28,7 +31,7 @@ const DIFFERENT_MAX: usize = 1024;
 
 const DIFFERENT_BYTES_MAX: usize = 256 << 10;
 
-/// The minimum time between the two looks at a key that differs.
+/// The minimum time between the two reads of a key that differs.
 pub const SETTLE: Duration = Duration::from_secs(6);
 
 /// Whether no replica's vote has changed. An expiry that is computed from the remaining time can
@@ -48,7 +51,7 @@ pub fn repairable(now: &[KeyVote], before: &[KeyVote]) -> bool {
     now.len() == before.len() && (0..now.len()).all(|at| same(&now[at], &before[at]) || given(at))
 }
 
-/// A key that differed in the same way at both looks.
+/// A key that differed in the same way at both reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
     pub key: Key,
@@ -57,8 +60,9 @@ pub struct Difference {
     pub losers: Vec<usize>,
 }
 
-/// The state of one comparison: its suspects and its differences. Its memory is bounded, however
-/// many keys differ.
+/// The state of one comparison. *Suspects* are keys that differed at the first read, and
+/// *differences* are those that the second read confirmed. Memory use is bounded, however many keys
+/// differ.
 #[derive(Debug, Default)]
 pub struct Comparison {
     suspects: BTreeMap<Key, Vec<KeyVote>>,
@@ -71,7 +75,7 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    /// Takes in the first look at a key. `now` counts from any fixed moment.
+    /// Records the first read of a key. `now` counts from any fixed moment.
     pub fn first(&mut self, key: Key, votes: Vec<KeyVote>, now: Duration) {
         self.tally.compared += 1;
         match verdict(&votes) {
@@ -103,14 +107,14 @@ impl Comparison {
         self.tally.changing += 1;
     }
 
-    /// Counts keys that get no look, because their names are too long.
+    /// Counts keys that are skipped because their names are too long.
     pub fn count_long_names(&mut self, keys: u64) {
         self.tally.compared += keys;
         self.tally.skipped += keys;
         self.tally.unreadable += keys;
     }
 
-    /// Whether the suspects need their second look before more keys are scanned.
+    /// Whether the suspects must be read again before more keys are scanned.
     pub fn is_full(&self) -> bool {
         self.suspects.len() >= SUSPECTS_MAX || self.suspect_bytes >= SUSPECT_BYTES_MAX
     }
@@ -125,18 +129,18 @@ impl Comparison {
         self.tally.more = true;
     }
 
-    /// When all suspects may have their second look: `settle` after the newest first look. `None`
-    /// without suspects.
+    /// When all suspects may be read again: `settle` after the latest suspect was found. `None` if
+    /// there are no suspects.
     pub fn ripe_at(&self, settle: Duration) -> Option<Duration> {
         (!self.suspects.is_empty()).then(|| self.seen.saturating_add(settle))
     }
 
-    /// Some of the keys that wait for their second look.
+    /// Up to `most` of the keys that wait for their second read.
     pub fn next(&self, most: usize) -> Vec<Key> {
         self.suspects.keys().take(most).cloned().collect()
     }
 
-    /// Takes in the second look at a suspect.
+    /// Records the second read of a suspect.
     pub fn second(&mut self, key: &Key, votes: Vec<KeyVote>) {
         let Some(before) = self.suspects.remove(key) else {
             return;
@@ -145,7 +149,7 @@ impl Comparison {
         let losers = match verdict(&votes) {
             Verdict::Same => return self.count_equal(&votes),
             Verdict::Differ { losers, .. } if unchanged(&votes, &before) => losers,
-            // A write came between the two looks; the next round looks again.
+            // The key was written between the two reads. The next round checks it again.
             _ => return self.count_changing(),
         };
         self.tally.different += 1;
@@ -171,7 +175,7 @@ impl Comparison {
     }
 }
 
-/// The time between the two looks: `least`, or as long as a write can be in flight.
+/// The time between the two reads: as long as a write can be in flight, and at least `least`.
 pub fn settle_time(least: Duration, engine_timeout: Duration) -> Duration {
     least.max(engine_timeout + engine_timeout / 5)
 }
@@ -228,7 +232,7 @@ pub(super) mod tests {
             // The majority lacks the key: it was deleted.
             ("- a -", differ(0, &[1])),
             ("a - a", differ(0, &[1])),
-            // No majority: the first value wins, never absence.
+            // Without a majority, the first replica that has the key wins.
             ("a b c", differ(0, &[1, 2])),
             ("- b c", differ(1, &[0, 2])),
             ("a b", differ(0, &[1])),
@@ -250,7 +254,8 @@ pub(super) mod tests {
             ("a+100000 a+109000 a+100000", differ(0, &[1])),
             ("a a+100000 a", differ(0, &[1])),
             ("a", Verdict::Same),
-            // Stores estimate sizes differently, so only some may give an outline.
+            // Stores estimate sizes differently. So some may find a value too large to digest, and
+            // report only an outline of it.
             ("list: list:a list:a", Verdict::Same),
             ("list: list:a set:a", differ(0, &[2])),
         ] {

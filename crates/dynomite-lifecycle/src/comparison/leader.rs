@@ -1,22 +1,26 @@
 //! Which value wins while a token has a leader.
 //!
-//! The store that has executed a write has the original, and all followers may repeat its effect in
-//! the same wrong way. But a leader that has not written a key got it as a follower, so it has one vote.
+//! If the leader has executed a write to the key, its value is the original and wins, even against
+//! a majority: all followers may have replayed the write in the same wrong way. If the leader has
+//! not written the key, it got the value as a follower, and its vote counts like any other.
 
 use dynomite_api::contract::{Coverage, KeyVote, Leadership};
 
 use super::verdict::{Verdict, has_majority, same, verdict};
 
-/// Whether a difference in the key stems from a write of the present leader; `None` if that is unknown.
+/// Whether a difference in the key stems from a write of the current leader; `None` if that is
+/// unknown.
 pub fn leader_has_written(replicas: &[Leadership]) -> Option<bool> {
     let leader = replicas.iter().find(|it| it.leads)?;
-    // The leader has inherited no difference if the replicas have been equal within its term.
+    // If the replicas were equal at some point in the leader's term, any difference has arisen
+    // since then, under this leader.
     let saw_equal = |it: &Leadership| it.equal_in.is_some() && it.equal_in == leader.term;
     let were_equal = replicas.iter().any(saw_equal);
     leader.has_written.or(were_equal.then_some(true))
 }
 
-/// Like [`verdict`], which it equals if none of these replicas leads.
+/// Like [`verdict`], but gives the leader's vote its extra weight. Without a leader among these
+/// replicas, the result is the same.
 pub fn verdict_with_leader(votes: &[KeyVote], replicas: &[Leadership]) -> Verdict {
     let plain = verdict(votes);
     let mut leaders = (0..replicas.len()).filter(|at| replicas[*at].leads);
@@ -24,7 +28,8 @@ pub fn verdict_with_leader(votes: &[KeyVote], replicas: &[Leadership]) -> Verdic
         return plain;
     };
     let is_damaged = |at: usize| votes[at].detail().coverage == Coverage::Unreadable;
-    // Without a majority, quorum reads keep the value that they have seen, but no key is deleted.
+    // If no value has a majority, the leader's value wins, because quorum reads have returned it.
+    // The exception is a leader without the key: its vote alone does not delete the key.
     let is_contested = !same(&votes[leader], &votes[winner])
         && (has_majority(votes, winner) || votes[leader] == KeyVote::Absent);
     // A follower in an earlier term may still lack writes that the leader has inherited.
@@ -55,7 +60,7 @@ mod tests {
         Term { counter, leader: 1 }
     }
 
-    /// The last replica leads.
+    /// Creates `count` replicas, of which the last is the leader.
     fn replicas(count: usize, has_written: Option<bool>) -> Vec<Leadership> {
         let replica = |at| Leadership {
             term: Some(term(2)),

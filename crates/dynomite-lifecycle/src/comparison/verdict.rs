@@ -2,8 +2,8 @@
 
 use dynomite_api::contract::{Coverage, FieldExpiry, KeyVote, Merge};
 
-/// Two expiry times this close count as equal. When engines pass on relative times, each replica
-/// counts from a different moment.
+/// Expiry times that differ by no more than this count as equal. When engines replicate a relative
+/// TTL, each replica counts it from a different moment.
 const EXPIRY_SLACK_MS: u64 = 5_000;
 
 /// Which value of a key wins.
@@ -19,7 +19,8 @@ pub enum Verdict {
     },
 }
 
-/// The vote of a replica that lacks the key. A store that evicts, or a partial copy, `may_have_lost` it.
+/// The vote of a replica that does not have the key. `may_have_lost` is true if the store evicts
+/// keys or holds only a partial copy; the replica then abstains.
 pub fn vote_without_key(may_have_lost: bool) -> KeyVote {
     if may_have_lost {
         KeyVote::Abstains
@@ -31,9 +32,9 @@ pub fn vote_without_key(may_have_lost: bool) -> KeyVote {
 /// Decides which value wins. The votes are in order of precedence.
 ///
 /// The vote of more than half of the replicas wins, even if it says that the key is absent. Without
-/// a majority, the first value wins. Two replicas cannot tell whether a write or a deletion came
-/// last, and a kept value can be deleted again. A replica that may have lost the key has no vote
-/// and is not changed.
+/// a majority, the first replica that has the key wins. Nothing shows then whether a write or a
+/// deletion came last, and keeping is safer: a kept key can still be deleted. A replica that may
+/// have lost the key has no vote and is not changed.
 pub fn verdict(votes: &[KeyVote]) -> Verdict {
     if votes.contains(&KeyVote::Unknown) || votes.contains(&KeyVote::Changing) {
         return Verdict::Unclear;
@@ -61,11 +62,12 @@ pub fn verdict(votes: &[KeyVote]) -> Verdict {
     }
 }
 
-/// The replica from which the leader of a merge takes the value, or its absence. The leader has the
-/// first vote.
+/// When diverged replicas are merged: the replica whose state of the key (a value, or absence) the
+/// leader adopts. `None` if the leader keeps its own state. `votes[0]` is the leader's vote.
 ///
-/// Without a deciding group the leader keeps its value, because it lacks the fewest writes. It
-/// takes a key that it does not have: a kept value can be deleted again.
+/// A state wins if at least `merge.deciding` replicas share it. Otherwise the leader keeps its
+/// value, because it has missed the fewest writes. If it does not have the key, it adopts another
+/// replica's value, because a kept key can still be deleted.
 pub fn merge_source(votes: &[KeyVote], merge: Merge) -> Option<usize> {
     let own = votes.first().filter(|own| **own != KeyVote::Unknown)?;
     let has_value = |vote: &KeyVote| matches!(vote, KeyVote::Value { .. });
@@ -86,7 +88,8 @@ pub fn has_majority(votes: &[KeyVote], at: usize) -> bool {
     votes.iter().filter(|it| same(it, &votes[at])).count() * 2 > votes.len()
 }
 
-/// Replicas shift all times when their clocks differ. Otherwise each field's time must be equal.
+/// Whether the expiry times of a hash's fields count as equal. Clock skew shifts all of a replica's
+/// times, so a small shift is tolerated. Without a shift, each field's time must be equal.
 fn same_field_expiry(left: Option<FieldExpiry>, right: Option<FieldExpiry>) -> bool {
     let is_shifted = left.zip(right).is_some_and(|(left, right)| {
         let shift = left

@@ -1,4 +1,4 @@
-//! Whether the operator or a person wants the node out of service.
+//! Whether the operator or an administrator wants the node out of service.
 
 use dynomite_api::contract::HoldStore;
 
@@ -7,7 +7,8 @@ use crate::effect::Why;
 use crate::reason;
 use crate::record::Stopped;
 
-/// The operator's hold and the REST stops, combined.
+/// A request to stay out of service. It combines the operator's hold with the REST calls that stop
+/// a process.
 pub(crate) struct HoldRequest {
     pub why: Why,
     pub engine_runs: bool,
@@ -55,7 +56,8 @@ impl Context {
         self.hold_request().map(|request| request.why)
     }
 
-    /// Whether the node is held while its replicas take writes. It cannot stay in sync then.
+    /// Whether the node is held out of service while its replicas accept writes. It then falls out
+    /// of sync.
     pub(crate) fn is_held_alone(&self) -> bool {
         self.hold_request().is_some_and(|it| !it.ring) && self.desired.has_replicas()
     }

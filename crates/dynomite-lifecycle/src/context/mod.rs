@@ -1,4 +1,5 @@
-//! The lowest parts, which every higher part may use, and the facts that span several of them.
+//! The context bundles the lowest-level components, which all higher ones may use. It also answers
+//! queries that span several of them.
 
 mod hold_request;
 
@@ -15,10 +16,11 @@ use crate::process::{Observed, Process};
 use crate::recorder::Recorder;
 use crate::volume::DataVolume;
 
-/// The context has no state besides its parts, and does not know the node's `State`.
+/// The lowest-level components, as one argument. The context has no state of its own, and does not
+/// know the node's `State`.
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
-    /// The time of the current event. A query between events brings its own time.
+    /// The time of the current event. Queries between events pass the time as an argument.
     pub now: Timestamp,
     pub desired: Desired,
     pub record: Recorder,
@@ -31,28 +33,28 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Gives a command, unless another command is in flight.
+    /// Issues a command, unless another command is in flight.
     pub(crate) fn command(&mut self, command: Command) {
         self.outbox.command(self.now, command);
     }
 
-    /// Logs a step of the node.
+    /// Logs normal progress of the node.
     pub(crate) fn inform(&mut self, reason: &'static str, message: String) {
         self.outbox.note(false, reason, message);
     }
 
-    /// Logs something that a person should look at.
+    /// Logs a warning for administrators.
     pub(crate) fn warn(&mut self, reason: &'static str, message: String) {
         self.outbox.note(true, reason, message);
     }
 
-    /// Ends and returns the command in flight, if `id` names it.
+    /// Completes and returns the command in flight, if its ID is `id`.
     pub(crate) fn finish_command(&mut self, id: CommandId) -> Option<Command> {
         let command = self.outbox.finish(id)?;
         match command.addressee() {
             Addressee::Store => self.store.outdate(),
             Addressee::Engine => self.engine.outdate(),
-            // The engine's last report may speak of a connection that has ended since.
+            // The engine's last report may describe a store connection that has closed since.
             Addressee::Files if command == Command::Expose => self.engine.outdate(),
             Addressee::Files | Addressee::Donor | Addressee::Tunnel => {}
         }
@@ -67,7 +69,8 @@ impl Context {
         }
     }
 
-    /// Whether the engine has lost track of its store. It has no log then, until it has been on standby.
+    /// Whether the engine has lost track of which log entries its store has applied. The engine
+    /// then has no log position until it has been put on standby.
     pub(crate) fn has_engine_lost_store(&self) -> bool {
         let order = self.engine.fresh().and_then(|it| it.facts.order.as_ref());
         order.is_some_and(|order| {
@@ -76,7 +79,7 @@ impl Context {
         })
     }
 
-    /// Stops a process. Returns whether it has ended.
+    /// Stops a process. Returns whether it has exited.
     pub(crate) fn stop(&mut self, name: ProcessName, grace: Duration) -> bool {
         let process = match name {
             ProcessName::Store => &mut self.store_process,
@@ -98,7 +101,7 @@ impl Context {
         self.engine_state() == Some(EngineState::Standby) || !self.engine_process.is_up()
     }
 
-    /// Whether this node's engine tracks the numbers of the writes it receives.
+    /// Whether this node's engine tracks the sequence numbers of the writes that it receives.
     pub(crate) fn numbers_writes(&self) -> bool {
         let engine = self.engine.last();
         engine.is_some_and(|info| info.facts.received.is_some())
@@ -118,7 +121,8 @@ impl Context {
         self.engine.last()?.facts.order.as_ref()
     }
 
-    /// The position in the store's files, as far as this node's saved votes bear it out.
+    /// The log position that the store's files record, if this node's saved election state confirms
+    /// it.
     pub(crate) fn applied_position(&self) -> StoredPosition {
         if !self.desired.get().is_some_and(NodeDesired::keeps_position) {
             return StoredPosition::Absent;
@@ -129,7 +133,8 @@ impl Context {
         ) {
             (Some(StoredPosition::Absent), _) => StoredPosition::Absent,
             (Some(StoredPosition::Found(found)), Some(_)) => {
-                // Only a durable ring keeps its applied position right in every role of the store.
+                // Only a ring with `durability: Disk` keeps the recorded position correct in every
+                // role of the store.
                 let is_kept = match found.claim {
                     Some(_) => self.desired.recovers_from_disk(),
                     None => self.record.resumable,
@@ -153,7 +158,8 @@ impl Context {
         self.home_facts().is_some_and(HomeFacts::follows)
     }
 
-    /// Whether the engine has yet to say where the home is. That decides how the node may get its data.
+    /// Whether the engine has not yet reported which datacenter is the home. That decides how the
+    /// node may get its data.
     pub(crate) fn awaits_home_facts(&self) -> bool {
         self.desired.get().is_some_and(|it| it.log.home.is_some()) && self.home_facts().is_none()
     }

@@ -1,5 +1,5 @@
-//! Whether a node accepts a desired document: compare-and-set, for the right pod and cluster, never
-//! backwards.
+//! Whether a node accepts a desired document. The update is a compare-and-set on the generation.
+//! The document must be for this pod and cluster, and must not be older than the current document.
 
 use std::cmp::Ordering;
 
@@ -37,14 +37,15 @@ pub enum DesiredRefusal {
     },
 }
 
-/// Whether the pod `pod_uid`, which holds the document `held`, accepts the document `given`.
+/// Whether the pod `pod_uid`, whose current document is `held`, accepts the new document `given`.
 ///
-/// A cluster that was recreated under its old name takes over the running pods. Only the later
-/// incarnation can: an operator that still sees the earlier cluster cannot take the pods back.
+/// A `DynomiteCluster` that was recreated under its old name takes over the running pods. This
+/// works in one direction only: an operator that still sees the deleted resource cannot take the
+/// pods back.
 ///
-/// A document that an earlier pod left on the volume counts as `held`, and generations continue
-/// from it. Any cluster except an earlier incarnation may replace that document's cluster, because
-/// a new ring adopts the volumes it is given.
+/// A document that a previous pod left on the volume counts as `held`, and generations continue
+/// from it. Any cluster may replace such a document, because a new ring adopts the volumes that it
+/// is given. The only exception is a predecessor of that document's cluster with the same name.
 pub fn accept(
     pod_uid: &str,
     held: Option<&NodeDesired>,
@@ -91,8 +92,8 @@ pub fn accept(
     follows(expected, given)
 }
 
-/// Compares the creation time of `given` with that of `held`, if both name the same cluster. A
-/// document without that time comes from an older operator and counts as the earliest.
+/// Compares the creation times of two clusters, `given` against `held`, if both have the same name.
+/// A document without that time comes from an older operator and counts as the earliest.
 fn order(held: &ClusterRef, given: &ClusterRef) -> Option<Ordering> {
     let name = |of: &ClusterRef| (of.namespace.clone(), of.name.clone());
     let known = held.created.is_some() || given.created.is_some();
@@ -109,7 +110,7 @@ fn follows(expected: u64, given: &NodeDesired) -> Result<(), DesiredRefusal> {
     })
 }
 
-/// A node keeps its place in the ring as long as its cluster lives.
+/// A node's token, rack and datacenter never change while its cluster exists.
 fn same_identity(held: &NodeDesired, given: &NodeDesired) -> Result<(), DesiredRefusal> {
     let (was, is) = (&held.node, &given.node);
     let parts = [

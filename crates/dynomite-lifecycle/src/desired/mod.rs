@@ -22,7 +22,7 @@ impl Desired {
         Self { pod_uid, document }
     }
 
-    /// Returns the previous document.
+    /// Replaces the document, and returns the previous document.
     pub(crate) fn replace(&mut self, document: Box<NodeDesired>) -> Option<Box<NodeDesired>> {
         self.document.replace(document)
     }
@@ -45,7 +45,8 @@ impl Desired {
             .is_some_and(|it| it.log.is_durable && it.keeps_position())
     }
 
-    /// Whether the ring has no leaders, so that no resumption can begin or end.
+    /// Whether the ring is classical (leaderless). It then has no log from which a node could
+    /// resume.
     pub(crate) fn is_classical(&self) -> bool {
         self.get().is_some_and(|it| it.order.is_classical())
     }
@@ -78,7 +79,7 @@ impl Desired {
         self.donors().iter().any(|donor| donor.remote.is_some())
     }
 
-    /// The donor that follows `tried` earlier donors. After the last donor, a new round begins.
+    /// The donor to try after `tried` attempts, in round-robin order.
     pub(crate) fn donor_in_turn(&self, tried: u32) -> Option<&Donor> {
         self.donors().get((tried % self.donors_in_round()) as usize)
     }
@@ -88,15 +89,15 @@ impl Desired {
         u32::try_from(self.donors().len()).map_or(u32::MAX, |count| count.max(1))
     }
 
-    /// The operator's `Distrust`, if it names this proof.
+    /// The operator's order to stop trusting this proof, if there is one.
     pub(crate) fn distrust(&self, proof: &ProofRecord) -> Option<Distrust> {
         let distrust = self.get()?.distrust.as_ref()?;
         let meant = distrust.pod_uid == self.pod_uid && distrust.proof_since == proof.since;
         meant.then(|| distrust.clone())
     }
 
-    /// The order to load, if the node may follow it now: the ring is held or has never served, so
-    /// no client writes.
+    /// The operator's order to load a backup, if the node may carry it out now. The ring must be
+    /// held out of service or never have served, so that no client writes.
     pub(crate) fn load_order(&self) -> Option<&RestoreOrder> {
         let desired = self.get()?;
         let order = desired.restore.as_ref()?;

@@ -1,8 +1,8 @@
-//! An engine that is silent while it computes, or waits for a processor.
+//! An engine that does not respond because it is computing, or waiting for CPU.
 //!
-//! A large request keeps the engines of all replicas busy, so it must not cost their readiness.
-//! A restart gives a starved engine no processor, and costs a warm-up. So an endless loop is
-//! recognised by the processor time that it uses, and not by the clock.
+//! A large request keeps the engines of all replicas busy, so it must not make them all unready.
+//! Restarting a CPU-starved engine gives it no more CPU, and costs a warm-up. So an endless loop is
+//! recognised by the CPU time that it uses, not by the elapsed time.
 
 use std::time::Duration;
 
@@ -11,22 +11,24 @@ use jiff::Timestamp;
 use crate::event::{EngineObservation, PingAnswer};
 use crate::time::elapsed;
 
-/// How long a busy engine stays ready without an answer. After that, other nodes serve better.
+/// How long a busy engine stays ready without responding. After that, clients are better off at
+/// other nodes.
 const READY_LIMIT: Duration = Duration::from_secs(10);
-/// An engine that has used this much processor time without an answer hangs.
+/// An engine that has used this much CPU time without responding counts as hung.
 const PROCESSOR_LIMIT: Duration = Duration::from_secs(10);
 
 /// The engine's work since its last timely answer.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BusyEngine {
-    /// Whether the last check found the engine at work.
+    /// Whether the last check found the engine computing or waiting for CPU.
     works: bool,
     silent_since: Option<Timestamp>,
     processor_time: Duration,
 }
 
 impl BusyEngine {
-    /// `used` is the engine's processor time during the check, if the engine has worked.
+    /// Records a health check. `used` is the engine's CPU time during the check, if the engine was
+    /// busy.
     pub(crate) fn observe(
         &mut self,
         now: Timestamp,
@@ -55,7 +57,7 @@ impl BusyEngine {
                 .is_some_and(|since| elapsed(now, since) < READY_LIMIT)
     }
 
-    /// Whether the engine has had too little processor time to count as hung.
+    /// Whether the engine is busy, but has used too little CPU time to count as hung.
     pub(super) fn needs_time(&self) -> bool {
         self.works && self.processor_time < PROCESSOR_LIMIT
     }

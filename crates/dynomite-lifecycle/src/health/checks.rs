@@ -12,11 +12,12 @@ use crate::state::State;
 
 /// How soon store and engine should be checked again.
 pub(crate) fn check_interval(cx: &Context, state: &State, prover: &Prover) -> Duration {
-    /// While each check can advance the state.
+    /// The interval while each check can advance the state.
     const BUSY: Duration = Duration::from_millis(50);
-    /// While the node waits for something outside the pod.
+    /// The interval while the node waits for something outside the pod.
     const IDLE: Duration = Duration::from_millis(200);
-    /// While the engine holds writes, and clients wait for them.
+    /// The interval while the engine buffers writes at the end of a copy, and clients wait for
+    /// them.
     const CUT: Duration = Duration::from_millis(10);
     match state {
         State::WarmUp(attempt) if attempt.is_cutting() => CUT,
@@ -30,7 +31,8 @@ pub(crate) fn check_interval(cx: &Context, state: &State, prover: &Prover) -> Du
 }
 
 pub(crate) fn observe_store(cx: &mut Context, mut store: StoreInfo) {
-    // The version vector and the overlays of local writes are no data.
+    // The engine's own keys (the version vector and the overlays of local writes) do not count as
+    // data.
     let has_home = cx.desired.get().is_some_and(|it| it.log.home.is_some());
     store.empty |= has_home && store.facts.keys == 0;
     let settled = cx.outbox.is_settled(Addressee::Store);
@@ -47,7 +49,8 @@ pub(crate) fn observe_engine(
     let settled = cx.outbox.is_settled(Addressee::Engine);
     match refuse_open_engine(cx.desired.get(), observation) {
         EngineObservation::Facts(info) => match info.ping.clone() {
-            // The engine passes `PING` on to the store.
+            // The engine forwards `PING` to the store. So while the store runs a slow request, a
+            // failed `PING` is not the engine's fault.
             _ if slow_request.is_running() => cx.engine.saw(cx.now, *info, settled),
             PingAnswer::Slow if !is_excused => cx.engine.saw_slow_port(cx.now, *info, settled),
             PingAnswer::Refused { why } => {

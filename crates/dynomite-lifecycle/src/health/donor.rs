@@ -73,13 +73,15 @@ impl View<'_> {
             return Err(CopyRefusal::MissedWrites);
         }
         let order = cx.order_facts();
-        // A store that has lost its engine's feed refuses replicas, and the peer would wait for its stall limit.
+        // A store that has lost the replication feed from its engine refuses replicas. The peer
+        // would notice that only when its copy times out.
         let is_cut_off = cx.store.last().is_some_and(|it| it.is_fed)
             && order.is_some_and(|it| it.position.is_none());
         if order.is_some_and(|it| it.needs_copy && (it.home.is_some() || is_cut_off)) {
             return Err(CopyRefusal::NeedsCopy);
         }
-        // A fresh copy learns only from the home that it is too old. Such copies could copy each other for ever.
+        // A node learns only from the home datacenter that its fresh copy is too old. Without this
+        // check, nodes with such stale copies could copy each other for ever.
         if cx.follows_home() && order.is_some_and(|it| !it.majority && !it.refuses_quorum) {
             return Err(CopyRefusal::BehindHome);
         }
@@ -99,7 +101,8 @@ impl View<'_> {
         if cx.home_facts().is_none() || cx.follows_home() {
             return Err(CopyRefusal::NotHome);
         }
-        // Otherwise its last entries may never commit, and the copy could not follow the log.
+        // Without a majority, this node's last entries may never commit. A copy that contains them
+        // could not follow the log.
         let has_majority = cx.order_facts().is_some_and(|it| it.majority);
         (has_majority || has_handed_over(cx))
             .then_some(())
@@ -107,7 +110,8 @@ impl View<'_> {
     }
 }
 
-/// Whether the home has committed its last entry. It reports no majority then, but its heir may need a copy.
+/// Whether the home datacenter is handing over, and has committed its last entry. It then reports
+/// no majority, but the new home may need a copy.
 fn has_handed_over(cx: &Context) -> bool {
     let position = cx.order_facts().and_then(|it| it.position);
     cx.home_facts()

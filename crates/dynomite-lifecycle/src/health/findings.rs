@@ -1,5 +1,5 @@
-//! Findings: the node's current problems, such as a volume that fills up, and the remedies that it
-//! has tried.
+//! Findings: the node's current problems, such as a volume that fills up, and the automatic fixes
+//! that it has tried.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,12 +18,13 @@ use crate::reason;
 use crate::time::elapsed;
 use crate::warm_up::WarmUp;
 
-/// How long peers may be disconnected before that is a finding. Peers restart too.
+/// How long peers may be disconnected before that is a finding. This allows for a normal restart of
+/// a peer.
 const PEERS_AWAY: Duration = Duration::from_secs(30);
-/// How long a resolved finding keeps its count of remedies, in case it comes back.
+/// How long a resolved finding keeps its count of attempted fixes, in case it comes back.
 const REMEMBERED_FOR: Duration = Duration::from_hours(1);
 
-/// For how long a refused write is a finding.
+/// How long the finding stays after the store has refused a write.
 const REFUSAL_TOLD: Duration = Duration::from_mins(1);
 
 /// A problem that is observed right now.
@@ -97,7 +98,7 @@ impl Findings {
         self.list(now).iter().any(|it| stuck.contains(&&*it.reason))
     }
 
-    /// Updates the findings, and tries the remedies that are due.
+    /// Updates the findings, and tries the automatic fixes that are due.
     pub(crate) fn update(
         &mut self,
         cx: &mut Context,
@@ -136,10 +137,12 @@ impl Findings {
         self.looked_at = cx.now;
     }
 
-    /// Call this before the observation replaces the last one.
+    /// Notes whether the store has refused more writes. Call this before `store` replaces the last
+    /// observation.
     pub(crate) fn track_refusals(&mut self, cx: &Context, store: &StoreInfo) {
         let has_more = |last: &StoreInfo| last.refused_writes < store.refused_writes;
-        // The store also counts an `OOM` that a script has made up.
+        // The store's counter also includes `OOM` errors that a script returns itself. Without a
+        // memory limit, only those can occur.
         if cx.store.last().is_some_and(has_more) && store.facts.max_memory_bytes > 0 {
             self.refused_at = Some(cx.now);
         }

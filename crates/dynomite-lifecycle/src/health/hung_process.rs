@@ -1,9 +1,9 @@
 //! A watchdog with exponential backoff, for a store or engine that runs but does not answer.
 //!
-//! A hung process is restarted only when that loses nothing: a replica has agreed to a copy, or
-//! there is no data. Stalled shared storage hangs all replicas at once, and then each of
-//! them may be the last copy. The pauses between restarts double, and after the last restart a
-//! person has to look.
+//! A hung process is restarted only when that loses nothing: a replica has agreed to be copied, or
+//! there is no data. Stalled shared storage hangs all replicas at once, and then any of them may be
+//! the last copy. The backoff between restarts doubles, and after the last restart an administrator
+//! has to investigate.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::event::ProcessName;
 use crate::reason;
 use crate::time::after;
 
-/// How long a process may be silent before it counts as hung.
+/// How long a process may be unresponsive before it counts as hung.
 const HANG: Duration = Duration::from_secs(10);
 /// The wait before the first restart of a hung process. It doubles each time.
 const RESTART_FIRST: Duration = Duration::from_mins(1);
@@ -37,7 +37,7 @@ pub(super) fn restart_is_due(now: Timestamp, hung_since: Timestamp, restarts: u3
 }
 
 impl Restart {
-    /// Returns false while the restart waits for a donor.
+    /// Restarts the process. Returns false while the restart still waits for a donor.
     pub(super) fn attempt(
         self,
         cx: &mut Context,
@@ -79,7 +79,7 @@ impl View<'_> {
         symptoms
     }
 
-    /// The symptom of a hung process, with the restart that is safe.
+    /// The symptom for a hung process. It includes a restart, if a restart can be made safe.
     fn hung_process(
         &self,
         process: ProcessName,

@@ -33,7 +33,8 @@ pub(crate) use slow_request::SlowRequest;
 pub(crate) use volume::restart_failed_store;
 pub(crate) use wait_log::WaitLog;
 
-/// A read-only view of the parts. Judging the node's health changes nothing.
+/// A read-only view of the lifecycle's components, because judging the node's health changes
+/// nothing.
 pub(crate) struct View<'a> {
     pub cx: &'a Context,
     pub state: &'a State,

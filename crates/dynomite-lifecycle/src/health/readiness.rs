@@ -5,29 +5,31 @@
 //!
 //! 1. Its state is `Open`. So its proof is on disk, it is neither held nor shutting down, and a
 //!    `PING` has passed through its engine. See `proof/opening.rs`.
-//! 2. It is not leaving to warm up again. A node that the operator distrusts stays ready until a donor
-//!    agrees to a copy. See `warm_up/renewal.rs`. But with replicas, an engine that ends or changes
-//!    its state by itself ends the proof at once.
+//! 2. It is not leaving service to warm up again. A node whose data the operator distrusts stays
+//!    ready until a donor agrees to a copy. See `warm_up/renewal.rs`. But if the node has replicas,
+//!    its proof ends at once when the engine exits or changes its state by itself.
 //! 3. Store and engine run, and pass `Observed::health`: reachable at the last check, fewer than
-//!    `failure_threshold` timeouts in a row, and seen recently. A store that works on a slow request
-//!    passes, unless that request has proved endless and cannot be killed. An engine that cannot do
-//!    the access control or the ring map that the ring needs counts as unreachable. A busy engine
-//!    passes for a while: see `busy_engine.rs`.
+//!    `failure_threshold` timeouts in a row, and seen recently. A store that runs a slow request
+//!    passes, unless that request has proved endless and cannot be killed. An engine that does not
+//!    support the access control or the ring map that the ring needs counts as unreachable. A busy
+//!    engine passes for a while: see `busy_engine.rs`.
 //! 4. The engine was last seen NORMAL.
 //! 5. The store is not loading, and reports no error other than `OOM`, `MISCONF` or an earlier `LOADING`.
 //! 6. The desired document says `serve`.
 //! 7. The engine has started with the ring's hash tag. While the desired settings cannot be
 //!    rendered, this is not checked.
-//! 8. The record on disk marks this pod's bootstrap grant as used, even if the pod never got one.
-//!    Otherwise a late grant could let it serve a store that has lost its data.
-//! 9. It has not been *left out* for [`LEFT_OUT_LIMIT`]. That is when the other replicas send it
-//!    nothing, or when it fails its clients' requests for lack of a majority or of a token, while other nodes serve them.
+//! 8. The record on disk marks this pod's bootstrap grant (the permission to start empty) as used,
+//!    even if the pod never got that grant. Otherwise a late grant could let the node serve a store
+//!    that has lost its data.
+//! 9. It has not been *left out* for [`LEFT_OUT_LIMIT`]. A node is left out when the other replicas
+//!    send it no writes. It is also left out when it fails requests that other nodes can serve,
+//!    because it cannot reach a majority or some token.
 //! 10. If the node was ready before, a probe has seen it not ready since, or [`UNSEEN_LIMIT`] has
 //!     passed. For example, a store restarts and warms up between two probes. Within that limit,
 //!     the node still fails the second probe.
 //!
-//! A leader or a majority is no condition. Otherwise a partition could empty the Service, although
-//! every node can still answer reads at `DC_ONE`.
+//! Readiness requires neither a leader nor a majority. Otherwise a partition could empty the
+//! Service, although every node can still answer reads at `DC_ONE`.
 
 use std::time::Duration;
 
@@ -43,10 +45,10 @@ use crate::reason;
 use crate::state::State;
 use crate::time::elapsed;
 
-/// After this long without a probe, the node stops waiting for one.
+/// How long the node waits for a probe to see it not ready, before it becomes ready again anyway.
 const UNSEEN_LIMIT: Duration = Duration::from_secs(5);
-/// How long a node must be left out before it leaves the endpoints. After a partition, connections
-/// come back one by one.
+/// How long a node must be left out before it leaves the endpoints. The delay is needed because
+/// connections recover one by one after a partition.
 const LEFT_OUT_LIMIT: Duration = Duration::from_secs(2);
 
 /// Whether the node is ready, and whether a probe has seen its last "not ready".
@@ -56,9 +58,9 @@ const LEFT_OUT_LIMIT: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Readiness {
     ready: bool,
-    /// Since when a "not ready" waits to be seen.
+    /// Since when the node has been waiting for a probe to see it not ready.
     unseen_since: Option<Timestamp>,
-    /// Since when the other replicas have gone on without this node.
+    /// Since when the other replicas have been serving without this node.
     left_out_since: Option<Timestamp>,
 }
 
@@ -99,14 +101,16 @@ impl Readiness {
 }
 
 impl View<'_> {
-    /// Checks the conditions at the top of this file. `Err` names a condition that fails.
+    /// Checks the conditions at the top of this file. `Err` describes the first condition that
+    /// fails.
     pub(crate) fn check_ready(&self, now: Timestamp) -> Result<(), Why> {
         let cx = self.cx;
         if let State::Held(_) = self.state {
             let release_hold = || (reason::OPENING, "the hold is being released".to_owned());
             return Err(cx.hold_why().unwrap_or_else(release_hold));
         }
-        // The engine of such a node answers no reads on purpose, so skip its health check.
+        // A node that is leaving to warm up again has an engine that refuses reads on purpose. So
+        // skip the health check, and report the real reason.
         if self.state.is_open()
             && self.renewal.is_leaving()
             && let Some(why) = self.renewal.why(self.search)
@@ -139,7 +143,8 @@ impl View<'_> {
         Ok(())
     }
 
-    /// Conditions 1 and 3 to 5. A node that is held in sync passes too, because it may be copied.
+    /// Checks conditions 1 and 3 to 5. A node that is held out of service but still in sync passes
+    /// too, because it may act as a donor.
     pub(super) fn check_healthy(&self, now: Timestamp) -> Result<(), Why> {
         let cx = self.cx;
         if !self.state.is_open() && !self.state.is_held_in_sync() {
@@ -166,8 +171,8 @@ impl View<'_> {
         if store.is_some_and(|info| info.facts.loading) {
             return Err((reason::STORE_LOADING, "the store is loading".to_owned()));
         }
-        // A store that cannot save can still be read and copied. If another replica takes writes,
-        // `Renewal` hands the clients over to it.
+        // A store that cannot save can still be read and copied. If another replica accepts writes,
+        // `Renewal` moves the clients to that replica.
         if let Some(store) = store.filter(|store| complains(store) && !only_reads(store)) {
             let complaint = store.facts.complaint.clone().unwrap_or_default();
             return Err((reason::STORE_COMPLAINS, complaint));
@@ -176,8 +181,8 @@ impl View<'_> {
     }
 }
 
-/// Why other nodes would serve this node's clients better. Both causes need evidence that other
-/// replicas serve, so a trouble that all nodes share takes no node out.
+/// Why other nodes would serve this node's clients better. Each cause needs evidence that other
+/// replicas serve, so a problem that affects all nodes makes no node unready.
 fn why_left_out(cx: &Context) -> Option<&'static str> {
     let facts = cx.engine.last()?.facts.order.as_ref()?;
     let desired = cx.desired.get()?;

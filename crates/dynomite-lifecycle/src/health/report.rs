@@ -1,4 +1,4 @@
-//! The machine's part of the node report: the phase and its reason.
+//! The state machine's part of the node report: the phase and its reason.
 
 use dynomite_api::contract::{
     Awaiting, EngineFacts, Finding, Grant, NodePhase, ProcessFacts, Proof, ProofKind, Remedy,
@@ -15,8 +15,7 @@ use crate::reason;
 use crate::rescale::Rescale;
 use crate::state::State;
 
-/// The parts of a [`NodeReport`](dynomite_api::contract::NodeReport) that the
-/// machine knows.
+/// The parts of a [`NodeReport`](dynomite_api::contract::NodeReport) that the state machine knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outline {
     pub phase: NodePhase,
@@ -34,8 +33,8 @@ pub struct Outline {
     pub engine: Option<EngineFacts>,
     pub store_process: ProcessFacts,
     pub engine_process: ProcessFacts,
-    /// The progress of a load. It is reported even when the order says only to stage, because that
-    /// order does not undo a load.
+    /// The progress of loading a backup. It is reported even if the operator's current order is
+    /// only to stage the backup, because such an order does not undo a load.
     pub restore: Option<dynomite_api::contract::RestoreReport>,
     pub findings: Vec<Finding>,
     pub remedies: Vec<Remedy>,
@@ -110,7 +109,8 @@ impl View<'_> {
             Err(why) if why.0 == reason::AWAITING_SERVE => {
                 (NodePhase::Held, why, Some(Awaiting::Serve))
             }
-            // Its data stays proven, and its open connections are served as well as they can be.
+            // The node's data stays proven, and it keeps serving its open connections as best it
+            // can.
             Err(why) if why.0 == reason::LEFT_OUT => (NodePhase::Serving, why, None),
             Err(why) if why.0 == reason::RECORDING => (NodePhase::Starting, why, None),
             Err(why) if why.0 == reason::WRITES_MISSED => (NodePhase::WarmingUp, why, None),
@@ -146,7 +146,7 @@ impl View<'_> {
                 return process.why_down();
             }
         }
-        // The engine is on standby meanwhile, so its refusal of `PING` is no fault.
+        // The engine is on standby while it continues its log, so it is expected to refuse `PING`.
         let hangs = cx.engine.is_slow(&cx.desired.health());
         if opening.is_continuation() && cx.desired.recovers_from_disk() && !hangs {
             let message = "the engine goes on from the store's files. A former leader first waits for \
@@ -258,7 +258,7 @@ impl View<'_> {
         (NodePhase::Starting, why, Some(Awaiting::DonorOrGrant))
     }
 
-    /// A hint where the node's data may still be, for the case that no donor is available.
+    /// A hint about where the node's data may still be found, in case no donor is available.
     fn set_aside_hint(&self) -> &'static str {
         if self.cx.record.set_aside {
             "; the files that the store could not load are kept in set-aside on the data volume, \
@@ -286,8 +286,8 @@ impl View<'_> {
     }
 }
 
-/// Advice for a person when the node finds no donor. It offers no loss, because only the operator
-/// sees all replicas, and knows whether waiting helps.
+/// Advice for an administrator when the node finds no donor. It never suggests accepting data loss,
+/// because only the operator sees all replicas, and knows whether waiting helps.
 fn remedy(no_donors: bool) -> &'static str {
     if no_donors {
         "; no node of the same token can be copied: bring one back"

@@ -1,8 +1,8 @@
-//! When a lack of processor time or memory is a finding.
+//! When a shortage of CPU or memory becomes a finding.
 //!
-//! Every process on a busy machine waits for a processor now and then. So a node that is ready
-//! reports only a severe shortage that lasts. The messages hold no figures, because each new figure
-//! would be a write of the status.
+//! Every process on a busy machine waits for CPU now and then. So a ready node reports only a
+//! severe and lasting shortage. The messages contain no measurements, because each changed number
+//! would cause a status update.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,11 +17,12 @@ use crate::process::with_memory_advice;
 use crate::reason;
 use crate::time::elapsed;
 
-/// How long a shortage must last at a node that is not ready.
+/// How long a shortage must last before a node that is not ready reports it.
 const LASTS_UNREADY: Duration = Duration::from_secs(10);
-/// How long a shortage must last at a node that is ready.
+/// How long a shortage must last before a ready node reports it.
 const LASTS_READY: Duration = Duration::from_secs(30);
-/// A shortage is over after this long without a report. The reports of a starved pod have gaps.
+/// A shortage is over after this long without a report. This allows for the gaps between the
+/// reports of a CPU-starved pod.
 const OVER_AFTER: Duration = Duration::from_secs(15);
 
 /// The first and the last report of a shortage.
@@ -55,7 +56,7 @@ impl Shortages {
 }
 
 impl View<'_> {
-    /// At most one symptom for the processor, and one for memory.
+    /// At most one symptom for CPU, and one for memory.
     pub(super) fn shortage_symptoms(&self) -> Vec<Symptom> {
         let mut symptoms = Vec::new();
         for (&(shortage, container), period) in &self.shortages.periods {

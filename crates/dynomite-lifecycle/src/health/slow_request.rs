@@ -1,11 +1,12 @@
 //! A store that works on a slow request is healthy, unless the request is an endless script.
 //!
-//! All replicas may repeat a slow request at the same time. If that cost them their readiness, one
+//! All replicas may run the same slow request at the same time. If that made them unready, a single
 //! request would empty the Service.
 //!
 //! A script counts as endless when the store has answered `BUSY` for [`ENDLESS_SCRIPT`]. The store
-//! can kill the script only if it has not written. Otherwise only a restart ends the script.
-//! A store that cannot kill scripts never says `BUSY`, so any request of that length counts.
+//! can kill the script only if the script has not written. Otherwise only a restart ends the
+//! script. A store that cannot kill scripts never answers `BUSY`, so there any request that runs
+//! this long counts as endless.
 
 use std::time::Duration;
 
@@ -32,9 +33,9 @@ const LIMIT_SECONDS: u64 = ENDLESS_SCRIPT.as_secs();
 /// The request that occupies the store.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SlowRequest {
-    /// Whether the last check found the store at work.
+    /// Whether the last check found the store running a request.
     is_running: bool,
-    /// The first `BUSY` after the store's last ordinary answer.
+    /// The time of the first `BUSY` since the store's last normal answer.
     busy_since: Option<Timestamp>,
     is_unkillable: bool,
 }
@@ -58,7 +59,7 @@ impl SlowRequest {
         }
     }
 
-    /// After any other failure than `UNKILLABLE`, the next check commands the kill again.
+    /// Handles a failed kill. Unless the error is `UNKILLABLE`, the next check retries the kill.
     pub(crate) fn kill_failed(&mut self, why: &str) {
         self.is_unkillable = self.busy_since.is_some() && why.starts_with("UNKILLABLE");
     }
@@ -73,7 +74,7 @@ impl SlowRequest {
             return cx.store.saw_unreachable(why.to_owned());
         }
         if state.loads_copy() {
-            // A copy has its own limits for a silent store.
+            // A copy has its own timeouts for an unresponsive store.
             cx.store.was_slow();
         } else {
             cx.store.saw_working(cx.now);

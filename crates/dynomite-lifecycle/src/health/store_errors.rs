@@ -13,7 +13,8 @@ const LOADING_LONG: Duration = Duration::from_mins(10);
 const MORE_MEMORY: &str =
     "give it more memory, let keys expire, or set maxmemory-policy to evict keys";
 
-/// A store refuses large writes before its memory is full. `None` if the limit has been lifted since.
+/// The symptom for recently refused writes: a store refuses large writes before its memory is
+/// completely full. `None` if the memory limit has since been removed.
 pub(super) fn refusal(facts: &StoreFacts) -> Option<Symptom> {
     let used = facts.used_memory_bytes.saturating_mul(100);
     let used = used.checked_div(facts.max_memory_bytes)?;

@@ -12,10 +12,12 @@ use crate::event::ProcessName;
 use crate::reason;
 use crate::volume::mebibytes;
 
-/// A single failed write is retried before it is a finding.
+/// How long writes must fail before that is a finding. This leaves time to retry a single failed
+/// write.
 const FAILS_FOR: Duration = Duration::from_secs(2);
 
-/// Nothing else lets such a store write again once its volume works.
+/// Restarts a store that refuses all writes after a disk error. Only a restart lets it write again
+/// once its volume works.
 pub(crate) fn restart_failed_store(cx: &mut Context) {
     if cx.store_process.is_up() && cx.store.fresh().is_some_and(|it| it.needs_restart) {
         let message =
@@ -28,7 +30,8 @@ pub(crate) fn restart_failed_store(cx: &mut Context) {
 
 impl View<'_> {
     pub(super) fn volume_symptoms(&self) -> Vec<Symptom> {
-        // A memory-only node measures the disk of its machine, and its store writes nothing there.
+        // A node without persistence would measure its machine's disk, to which its store writes
+        // nothing.
         let desired = self.cx.desired.get();
         if desired.is_none_or(|it| it.store.persistence == Persistence::None) {
             return Vec::new();

@@ -1,4 +1,5 @@
-//! The log lines of a node that waits for the operator. Without the operator, no status shows the wait.
+//! Logs that a node is waiting for the operator. While the operator is down, no status shows that
+//! wait.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use crate::effect::Why;
 use crate::state::State;
 use crate::time::after;
 
-/// An operator that runs answers sooner.
+/// The wait before the first log line. A running operator responds sooner than this.
 const FIRST_AFTER: Duration = Duration::from_secs(5);
 const REPEAT_AFTER: Duration = Duration::from_mins(1);
 

@@ -1,4 +1,5 @@
-//! Which part gets an event. Each handler returns the change of state that the part asks for.
+//! Routes each event to the component that handles it. Each handler returns the state change that
+//! the component asks for.
 
 use std::time::Duration;
 
@@ -65,7 +66,7 @@ impl Lifecycle {
             Event::NotReadySeen => self.readiness.handle_failed_probe(),
             Event::Terminate => self.shut_down(true),
 
-            // Answers to the commands that a part tracks itself.
+            // Answers to commands that a component tracks itself, outside the outbox.
             Event::Done(id) if self.rescale.awaits(id) => self.rescale.handle_saved(),
             Event::Failed(id, why) if self.rescale.awaits(id) => {
                 self.rescale.handle_not_saved(cx, &why);
@@ -172,7 +173,8 @@ impl Lifecycle {
                 format!("the store has not begun to rewrite its files: {why}"),
             ),
             (Command::SaveStore, _) => self.rescale.snapshot_refused(),
-            // A failed command for the engine's state does not end a load: it is repeated.
+            // A failed command to change the engine's state does not abort a load. The command is
+            // retried.
             (command, State::Loading(load)) if !matches!(command, Command::EngineState(_)) => {
                 return Some(self.restore.handle_failure(cx, load, &why));
             }
@@ -192,7 +194,7 @@ impl Lifecycle {
                 return Some(Next::Unproven(reason::STORE_UNRESPONSIVE, message));
             }
             (Command::Expose, _) => cx.outbox.withdraw(),
-            // The writes that the engine has captured may be incomplete.
+            // The writes that the engine has buffered during the cut may be incomplete.
             (Command::CommitCapture(_), State::Opening(_) | State::WarmUp(_)) => {
                 let message = format!("the engine could not take over from the donor: {why}");
                 return Some(Next::Unproven(reason::CAPTURE_LOST, message));
@@ -307,7 +309,8 @@ impl Lifecycle {
         self.settings.handle_engine_exit();
         match &self.state {
             State::Opening(_) | State::Open(_) if !cx.desired.has_replicas() => {
-                // No other node has taken a write meanwhile, so none was missed.
+                // Without replicas, no other node can have accepted a write, so the node has missed
+                // nothing.
                 cx.outbox.withdraw();
                 cx.outbox.abandon();
                 let proof = self.state.proof()?.clone();

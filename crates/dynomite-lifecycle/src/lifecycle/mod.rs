@@ -1,4 +1,5 @@
-//! A level-triggered reconciler: the owner of the parts, and the order in which they get an event.
+//! A level-triggered reconciler. It owns the lifecycle's components, and sets the order in which
+//! they get an event.
 
 mod dispatch;
 mod transitions;
@@ -47,7 +48,7 @@ pub struct Beginning {
     pub exposed: bool,
 }
 
-/// The life of one node. The crate's page shows its states.
+/// The lifecycle of one node. The crate's documentation shows its states.
 #[derive(Clone, Debug)]
 pub struct Lifecycle {
     cx: Context,
@@ -69,7 +70,7 @@ pub struct Lifecycle {
 }
 
 impl Lifecycle {
-    /// Creates the machine. The first effects come with the first event.
+    /// Creates the state machine. The first effects come with the first event.
     pub fn new(beginning: Beginning) -> Self {
         Self {
             rescale: Rescale::new(beginning.record.rescale.clone()),
@@ -112,7 +113,8 @@ impl Lifecycle {
             self.apply(next);
         }
         self.rescale.save_map(&mut self.cx);
-        // The state goes before the upkeep, because only one command can be in flight.
+        // Only one command can be in flight. State transitions run before the upkeep, so that their
+        // commands have priority.
         for _ in 0..STEPS_LIMIT {
             let next = self.step();
             if !self.apply(next) {
@@ -121,7 +123,7 @@ impl Lifecycle {
         }
         self.upkeep();
         self.supervise();
-        // Every part that needs a donor has polled the search by now.
+        // Every component that needs a donor has polled the search by now.
         self.search.end_event();
         // Readiness comes last, so it sees a process that this event has stopped.
         self.readiness.track_left_out(&self.cx);
@@ -130,7 +132,7 @@ impl Lifecycle {
         self.cx.outbox.take_effects()
     }
 
-    /// The work that changes no state of the node: remedies, findings, and the record.
+    /// The work that does not change the node's state: automatic fixes, findings, and the record.
     fn upkeep(&mut self) {
         let (cx, state, search) = (&mut self.cx, &self.state, &mut self.search);
         self.slow_request.end_unkillable(cx, state, search);
@@ -138,7 +140,8 @@ impl Lifecycle {
         if let State::Open(proof) = state {
             self.rescale.save_copy(cx, proof);
         }
-        // A rewrite of unproven data would hide its flaw.
+        // Rewrite only proven data. A rewrite clears the flaw of the files, which would hide that
+        // unproven data may be missing writes.
         if state.is_open() || state.is_held_in_sync() {
             self.files.rewrite(cx);
         }
@@ -161,7 +164,7 @@ impl Lifecycle {
         self.files.track_reason_to_keep(cx, is_proven, is_stuck);
     }
 
-    /// Starts store and engine, unless a part needs them to stay down.
+    /// Starts store and engine, unless a component needs them to stay down.
     fn supervise(&mut self) {
         let (cx, files) = (&mut self.cx, &mut self.files);
         self.settings.render(cx);
@@ -229,8 +232,8 @@ impl Lifecycle {
     }
 
     /// Whether a health check sends `PING` through the engine's client port. The engine would
-    /// refuse it before the node is opening, or while other racks answer reads. During a drain it
-    /// would count as a client.
+    /// refuse it before the state `Opening`, and while the node leaves its reads to other racks.
+    /// During a drain, the `PING` would count as a client request.
     pub fn asks_client_port(&self) -> bool {
         matches!(self.state, State::Opening(_) | State::Open(_)) && !self.renewal.is_leaving()
     }
@@ -240,8 +243,8 @@ impl Lifecycle {
         self.settings.is_rendered()
     }
 
-    /// The settings for the store's file. A rejected setting keeps its earlier value, or is left
-    /// out.
+    /// The settings for the store's configuration file. A rejected setting keeps its earlier value,
+    /// or is left out.
     pub fn startable(&self, settings: &StoreSettings) -> StoreSettings {
         self.settings.startable(&self.cx, settings)
     }
@@ -278,13 +281,13 @@ impl Lifecycle {
         self.view().may_be_copied_remotely(now, token)
     }
 
-    /// Whether a running copy of this node may continue. Bad health loses no write, so it does not
-    /// end the copy. The loss of the proof does.
+    /// Whether a peer may continue a running copy of this node. A failed health check loses no
+    /// write, so it does not abort the copy. The loss of the proof does.
     pub fn donates(&self) -> bool {
         self.state.is_open() || self.state.is_held_in_sync()
     }
 
-    /// Whether the node shuts down.
+    /// Whether the node is shutting down.
     pub fn is_draining(&self) -> bool {
         matches!(self.state, State::Draining(_))
     }
@@ -294,8 +297,9 @@ impl Lifecycle {
         self.rescale.saved()
     }
 
-    /// False until the node's first ring map is saved. Without a map, the engine would give a range to
-    /// each new group among its seeds.
+    /// Whether the engine may be given its seeds. In a rescaled ring, that is only after the node
+    /// has saved its first ring map. Without a map, the engine would assign a hash range to each
+    /// new token among its seeds.
     pub fn may_serve_seeds(&self) -> bool {
         self.rescale().is_some() || self.desired().is_some_and(|it| it.rescale.is_none())
     }

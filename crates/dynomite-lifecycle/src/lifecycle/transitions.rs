@@ -17,7 +17,7 @@ use crate::state::State;
 use crate::warm_up::{WarmUp, check_resumable};
 
 impl Lifecycle {
-    /// Lets the part that is at work take one step.
+    /// Lets the component of the current state take one step.
     pub(super) fn step(&mut self) -> Option<Next> {
         let cx = &mut self.cx;
         if let Some(proof) = self.state.proof() {
@@ -51,7 +51,8 @@ impl Lifecycle {
         }
     }
 
-    /// An unproven node tries, in this order: the proof on disk, a restore, a grant, a donor.
+    /// Looks for a way to prove the data, in this order: the proof on disk, a restore, a grant, a
+    /// donor.
     fn seek_proof(&mut self) -> Option<Next> {
         let cx = &mut self.cx;
         cx.desired.get()?;
@@ -92,13 +93,15 @@ impl Lifecycle {
         Some(self.enter(State::WarmUp(Box::new(attempt))))
     }
 
-    /// An open node checks each cause to leave. Without a cause, it applies its settings.
+    /// Checks each reason why an open node must leave service. If there is none, applies its
+    /// settings.
     fn stay_open(&mut self) -> Option<Next> {
         let (cx, renewal, proof) = (&mut self.cx, &mut self.renewal, self.state.proof()?);
         if let Some((reason, message)) = breach(cx, proof) {
             return Some(Next::Unproven(reason, message));
         }
-        // In a ring that does not serve yet, no donor would agree to a renewal.
+        // A node that has lost its store normally waits for a donor first. But in a ring that does
+        // not serve yet, no donor would agree.
         let awaits_start = cx.desired.get().is_some_and(|it| !it.serve);
         if durability::must_return_to_files(cx) || awaits_start && cx.has_engine_lost_store() {
             let message = "the engine has lost its connection to the store";
@@ -120,8 +123,8 @@ impl Lifecycle {
         next
     }
 
-    /// Makes the change that a part asks for. Returns whether another step may follow at once.
-    /// After a failure, the next attempt waits for another event.
+    /// Applies the state change that a component asks for. Returns whether another step may follow
+    /// at once. After a failure, the next attempt waits for another event.
     pub(super) fn apply(&mut self, next: Option<Next>) -> bool {
         let Some(next) = next else { return false };
         let has_failed = matches!(
@@ -150,7 +153,7 @@ impl Lifecycle {
         !has_failed
     }
 
-    /// Enters the state of a part that has just begun its work.
+    /// Enters the state of a component that has just begun its work.
     fn enter(&mut self, state: State) -> Next {
         self.state = state;
         Next::Step
@@ -165,11 +168,13 @@ impl Lifecycle {
         self.state = State::Unproven;
     }
 
-    /// Starts the shutdown, from any state. With `exit`, the sidecar ends too.
+    /// Starts the shutdown, from any state. With `exit`, the sidecar exits too.
     pub(super) fn shut_down(&mut self, exit: bool) {
         if !self.state.is_draining() {
             self.renewal.cancel();
-            // A running sidecar fences the store as soon as it is unproven, so this one has just restarted.
+            // A running sidecar fences the store as soon as it is unproven. So an unproven,
+            // unfenced store means that the sidecar has just restarted, and the engine may be
+            // serving.
             let is_unfenced = matches!(self.state, State::Unproven) && self.cx.outbox.is_exposed();
             let serves = self.state.is_open() || is_unfenced;
             let drain = Drain::begin(&mut self.cx, self.state.numbered_proof(), serves);

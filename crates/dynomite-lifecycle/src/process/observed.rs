@@ -38,7 +38,8 @@ impl<T> Observed<T> {
         }
     }
 
-    /// The process answered. `settled` says that no command to it is in flight.
+    /// Records that the process answered. `settled` is true if no command to the process is in
+    /// flight.
     pub(crate) fn saw(&mut self, now: Timestamp, info: T, settled: bool) {
         self.last = Some(info);
         self.at = now;
@@ -54,7 +55,7 @@ impl<T> Observed<T> {
         self.slow = slow;
     }
 
-    /// The process is healthy, but too busy to tell its facts.
+    /// Records that the process is healthy, but too busy to report its state.
     pub(crate) fn saw_working(&mut self, now: Timestamp) {
         self.at = now;
         self.slow = 0;
@@ -139,7 +140,7 @@ impl<T> Observed<T> {
 }
 
 /// Whether the store reports that it cannot work. Full memory does not count: the replicas are just
-/// as full, so only a person can help.
+/// as full, so only an administrator can help.
 pub(crate) fn complains(store: &StoreInfo) -> bool {
     let text = store.facts.complaint.as_deref().unwrap_or_default();
     !text.is_empty() && !text.starts_with("OOM") && !text.starts_with("LOADING")

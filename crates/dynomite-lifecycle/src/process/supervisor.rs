@@ -24,7 +24,7 @@ use crate::event::{
 use crate::reason;
 use crate::time::{after, elapsed};
 
-/// The pause before the second restart in a row; the first comes at once.
+/// The backoff before the second restart in a row. The first restart is immediate.
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 const PAUSE_LIMIT: Duration = Duration::from_secs(10);
 /// A process that ran this long has recovered: its next restart comes at once.
@@ -66,17 +66,17 @@ pub(crate) struct Process {
     starts: u64,
     last_exit: String,
     last_run: LastRun,
-    /// A kill that people have not been told about.
+    /// An unexpected kill that has not been reported yet.
     kill: Option<Why>,
 }
 
-/// What the sidecar has seen of the end of the process that started last.
+/// What the sidecar knows about how the most recently started process exited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LastRun {
     NoExitSeen,
     /// The process was ordered to stop, and has exited without an error.
     StoppedCleanly,
-    /// The process has ended in another way, or none has started.
+    /// The process has exited in another way, or no process has started yet.
     Other,
 }
 
@@ -88,7 +88,7 @@ pub(crate) enum ProcessChange {
     Started,
     /// The process has exited, or a launcher has connected without it.
     Ended,
-    /// The container was told to end.
+    /// The container got SIGTERM.
     Terminating,
 }
 
@@ -172,7 +172,8 @@ impl Process {
         let part = self.name.name();
         self.note_exit(how);
         if !matches!(self.state, ProcessState::Stopping { .. }) {
-            // The launcher passes on only a few words, because a log may quote users' data.
+            // The launcher forwards only a few words of the process's log, because a log may quote
+            // users' data. So point to the log itself.
             self.last_exit.extend(["; see the log of container ", part]);
         }
         let restart_at = match &self.state {
@@ -206,7 +207,7 @@ impl Process {
         vec![NodeEffect::Start(self.name)]
     }
 
-    /// The effects that stop the process; `None` once it has ended.
+    /// The effects that stop the process; `None` once it has exited.
     pub(crate) fn bring_down(
         &mut self,
         now: Timestamp,
@@ -229,7 +230,7 @@ impl Process {
         }])
     }
 
-    /// Drops the pause before the next start, because the cause of the exits may be gone.
+    /// Resets the restart backoff, because the cause of the exits may be gone.
     pub(crate) fn reset_backoff(&mut self, now: Timestamp) {
         self.ends = 0;
         if let ProcessState::Down { restart_at } = &mut self.state {
@@ -272,7 +273,8 @@ impl Process {
         self.last_run == LastRun::StoppedCleanly
     }
 
-    /// Returns each kill once, unless the sidecar has ordered the kill.
+    /// The reason and message for a kill that the sidecar did not order. Each kill is returned
+    /// once.
     pub(crate) fn take_kill(&mut self) -> Option<Why> {
         self.kill.take()
     }
@@ -308,12 +310,12 @@ impl Process {
     }
 }
 
-/// The exit of a process that was killed, with the remedy.
+/// The exit description of a killed process, with the advice to raise its memory limit.
 pub(crate) fn with_memory_advice(container: Container, how: &str) -> String {
     format!("{how}: raise {}.limits.memory", container.resources())
 }
 
-/// The pause before the restart that follows `ends` exits in a row.
+/// The backoff before the restart that follows `ends` exits in a row.
 fn pause(ends: u32) -> Duration {
     match ends {
         0 | 1 => Duration::ZERO,

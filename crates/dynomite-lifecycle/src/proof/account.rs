@@ -1,8 +1,8 @@
 //! The account: a periodic checkpoint of which writes the store's files hold.
 //!
 //! ```text
-//! serving        every second while writes come -> record on disk
-//! leaving        once more, when the store has exited cleanly -> complete
+//! serving        every second while writes arrive -> record on disk
+//! shutting down  once more, when the store has exited cleanly -> complete
 //! without proof  the record's account goes into the report
 //! ```
 //!
@@ -22,7 +22,7 @@ use crate::event::StoreInfo;
 use crate::record::{ProofRecord, Rejoined};
 use crate::time::elapsed;
 
-/// How often the account is saved: as often as a store syncs its log.
+/// How often the account is saved: as often as a store syncs its append-only file.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The state that is needed between two saved accounts.
@@ -30,7 +30,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(super) struct Accounting {
     /// When the account was last compared with the observations of store and engine.
     looked_at: Timestamp,
-    /// [`StoreInfo::changes`] at that time. It shows writes when the engine does not number them.
+    /// [`StoreInfo::changes`] at that time. It reveals writes if the engine does not number them.
     changes: u64,
     /// The accounts at the last two checks of a store that saves snapshots, the older first.
     looks: [Option<Account>; 2],
@@ -38,7 +38,8 @@ pub(super) struct Accounting {
     saving: Option<Account>,
     /// [`StoreInfo::saved_at`] at the last check.
     saved_at: Option<u64>,
-    /// The store's run id and the account of its memory, while its files have less.
+    /// The store's run id, and the account of the data in its memory, while its files are behind
+    /// that data.
     in_memory: Option<(String, Account)>,
 }
 
@@ -53,7 +54,8 @@ impl Prover {
         }
     }
 
-    /// Keeps the account of the node's own data, because the engine does not have its numbers yet.
+    /// Keeps the existing account when the node rejoins with its own data. The engine does not have
+    /// the sequence numbers of those writes yet, so it cannot supply a new account.
     pub(super) fn continue_account(&mut self, cx: &mut Context, rejoined: Rejoined) {
         self.accounting = Accounting {
             in_memory: self.accounting.in_memory.take(),
@@ -88,7 +90,8 @@ impl Prover {
         }
     }
 
-    /// A store keeps its memory when only its engine restarts.
+    /// Keeps an account of the data in the store's memory. That data survives if only the engine
+    /// restarts.
     fn track_memory(&mut self, cx: &Context, proof: &ProofRecord) {
         let known = self.accounting.in_memory.as_ref();
         if known.is_none_or(|(_, it)| elapsed(cx.now, it.at) >= PAUSE)
@@ -108,8 +111,8 @@ impl Prover {
         }
     }
 
-    /// Follows the store's files after each observation. Copied data is in the files only after the
-    /// store has rewritten them.
+    /// Tracks what the store's files hold, after each observation. Copied data is in the files only
+    /// after the store has rewritten them.
     pub(crate) fn track_files(&mut self, cx: &mut Context, proof: &ProofRecord) {
         let is_written = |it: &StoreInfo| it.durable && it.facts.run_id == proof.run_id;
         // A command in flight may be writing the old record.
@@ -131,7 +134,8 @@ impl Prover {
         let accounting = &mut self.accounting;
         let ended = accounting.saved_at.is_some() && accounting.saved_at != saved_at;
         accounting.saved_at = saved_at;
-        // The older account has only writes that the engine passed on before the store forked.
+        // Use the older of the last two accounts. It has only writes that the engine passed on
+        // before the store forked.
         let [before, last] = std::mem::take(&mut accounting.looks);
         let saved = accounting.saving.take().or_else(|| before.clone());
         if saving {
@@ -153,7 +157,7 @@ fn observed_account(cx: &Context, since: Timestamp) -> Option<Account> {
     let known = cx.record.account.as_ref().map_or(0, |old| old.keys);
     let mut received = engine.facts.received.clone();
     if let Some(position) = received.as_mut().and_then(|it| it.position.as_mut()) {
-        // No recovery needs these, so they stay out of the record's format.
+        // No recovery needs these two fields, so they are kept out of the record on disk.
         (position.tally, position.confirmed) = (Tally::default(), None);
     }
     Some(Account {
@@ -166,14 +170,14 @@ fn observed_account(cx: &Context, since: Timestamp) -> Option<Account> {
     })
 }
 
-/// Adds the latest writes to the account, because the data loses its proof.
+/// Adds the latest writes to the account, just before the data loses its proof.
 pub(crate) fn end_account(cx: &mut Context, proof: &ProofRecord) {
     if cx.record.before
         && cx.record.persistence() == Persistence::Aof
         && let Some(mut account) = observed_account(cx, proof.since).or(cx.record.account.clone())
     {
-        // The store may keep running and log expired keys. So a later file time does not mean a
-        // client's write.
+        // The store may keep running and append expired keys to its file. So a later modification
+        // time would not mean that a client has written.
         account.written = Some(account.at);
         cx.record.replace_account(Some(account));
     }

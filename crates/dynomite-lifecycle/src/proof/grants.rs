@@ -1,8 +1,8 @@
 //! Grants: the operator's permission to serve without a copy, and when a grant is used up.
 //!
-//! For example, a pod begins empty with `Bootstrap`, takes writes, and loses its store. The
-//! document may still hold that grant. The record marks the grant as used, so the node copies a
-//! replica instead of serving an empty store.
+//! For example, a pod starts empty with the grant `Bootstrap`, accepts writes, and then its store
+//! crashes. The desired document may still hold that grant. The record marks the grant as used, so
+//! the node copies a replica instead of serving an empty store.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::reason;
 use crate::record::Record;
 use crate::time::after;
 
-/// The pause after a store has failed to remove its items.
+/// The backoff after a store has failed to remove its items.
 const EMPTY_PAUSE: Duration = Duration::from_secs(1);
 
 impl Prover {
@@ -29,7 +29,8 @@ impl Prover {
         cx.engine_process.incarnation()?;
         cx.engine.fresh()?;
         let continuation = continuation(cx, grant);
-        // An engine in any other state would begin a new history as soon as it reaches the store.
+        // In any state but standby, the engine would start a new log history as soon as it reaches
+        // the store.
         let needs_standby = continuation.is_some() || cx.has_engine_lost_store();
         if needs_standby && cx.engine_state()? != EngineState::Standby {
             cx.command_standby();
@@ -47,8 +48,8 @@ impl Prover {
             Grant::Bootstrap { .. } => ProofKind::Bootstrap,
             Grant::AcceptLocal { .. } => ProofKind::AcceptedLocal,
         };
-        // With replicas, this grant counts only once: a donor repairs the next loss. Without files, the operator
-        // must record that loss.
+        // With replicas, this grant can be used only once, because a donor repairs the next data
+        // loss. The same holds without persistence, because the operator must record the next loss.
         let counts_once = cx.desired.has_replicas() || cx.record.writes_no_files();
         if kind == ProofKind::AcceptedLocal && counts_once {
             cx.record.spend_grant(cx.now, grant.clone());
@@ -71,18 +72,18 @@ pub(crate) fn unused_grant(cx: &Context) -> Option<&Grant> {
     (grant.pod_uid() == cx.desired.pod_uid() && !cx.record.used.contains(grant)).then_some(grant)
 }
 
-/// The unused grant, if its condition holds: a bootstrap needs an empty store, and no home elsewhere.
-/// The home is the datacenter whose replicas write the log.
+/// The unused grant, if its condition holds. A bootstrap needs an empty store, and the node must
+/// not follow another datacenter as its home.
 pub(crate) fn usable_grant(cx: &Context, store: &StoreInfo) -> Option<Grant> {
     let grant = unused_grant(cx)?;
     (store.empty && !cx.follows_home() || matches!(grant, Grant::AcceptLocal { .. }))
         .then(|| grant.clone())
 }
 
-/// This pod's bootstrap grant, if it must now be recorded as used. That is so once there is
-/// data to lose: clients may write, or a peer has forwarded a write. The document need not
-/// contain the grant, because an operator with a stale view could grant it again. Returned
-/// until the record is saved.
+/// This pod's bootstrap grant, if it must now be recorded as used. That is the case once there is
+/// data to lose: clients may write, or a peer has forwarded a write. The grant is marked even if
+/// the document does not contain it, because an operator with a stale view could issue it again. It
+/// is returned until the record is saved.
 pub(crate) fn spent_bootstrap(cx: &Context) -> Option<Grant> {
     let desired = cx.desired.get()?;
     let pod_uid = cx.desired.pod_uid().to_owned();
@@ -93,7 +94,7 @@ pub(crate) fn spent_bootstrap(cx: &Context) -> Option<Grant> {
     (spent && !cx.record.used.contains(&grant)).then_some(grant)
 }
 
-/// Saves that the bootstrap is used, before the node becomes ready.
+/// Saves that the bootstrap grant is used, before the node becomes ready.
 pub(crate) fn command_spent_bootstrap(cx: &mut Context) -> bool {
     let Some(grant) = spent_bootstrap(cx) else {
         return false;
@@ -104,14 +105,18 @@ pub(crate) fn command_spent_bootstrap(cx: &mut Context) -> bool {
     true
 }
 
-/// A new history would make every other datacenter copy the home. So after a clean shutdown, a home
-/// goes on with its log. After a crash, the others may have later writes, and a new history keeps
-/// their files. A durable ring always goes on, so that an election finds its last writes.
+/// Whether a node that serves by a grant continues its log, instead of starting a new history.
+///
+/// A new history would make every other datacenter copy the home. So after a clean shutdown, the
+/// home continues its log. After a crash, other datacenters may have later writes, and a new
+/// history makes them keep their files. A durable ring always continues its log, so that an
+/// election finds its last writes.
 fn continuation(cx: &Context, grant: &Grant) -> Option<OpeningCause> {
     let has_stopped = cx.record.account.as_ref().is_some_and(|it| it.complete);
     let has_files = durability::files(cx).is_some();
     let is_home = cx.home_facts().is_some() && cx.record.resumable && has_stopped;
-    // Other replicas must copy files with a flaw, because equal positions would not mean equal data.
+    // Flawed files start a new history, which makes the other replicas copy them. Otherwise equal
+    // log positions would not mean equal data.
     let continues = matches!(grant, Grant::AcceptLocal { .. })
         && (has_files || is_home)
         && !cx.volume.has_loaded_flaw();
@@ -125,8 +130,8 @@ fn continuation(cx: &Context, grant: &Grant) -> Option<OpeningCause> {
     })
 }
 
-/// Empties a cache that is about to serve without a copy, and returns whether it may serve now.
-/// Its items may have been deleted elsewhere, and a miss does less harm than such an item.
+/// Empties a cache that is about to serve without a copy, and returns whether it may serve now. Its
+/// items may have been deleted on other replicas, and a miss does less harm than a stale item.
 fn empty_cache(cx: &mut Context) -> bool {
     let is_cache = cx.desired.get().is_some_and(|it| it.store.kind.is_cache());
     if !is_cache || cx.outbox.is_emptied() {

@@ -1,7 +1,8 @@
 //! The proof: the node's evidence that its data is complete.
 //!
-//! A proof names the incarnations of store and engine, and is on disk before the node relies on it.
-//! Every proof begins in [`Prover::prove`], after a grant, a warm-up or a restore.
+//! A proof identifies the current runs (incarnations) of store and engine, and is on disk before
+//! the node relies on it. Every proof begins in [`Prover::prove`], after a grant, a warm-up or a
+//! restore.
 
 mod account;
 mod grants;
@@ -28,38 +29,42 @@ pub(crate) use grants::{
 pub(crate) use opening::{Opening, OpeningCause, RESUME_LIMIT, Rejoin};
 pub(crate) use validity::{Remembered, breach, check_open_engine, remembered};
 
-/// The pause after a proof could not be saved. It doubles, because each attempt may cost a donor a copy.
+/// The backoff after a proof could not be saved. It doubles, because each attempt may take a full
+/// copy from a donor.
 const UNSAVED_PAUSE: Duration = Duration::from_secs(1);
-/// The longest such pause, and so the longest needless wait once there is room.
+/// The cap on that backoff. It limits how long the node waits needlessly once the volume has space
+/// again.
 const UNSAVED_PAUSE_LIMIT: Duration = Duration::from_secs(15);
 
-/// The change of state that a part asks for. A part that waits for another event returns `None`.
+/// The state change that a component asks for. A component that waits for another event returns
+/// `None`.
 pub(crate) enum Next {
-    /// The part has taken a step, and may take the next step at once.
+    /// The component has taken a step, and may take the next step at once.
     Step,
-    /// A new proof is on its way to the disk.
+    /// A new proof is being written to disk.
     Recording(Opening),
-    /// A proof that is already on disk holds, and the engine must be opened again.
+    /// The proof on disk is still valid, and the engine must be brought back to NORMAL.
     Opening(ProofRecord, OpeningCause),
     Open(ProofRecord),
     /// The node stays out of service. `true` if no replica can have taken writes meanwhile.
     Held(ProofRecord, bool),
     /// The proof is lost, or the attempt to get a proof has failed: a reason and a message.
     Unproven(&'static str, String),
-    /// Like `Unproven`, with a pause before the next attempt.
+    /// Like `Unproven`, with a backoff before the next attempt.
     Backoff(Duration, &'static str, String),
     /// Like `Unproven`, and the store's files are moved aside before the next attempt.
     KeepFiles(String),
-    /// A shutdown has ended, but the pod lives on.
+    /// A shutdown has finished, but the pod keeps running, so the node starts again.
     Restart,
 }
 
-/// Begins and revokes proofs. The proof itself is part of the states that have one.
+/// Creates and revokes proofs. The current proof itself is stored in the node's `State`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Prover {
-    /// Why the node has last lost its proof or failed to get one, until it opens again.
+    /// Why the node last lost its proof or failed to get one. It is cleared when the node opens
+    /// again.
     failure: Option<Why>,
-    /// The end of the pause after that failure.
+    /// When the backoff after that failure ends.
     retry_at: Timestamp,
     /// How many proofs could not be saved since the node was last open.
     unsaved: u32,
@@ -131,12 +136,13 @@ impl Prover {
         (self.failure, self.unsaved) = (None, 0);
     }
 
-    /// Whether the pause after the last failure still lasts.
+    /// Whether the backoff after the last failure is still running.
     pub(crate) fn pauses(&self, now: Timestamp) -> bool {
         self.failure.is_some() && now < self.retry_at
     }
 
-    /// New donors or a new grant may end the failure, so the pause ends at once.
+    /// Cancels the backoff if the donors or the grant have changed, because the next attempt may
+    /// then succeed.
     pub(crate) fn handle_desired(&mut self, cx: &mut Context, before: &NodeDesired) {
         let differs = |it: &NodeDesired| before.donors != it.donors || before.grant != it.grant;
         if cx.desired.get().is_some_and(differs) {
@@ -173,7 +179,8 @@ impl Prover {
         Unproven {
             since: self.unproven_since.unwrap_or(now),
             permission,
-            // A store that has outlived its engine may have a copy, or writes, that its files still lack.
+            // If only the engine has restarted, the store's memory may hold copied data or writes
+            // that are not in its files yet.
             account: (cx.record.account.as_ref())
                 .map(|it| self.account_of_store(cx).unwrap_or(it).clone()),
             applied_position: cx.applied_position(),

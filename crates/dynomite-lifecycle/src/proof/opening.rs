@@ -26,28 +26,32 @@ use crate::settings::Settings;
 /// How long a running engine may take to begin a resumption. It needs its peers first.
 pub(crate) const RESUME_LIMIT: Duration = Duration::from_secs(10);
 
-/// How a node came to `Opening`. That decides which engine states are acceptable.
+/// How a node reached the state `Opening`. That decides which engine states are acceptable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum OpeningCause {
     /// The node has missed no write, so any engine state is acceptable.
     InSync,
-    /// A cut: the engine holds writes, until `resume_by` at the latest.
+    /// A copy has just ended with a cut. The engine buffers live writes, until `resume_by` at the
+    /// latest.
     Copy {
         resume_by: Timestamp,
-        /// The writes that the donor had received, until the engine has adopted them. Only an exact
-        /// cut has them.
+        /// The writes that the donor had received at the cut. Present only after an exact cut, and
+        /// only until the engine has marked them as received.
         commit: Option<Box<Received>>,
     },
     /// The store has caught up from its own files, and follows its leader on standby.
     Resumption,
-    /// The node serves its own data again, and its engine has yet to take over the numbers of those writes.
+    /// The node serves its own data again. Its engine has yet to adopt the sequence numbers of the
+    /// writes in that data.
     Rejoin(Box<Rejoin>),
-    /// The engine has taken those numbers over.
+    /// Like `Rejoin`, after the engine has adopted the sequence numbers.
     Rejoined,
-    /// A grant, with which the engine goes on from the position in the store's files. If it has not found that
-    /// position by `until`, it begins a new history as with any grant.
+    /// The node has a grant, and its engine continues the log from the position in the store's
+    /// files. If the engine has not found that position by `until`, it starts a new history, as
+    /// with any other grant.
     Continuation { until: Timestamp, is_asked: bool },
-    /// The sidecar restarted, and the engine stayed NORMAL. Without replicas, any state will do.
+    /// The sidecar restarted, and the engine stayed NORMAL. Without replicas, any engine state is
+    /// acceptable.
     SidecarRestart,
 }
 
@@ -107,7 +111,8 @@ impl Opening {
             .last()
             .filter(|it| self.follows_cut() && complains(it))
         {
-            // The store would refuse the writes that the engine holds. The donor has them.
+            // The store would refuse the writes that the engine has buffered. The donor has them
+            // too, so failing here loses nothing.
             let complaint = store.facts.complaint.as_deref().unwrap_or_default();
             let message = format!("the store returns errors, so it misses writes: {complaint}");
             return Some(Next::Unproven(reason::STORE_COMPLAINS, message));
@@ -213,8 +218,8 @@ impl Opening {
         Some(Next::Open(self.proof.clone()))
     }
 
-    /// Leads a newly proven node to `Held` instead of NORMAL. Its engine first releases the writes
-    /// that it held during the cut.
+    /// Takes a newly proven node to `Held` instead of NORMAL. Its engine first releases the writes
+    /// that it buffered during the cut.
     fn open_to_hold(&self, cx: &mut Context) -> Option<Next> {
         let state = cx.engine_state()?;
         if state == EngineState::WritesOnly {
@@ -233,7 +238,8 @@ impl Opening {
         }
     }
 
-    /// The engine has adopted the numbers of the store's writes, and releases the later ones.
+    /// The engine has adopted the sequence numbers of the writes in the store, and releases the
+    /// later writes that it has buffered.
     pub(crate) fn handle_commit(&mut self) {
         match &mut self.cause {
             OpeningCause::Copy { commit, .. } => *commit = None,
@@ -248,10 +254,12 @@ fn engine_takes_writes(cx: &Context) -> bool {
     matches!(state, Some(EngineState::Resuming | EngineState::Normal))
 }
 
-/// Takes the next step of a continuation. Returns how the node opens, once that is known.
+/// Takes the next step towards continuing the log from the store's files. Returns how the node
+/// opens, once that is known.
 fn continue_log(cx: &mut Context, until: Timestamp, is_asked: bool) -> Option<OpeningCause> {
     let is_fed = cx.store.fresh()?.is_fed;
-    // Earlier facts may describe a resumption that has failed for lack of a leader.
+    // Reports from before the `Resume` command may describe an earlier attempt that failed for lack
+    // of a leader.
     let facts = cx.order_facts().filter(|_| is_asked);
     if facts.is_some_and(|it| it.position.is_some()) {
         return Some(OpeningCause::Resumption);

@@ -1,8 +1,10 @@
-//! Incarnation numbers decide how long a proof holds.
+//! When a proof stops being valid. It is tied to one run (incarnation) of the store and of the
+//! engine.
 //!
-//! A new store is unproven, and a new engine has missed writes. For example, the engine is down for
-//! a second while the other racks acknowledge `SET a 2`. The store has not restarted, but still has
-//! `a = 1`, so the proof ends. Without replicas no node could take that write, and the proof stays.
+//! A restarted store is unproven, and a restarted engine has missed writes. For example, the engine
+//! is down for a second while the other racks acknowledge `SET a 2`. The store has not restarted,
+//! but still has `a = 1`, so the proof ends. Without replicas no node could accept that write, and
+//! the proof stays valid.
 //!
 //! A restarted sidecar checks the proof on disk against the running processes.
 
@@ -18,9 +20,9 @@ use crate::record::ProofRecord;
 
 /// The meaning of the record on disk for the running store.
 pub(crate) enum Remembered {
-    /// The proof holds, and the node goes on in this state.
+    /// The proof is valid, and the node continues in this state.
     Valid(Next),
-    /// The engine has restarted, but has missed nothing. This proof names the new engine.
+    /// The engine has restarted, but has missed no write. This proof refers to the new engine.
     NewEngine(ProofRecord),
     /// Unknown until the launchers and the engine have answered.
     WaitForProcesses,
@@ -31,7 +33,8 @@ pub(crate) enum Remembered {
 /// Checks the proof on disk. It holds only for the same pod and the same run of the store.
 pub(crate) fn remembered(cx: &Context, store: &StoreInfo) -> Remembered {
     let Some(proof) = &cx.record.proof else {
-        // A node that leaves has ended its proof, and still serves. Only a launcher knows that it leaves.
+        // A node that is shutting down has already dropped its proof, but still serves. A restarted
+        // sidecar learns of that shutdown only from a launcher.
         let may_leave = cx.outbox.is_exposed() && !cx.store_process.is_known();
         return if may_leave {
             Remembered::WaitForProcesses
@@ -81,8 +84,8 @@ pub(crate) fn remembered(cx: &Context, store: &StoreInfo) -> Remembered {
     }
 }
 
-/// Why the proof no longer holds, if that is so. A store that refuses writes is no reason: its
-/// replicas may refuse them too, and then this node lacks nothing. See `warm_up/renewal.rs`.
+/// Why the proof is invalid, or `None` if it is valid. Refused writes do not invalidate it: the
+/// replicas may refuse them too, and then this node has missed nothing. See `warm_up/renewal.rs`.
 pub(crate) fn breach(cx: &Context, proof: &ProofRecord) -> Option<Why> {
     let replicas = cx.desired.has_replicas();
     if let Some(incarnation) = cx.engine_process.incarnation()

@@ -1,4 +1,4 @@
-//! A failed load, and what the node is left with.
+//! Handles a failed load of a backup, and decides which data the node is left with.
 
 use dynomite_api::contract::{RestoreGoal, RestoreReport, RestoreState};
 use jiff::Timestamp;
@@ -61,12 +61,14 @@ impl Fault {
 }
 
 impl Restore {
-    /// Ends a failed load. Before the mark, the data is unchanged.
+    /// Ends a failed load. If its intent record (the mark) is not on disk yet, the data is
+    /// unchanged.
     pub(super) fn fail(&mut self, cx: &mut Context, load: &Load, fault: Fault) -> Next {
         cx.outbox.abandon();
         cx.outbox.push(NodeEffect::EndProviding);
         if let LoadStep::Save { .. } | LoadStep::Mark = load.step {
-            // The mark may already be on disk without a proof, so the old record is saved again.
+            // The intent record, which drops the proof, may have reached the disk after all. So
+            // save the old record again.
             cx.record.undo_load(&load.earlier, load.had.clone());
             cx.record.save(&mut cx.outbox);
             self.refused = Some(fault.report(&load.restore, load.attempt, load.began, false));
@@ -98,7 +100,7 @@ impl Restore {
         let ended = format!("the store ended ({})", cx.store_process.last_exit());
         let fault = Fault::new(reason::STORE_ENDED, format!("{ended} while it loaded"));
         match self.fail(cx, load, fault) {
-            // The store's data ended with the store.
+            // The store has exited, so the proof of its old data is invalid too.
             Next::Opening(..) => Next::Unproven(reason::STORE_ENDED, ended),
             next => next,
         }

@@ -1,4 +1,4 @@
-//! One load, and its steps.
+//! One attempt to load a backup into the store, and its steps.
 
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ use crate::time::elapsed;
 /// A load without progress for this long has failed. A store first flushes its data, and may not
 /// answer during that time.
 const STALL_LIMIT: Duration = Duration::from_mins(2);
-/// How often a store may restart the transfer. A store that has no room for the data, or cannot
-/// read it, would retry for ever.
+/// How many times a store may restart the transfer. A store that has too little space for the data,
+/// or cannot read it, would retry for ever.
 const COPIES: u64 = 2;
 
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ pub(crate) struct Load {
     /// Whether the data comes straight from the bucket.
     pub(super) direct: bool,
     pub(super) began: Timestamp,
-    /// The node's earlier proof, until the mark is on disk.
+    /// The node's earlier proof, until the load's intent record is on disk.
     pub(super) had: Option<ProofRecord>,
     /// The record from before the load.
     pub(super) earlier: Record,
@@ -53,7 +53,7 @@ pub(crate) struct Load {
 pub(super) enum LoadStep {
     /// The node saves its own data.
     Save { ordered: bool },
-    /// The start of the load is saved in the record.
+    /// The intent record is saved, which marks that the load has begun.
     Mark,
     /// The tunnel prepares to serve the data.
     Provide,
@@ -66,7 +66,7 @@ pub(super) enum LoadStep {
 }
 
 impl Load {
-    /// The node's earlier proof, until the mark is on disk.
+    /// The node's earlier proof, until the load's intent record is on disk.
     pub(crate) fn proof(&self) -> Option<&ProofRecord> {
         self.had.as_ref()
     }
@@ -114,7 +114,7 @@ impl Load {
             }
             LoadStep::Mark => {
                 cx.outbox.withdraw();
-                // Every record that is saved from now on contains the mark.
+                // From now on, every saved record shows that the load has begun.
                 cx.record.begin_load(LoadRecord {
                     restore: self.restore.clone(),
                     attempt: self.attempt,

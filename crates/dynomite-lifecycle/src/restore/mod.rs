@@ -4,14 +4,15 @@
 //!
 //! ```text
 //!   Held, or never proven
-//!     | told to load, and it is staged
+//!     | ordered to load, and the backup is staged
 //!   Save --> Mark -----> Provide --> Attach --> Copy --> Detach --> Recording --> Opening --> Held
 //!     |       | on disk: a load has begun, nothing is proven           (proof: Restored)
 //!     |       |
-//!     `-------+- failed before: held as it was     failed after: unproven, and touched
+//!     `-------+- failure before the mark: held, data unchanged    after the mark: unproven, data changed
 //! ```
 //!
-//! Staged data does not change, and no node takes writes during the hold. So a load needs no cut.
+//! Staged data does not change, and no node accepts writes during the hold. So a load, unlike a
+//! warm-up, needs no cut-over to live writes.
 //!
 //! From the mark until the new proof, the store holds neither the old data nor the backup. The mark
 //! names the restore and the attempt. So after a restart of sidecar, store or pod, the node neither
@@ -40,7 +41,7 @@ use rollback::has_own_data;
 
 pub(crate) use load::Load;
 
-/// The facts about a restore that outlast one load.
+/// The state of a restore that outlasts a single load attempt.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Restore {
     staged: Option<DataObservation>,
@@ -53,7 +54,8 @@ impl Restore {
         self.staged = Some(staged);
     }
 
-    /// The order to load, if the node may follow it now and has neither tried nor refused it.
+    /// The operator's order to load, if the node may carry it out now and has neither tried nor
+    /// refused it.
     fn due_load<'a>(&self, cx: &'a Context) -> Option<&'a RestoreOrder> {
         let order = cx.desired.load_order()?;
         let tried = cx.record.load.as_ref().is_some_and(|load| {
@@ -65,7 +67,8 @@ impl Restore {
         (!tried && !refused).then_some(order)
     }
 
-    /// Whether data on this node is about to replace the store's files.
+    /// Whether a staged backup, or the data saved for a rollback, is about to replace the store's
+    /// files.
     pub(crate) fn replaces_files(&self, cx: &Context) -> bool {
         let order = self.due_load(cx);
         order.is_some_and(|order| self.keys_to_load(cx, order).is_some())

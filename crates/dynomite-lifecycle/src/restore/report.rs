@@ -40,8 +40,8 @@ impl Load {
 }
 
 impl Restore {
-    /// The report of a load that has ended; `None` before the load, while the staging has its own
-    /// report. `is_recording` says that a new proof is on its way to the disk.
+    /// The report of a load that has ended. It is `None` before the load, because staging has its
+    /// own report. `is_recording` is true while a new proof is being written to disk.
     pub(crate) fn report(
         &self,
         cx: &Context,
@@ -86,7 +86,7 @@ impl Restore {
     }
 }
 
-/// A finished load counts only as long as its proof holds.
+/// The state to report for a load. A finished load counts only as long as its proof is valid.
 fn loaded_state(cx: &Context, proof: Option<&ProofRecord>, record: &LoadRecord) -> RestoreState {
     let of_load = |proof: &ProofRecord| proof.restore.as_ref() == Some(&record.restore);
     let proven = proof.is_some_and(of_load);

@@ -1,19 +1,21 @@
-//! Keeps the store's files aside when they may hold writes that the donor lacks.
+//! Keeps the store's files aside when they may hold writes that the donor does not have.
 //!
 //! When no replica of a token has a proof, the operator lets the freshest replica serve, and the
-//! others copy it. Their files may hold writes that it lacks: after a crash the accounts are
-//! incomplete, and a node that came back late was not compared. So may the files of a node that copies
-//! the home after its own datacenter took writes.
+//! other replicas copy it. Their files may still hold writes that it does not have. After a crash
+//! the accounts (checkpoints) of their writes are incomplete, and a node that returned late was not
+//! compared at all. The same risk exists when a node copies the home datacenter after its own
+//! datacenter has accepted writes.
 //!
 //! ```text
-//! a donor answers, accepted after this node had ended -> the store ends -> its files are moved -> copy
-//!                                                                 no room `-> copy over them
+//! the donor's data was accepted after this node had stopped -> stop the store -> move its files -> copy
+//!                                                                      no free space `-> copy over them
 //! ```
 //!
-//! For example, node A crashes at 10:00 and stays away. The operator accepts B's data at 10:05, and
+//! For example, node A crashes at 10:00 and stays down. The operator accepts B's data at 10:05, and
 //! A returns at 10:10. Nobody has compared A's files with B's, so A keeps them.
 //!
-//! After any other failure of the move, the store starts with its files, and the warm-up tries again.
+//! If the move fails for another reason than free space, the store starts with its files, and the
+//! warm-up tries again.
 
 use std::time::Duration;
 
@@ -29,7 +31,7 @@ use crate::reason;
 use crate::time::after;
 
 const STORE_GRACE: Duration = Duration::from_secs(20);
-/// How long the store stays down after a failed move. Each try restarts the store.
+/// How long the store stays down after a failed move. Each attempt restarts the store.
 const PAUSE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,12 +39,12 @@ pub(super) enum KeepAside {
     /// There is no reason to keep the files.
     #[default]
     Nothing,
-    /// The node took part in a merge, its store was stuck, or its files have a flaw: the donor may lack some
-    /// of its writes.
+    /// The donor may be missing some of this node's writes. That is so if the node took part in a
+    /// merge of replicas, its store was stuck, or its files have a flaw.
     Wanted,
     /// The store is stopped, and its files are moved.
     Moves,
-    /// The volume has no room, so the copy replaces the files.
+    /// The volume has too little free space, so the copy replaces the files.
     NoRoom,
 }
 
@@ -61,17 +63,20 @@ impl StoreFiles {
         let (Some(accepted), Some(account)) = (accepted, &cx.record.account) else {
             return false;
         };
-        // A node that was only cut off may have served beyond that time.
+        // Check when this data began to serve, not when it stopped. A node that was only
+        // partitioned may have kept serving after the donor's data was accepted.
         let began_before = cx.record.before && account.since.unwrap_or(account.until()) < accepted;
-        // The operator orders a merge unless the donor has every write of a complete account.
+        // If the operator compared this node's complete account, and ordered no merge, the donor
+        // has all of its writes.
         let was_compared = prover.was_unproven_before(accepted);
         let donor_has_all =
             was_compared && account.complete && self.keep_aside != KeepAside::Wanted;
         began_before && !donor_has_all && self.keep_aside != KeepAside::NoRoom
     }
 
-    /// Remembers a merge or a stuck store until the data is proven again. The operator does not
-    /// compare the files of a stuck store.
+    /// Remembers a merge or a stuck store as a reason to keep the files, until the data is proven
+    /// again. A stuck store counts because the operator does not compare its files with those of
+    /// the replicas.
     pub(crate) fn track_reason_to_keep(&mut self, cx: &Context, is_proven: bool, is_stuck: bool) {
         let order = cx
             .desired
@@ -140,7 +145,8 @@ impl StoreFiles {
     }
 }
 
-/// Whether the files of a following node may hold writes that the home lacks.
+/// Whether the files of a node that follows the home datacenter may hold writes that the home does
+/// not have.
 fn may_have_more_than_home(cx: &Context) -> bool {
     let has_files = cx.record.before && cx.store.last().is_some_and(|it| !it.empty);
     has_files
@@ -148,7 +154,8 @@ fn may_have_more_than_home(cx: &Context) -> bool {
         && (cx.home_facts().is_some_and(|it| it.has_own_data) || was_written_here(cx))
 }
 
-/// Whether this datacenter ordered the last write in the files. A restarted engine may not know that.
+/// Whether this datacenter was the home when the last write in the files was made. This reads the
+/// account on disk, because a restarted engine may not know.
 fn was_written_here(cx: &Context) -> bool {
     let (Some(desired), Some(account)) = (cx.desired.get(), &cx.record.account) else {
         return false;

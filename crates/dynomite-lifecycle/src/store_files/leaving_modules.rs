@@ -1,11 +1,11 @@
-//! Whether the store could start without the modules that its spec no longer names.
+//! Whether the store could start without the modules that were removed from its spec.
 //!
 //! ```text
 //! the sidecar searches all keys ─▶ none has a type of the module ─▶ the files are rewritten ─▶ unused
 //! ```
 //!
-//! The rewrite is needed because the append-only file keeps the commands of deleted keys. The search is repeated
-//! until the module is gone, because clients may use it meanwhile.
+//! The rewrite is needed because the append-only file keeps the commands of deleted keys. The
+//! search is repeated until the module is unloaded, because clients may use it meanwhile.
 
 use dynomite_api::contract::ModuleUse;
 use dynomite_protocol::store::Modules;
@@ -15,9 +15,9 @@ use crate::event::StoreInfo;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeavingModules {
     known: ModuleUse,
-    /// The modules of which the last search has found no key.
+    /// The modules for which the last search found no key.
     absent: Modules,
-    /// Those that were absent when the last rewrite began, and ever since.
+    /// The modules that have had no keys since before the last rewrite began.
     rewritten: Modules,
 }
 
@@ -35,7 +35,8 @@ impl LeavingModules {
 
     pub(super) fn handle_store(&mut self, store: &StoreInfo) {
         match store.append_file {
-            // The store saves a new snapshot before it stops.
+            // Without an append-only file, no rewrite is needed: the store saves a new snapshot
+            // before it stops.
             None => self.known.unused = self.absent,
             Some(file) if file.is_rewriting => {}
             Some(_) if store.log_failed => self.rewritten = self.known.unused,

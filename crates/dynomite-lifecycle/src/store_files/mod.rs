@@ -1,4 +1,5 @@
-//! The store's files: the two cases in which they are moved aside before a copy, and when they are written anew.
+//! The store's files: the two cases in which they are moved aside before a copy, and when they are
+//! rewritten.
 
 mod kept;
 mod leaving_modules;
@@ -18,7 +19,7 @@ use crate::event::Unmended;
 pub(crate) struct StoreFiles {
     /// Present while the store cannot load its files.
     unloadable: Option<UnloadableFiles>,
-    /// What the check before the last start has found.
+    /// Why the check before the store's last start could not repair the files.
     unmended: Option<Unmended>,
     rewrites: Rewrites,
     growth: Growth,
@@ -37,7 +38,8 @@ impl StoreFiles {
         self.modules.report()
     }
 
-    /// An earlier search says nothing about a module that has been wanted again in between.
+    /// Discards the search results when the set of removed modules changes. A module may have been
+    /// added back and used in between.
     pub(crate) fn handle_desired(&mut self, cx: &Context, before: &NodeDesired) {
         if cx
             .desired

@@ -1,7 +1,9 @@
-//! When the store rewrites its append-only file, beside the rewrites that it begins by itself.
+//! When the sidecar has the store rewrite its append-only file, in addition to the store's
+//! automatic rewrites.
 //!
-//! A store that has failed to write keeps its offset in the file, so its next write leaves a hole. Only a rewrite
-//! makes such files whole. A rewrite also frees space, but needs room for the new file first.
+//! After a failed write, a store keeps its offset in the file, so its next write leaves a hole.
+//! Only a rewrite repairs such a file. A rewrite also frees space, but first needs enough free
+//! space for the new file.
 
 use std::time::Duration;
 
@@ -16,11 +18,12 @@ use crate::process::complains;
 use crate::time::after;
 use crate::volume::DataVolume;
 
-/// The pause after a rewrite has begun. It doubles until no rewrite is due, because each costs a fork.
+/// The backoff after a rewrite has begun. It doubles as long as a rewrite is still needed, because
+/// each rewrite costs a fork.
 const PAUSE: Duration = Duration::from_secs(3);
 const PAUSE_LIMIT: Duration = Duration::from_mins(1);
 const SECOND: Duration = Duration::from_secs(1);
-/// A rewrite is not worth less than this.
+/// The least number of bytes that a rewrite must be expected to free.
 const LEAST_GAIN: u64 = 1 << 20;
 
 #[derive(Clone, Debug, Default)]
@@ -29,12 +32,13 @@ pub(super) struct Rewrites {
     not_before: Timestamp,
 }
 
-/// The file's size at two recent moments, and the time for the next.
+/// The file's size at the last two samples, and when the next sample is due.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Growth(Option<([u64; 2], Timestamp)>);
 
 impl Growth {
-    /// The bytes that the file has gained in the last one or two seconds.
+    /// Records a sample. Returns how many bytes the file has grown by in the last one or two
+    /// seconds.
     fn note(&mut self, now: Timestamp, bytes: u64) -> u64 {
         let (sizes, next) = self.0.get_or_insert(([bytes; 2], now));
         if *next <= now {
@@ -45,8 +49,9 @@ impl Growth {
 }
 
 impl StoreFiles {
-    /// Begins a rewrite if the files have a flaw or the commands of a leaving module, or if it is the last
-    /// chance to free space.
+    /// Begins a rewrite if the files have a flaw, or contain commands of a module that is being
+    /// removed. Also begins one at the last chance to free space, before the new file would no
+    /// longer fit.
     pub(crate) fn rewrite(&mut self, cx: &mut Context) {
         let Some(store) = cx.store.fresh() else {
             return;
@@ -55,7 +60,8 @@ impl StoreFiles {
             return;
         };
         let rewrites = &mut self.rewrites;
-        // The volume was measured up to a second ago, and clients go on writing during a rewrite.
+        // Allow for further growth: the volume was measured up to a second ago, and clients keep
+        // writing during a rewrite.
         let growth = self.growth.note(cx.now, file.bytes);
         let soon = cx.volume.after_writes(growth.saturating_mul(2));
         let is_due = |volume: &DataVolume| {
@@ -71,7 +77,8 @@ impl StoreFiles {
             && cx.lack_for_rewrite().is_none()
             && soon.holds_rewritten(&file)
         {
-            // A file that only grows fast needs its next rewrite soon, however well this one goes.
+            // Do not back off if only the projected growth calls for this rewrite. A fast-growing
+            // file needs its next rewrite soon, even if this rewrite succeeds.
             let (pause, tries) = if is_due(&cx.volume) {
                 (
                     doubled(PAUSE, rewrites.tries, PAUSE_LIMIT),

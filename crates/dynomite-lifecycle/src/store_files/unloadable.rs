@@ -1,10 +1,10 @@
-//! Files that the store cannot load: moved aside once the data can come from elsewhere, otherwise
-//! left for a person.
+//! Files that the store cannot load. They are moved aside once the data can come from elsewhere,
+//! and otherwise left for an administrator.
 //!
 //! A store with damaged files does not start. It must not start empty while no other node has the
 //! data. The files are moved aside, never deleted, once a donor has agreed to a copy or a backup is
-//! about to replace them. The store then starts empty and unproven. Until then it keeps trying its
-//! files, because a person may have repaired them.
+//! about to replace them. The store then starts empty and unproven. Until then it keeps trying to
+//! load its files, because an administrator may have repaired them.
 
 use dynomite_protocol::store::{Ability, log};
 use jiff::Timestamp;
@@ -18,7 +18,7 @@ use crate::reason;
 use crate::time::after;
 use crate::volume::mebibytes;
 
-/// The pause before a failed move is retried.
+/// The backoff before a failed move is retried.
 const PAUSE: std::time::Duration = std::time::Duration::from_secs(30);
 
 const LAST_RESORTS: &str = "restore a backup, which loses the later writes, or remove the files from \
@@ -35,7 +35,7 @@ pub(super) struct UnloadableFiles {
 }
 
 impl StoreFiles {
-    /// Checks whether the store ended because it cannot load its files.
+    /// Checks whether the store exited because it cannot load its files.
     pub(crate) fn handle_store_exit(&mut self, cx: &mut Context) {
         let said = cx.store_process.last_exit();
         if !log::cannot_load(said) {
@@ -60,7 +60,7 @@ impl StoreFiles {
         self.unmended = unmended;
     }
 
-    /// A store that has finished loading shows that its files are sound.
+    /// A store that has finished loading shows that its files are intact.
     pub(crate) fn handle_store(&mut self, store: &StoreInfo) {
         self.unloadable.take_if(|_| !store.facts.loading);
         self.modules.handle_store(store);
@@ -75,7 +75,7 @@ impl StoreFiles {
         is_replaced: bool,
     ) -> bool {
         if cx.outbox.is_in_flight(&Command::SetAside) {
-            // The files would be moved from under a store that starts now.
+            // The move is in progress, and would take the files away from a store that starts now.
             return true;
         }
         let Some(files) = &mut self.unloadable else {
@@ -96,7 +96,8 @@ impl StoreFiles {
         if let Some(refusal) = search.refusal() {
             files.refusal = Some(refusal.to_owned());
         }
-        // Reading the files again may take long, so all donors are asked first.
+        // Another attempt to load the files may take long, so keep the store down until all donors
+        // have refused.
         !search.all_refused(cx)
     }
 

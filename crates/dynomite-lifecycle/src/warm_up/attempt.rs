@@ -22,12 +22,12 @@ use crate::reason;
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct WarmUp {
     pub(super) donor: Donor,
-    /// Which attempt since the data was last proven, from 1.
+    /// The number of this attempt since the data was last proven, counted from 1.
     pub(super) attempt: u32,
     /// How many of the earlier attempts gave a copy that differed from its donor.
     pub(super) differing_copies: u32,
     pub(super) began: Timestamp,
-    /// The donor's incarnation, once it has been read.
+    /// The run id of the donor's store, once it has been read.
     pub(super) donor_run: String,
     pub(super) donor_history: String,
     /// Keys the donor had when it was last read.
@@ -39,42 +39,44 @@ pub(crate) struct WarmUp {
     pub(super) donor_bytes: u64,
     /// When the store was told to copy.
     pub(super) copies_since: Option<Timestamp>,
-    /// [`ReplicaLink::copies`](crate::ReplicaLink::copies) when the store was first seen to copy,
-    /// or to copy again after the stream had run.
+    /// [`ReplicaLink::copies`](crate::ReplicaLink::copies) when the store was first seen copying,
+    /// or seen starting another full sync after the link had been up.
     pub(super) copies_before: Option<u64>,
-    /// How long the copy may stall; longer after the store has stopped answering.
+    /// The timeout for a copy without progress. It is longer after the store has stopped answering.
     pub(super) patience: Duration,
     /// When the donor or its stream was last seen.
     pub(super) donor_seen: Timestamp,
-    /// Whether the stream has run, so that it can resume after a break.
+    /// Whether the replication link has been up, so that it can resume after a break.
     pub(super) followed: bool,
-    /// Since when the store's socket is exposed in the current cut.
+    /// Since when the engine can connect to the store's socket, in the current cut.
     pub(super) exposed_at: Option<Timestamp>,
     pub(super) cuts: u32,
     /// Why the last cut failed, unless it only timed out.
     pub(super) trouble: Option<(&'static str, String)>,
     /// The nodes that did not know this node's address at the last check.
     pub(super) unaware: Vec<String>,
-    /// Whether all nodes know the address, or the wait for them has ended.
+    /// Whether all nodes know this node's address, or the wait for them has timed out.
     pub(super) introduced: bool,
-    /// Whether the donor's engine cannot say which writes it has received.
+    /// Whether the cut must be plain (inexact), because the donor's engine does not number its
+    /// writes.
     pub(super) plain: bool,
-    /// Whether the own files may have acknowledged writes that the donor lacks.
+    /// Whether this node's files may have acknowledged writes that the donor does not have.
     pub(super) is_ahead: bool,
     /// Whether the copy may lack writes that the node had before it lost its data.
     pub(super) is_partial: bool,
-    /// The store's count of rejected effects when the copy began.
+    /// The store's count of rejected replicated commands when the copy began.
     pub(super) rejected_effects: u64,
-    /// The writes of the node's data in a classical ring.
+    /// In a classical (leaderless) ring, which writes the node's own data holds.
     pub(super) own_account: Option<Box<Account>>,
-    /// The order of a renewal, if it names this donor.
+    /// The operator's order to renew (resync) this node, if the order lists this donor.
     pub(super) order: Option<Box<RenewalOrder>>,
     pub(super) step: Step,
 }
 
 impl WarmUp {
     pub(crate) fn advance(&mut self, cx: &mut Context) -> Outcome {
-        // The hold would make the copy stale at once.
+        // The node is held out of service while its replicas accept writes, so the copy would be
+        // stale at once.
         if let Some((_, why)) = cx.hold_why().filter(|_| cx.is_held_alone()) {
             return Outcome::Abort(reason::HELD, format!("the copy is given up: {why}"));
         }
@@ -167,7 +169,7 @@ impl WarmUp {
         }
     }
 
-    /// The engine ended and lost the writes that it held, so a running cut fails.
+    /// The engine has exited and lost the writes that it had buffered, so a running cut fails.
     pub(crate) fn handle_engine_exit(&self) -> Outcome {
         match self.step.cut_until() {
             Some(_) => Outcome::CutFailed,
@@ -230,9 +232,9 @@ pub(super) fn ask(cx: &mut Context, command: Command) -> Outcome {
 /// The steps of a warm-up, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// The donor is read, to check that it agrees.
+    /// The node queries the donor, to check that it agrees to a copy.
     Connect,
-    /// In place of all further steps, the store goes on from its own files.
+    /// Instead of all further steps, the store resumes from its own files.
     Resume {
         is_asked: bool,
     },
@@ -240,20 +242,21 @@ pub(crate) enum Step {
     Rejoin(Box<Rejoin>),
     /// The store becomes a replica of the donor.
     Attach,
-    /// The first copy is on its way.
+    /// The initial full sync is running.
     Copy,
-    /// The stream is followed; `read_at` is when the donor is read next.
+    /// The store follows the donor's replication stream. `read_at` is when the donor is queried
+    /// next.
     Follow {
         since: Timestamp,
         read_at: Timestamp,
     },
-    /// The other nodes must learn this node's address. Their engines do not notice writes that they
-    /// send to the old address.
+    /// The other nodes must learn this node's address. Their engines do not notice that writes to
+    /// the old address are lost.
     Introduce {
         since: Timestamp,
         ask_at: Timestamp,
     },
-    /// The engine is told to hold writes.
+    /// The engine is told to buffer incoming writes.
     Hold {
         until: Timestamp,
     },
@@ -263,32 +266,34 @@ pub(crate) enum Step {
     ReadCut {
         until: Timestamp,
     },
-    /// The engine's captured writes must follow the cut without a gap.
+    /// Checks that the engine's buffered writes follow the cut point without a gap.
     Check {
         until: Timestamp,
         cut: Box<CutPoint>,
     },
-    /// There is still a gap, so another cut is requested at `at`.
+    /// There is still a gap, so a later cut point is requested at `at`.
     Again {
         until: Timestamp,
         at: Timestamp,
     },
-    /// The stream passes up to the cut. Without a stream, the engine releases the writes after the cut.
+    /// The donor's stream is forwarded up to the cut point. For a store without a stream, the
+    /// engine instead releases the writes after the cut point.
     LetThrough {
         until: Timestamp,
         cut: Box<CutPoint>,
     },
-    /// The replica must reach exactly the cut.
+    /// The store must reach exactly the offset of the cut point.
     CatchUp {
         until: Timestamp,
         cut: Box<CutPoint>,
     },
-    /// Writes are held since `held_at`; the donor is read for the first time.
+    /// Plain cut: writes have been buffered since `held_at`, and the donor is queried for the first
+    /// time.
     First {
         until: Timestamp,
         held_at: Timestamp,
     },
-    /// The donor is read again, once the writes in flight have arrived there.
+    /// Plain cut: the donor is queried again, once the writes in flight have reached it.
     Second {
         until: Timestamp,
         read_at: Timestamp,
@@ -297,12 +302,13 @@ pub(crate) enum Step {
         until: Timestamp,
         target: u64,
     },
-    /// The store becomes a primary. `cut` is where it left the donor, if that is known.
+    /// The store becomes a primary. `cut` is the point at which it stopped following the donor, if
+    /// that is known.
     Detach {
         until: Timestamp,
         cut: Option<Box<CutPoint>>,
     },
-    /// A store without a stream is copied after the cut.
+    /// A store without a replication stream is copied key by key, after the cut.
     Fill(FillStep),
 }
 
@@ -322,12 +328,12 @@ impl Step {
         }
     }
 
-    /// Whether the engine was seen to hold writes.
+    /// Whether the engine was seen to buffer writes.
     pub(super) fn holds_writes(&self) -> bool {
         self.cut_until().is_some() && !matches!(self, Self::Hold { .. })
     }
 
-    /// Until when the engine may hold writes, while it does.
+    /// The deadline until which the engine may buffer writes; `None` outside a cut.
     pub(super) fn cut_until(&self) -> Option<Timestamp> {
         match self {
             Self::Hold { until }

@@ -1,5 +1,5 @@
-//! A full resynchronisation from the donor: its progress, and whether it continues, starts over, is
-//! given up, or is close enough to its donor for the cut.
+//! A full sync from the donor: its progress, and whether it continues, starts over, is aborted, or
+//! has caught up far enough for the cut-over.
 
 use std::time::Duration;
 
@@ -21,24 +21,27 @@ use crate::reason;
 use crate::store_files::StoreFiles;
 use crate::time::{after, elapsed};
 
-/// The pause between two reads of the donor while its stream is followed.
+/// How often the donor is queried while the store follows its stream.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(100);
 
-/// A copy without progress for this long is given up.
+/// A copy without progress for this long is aborted.
 pub(super) const STALL_LIMIT: Duration = Duration::from_secs(30);
-/// The stall limit while the store does not answer. A store with data first flushes it, and some
-/// stores are silent during that time. With a shorter limit, every attempt would fail there.
+/// The stall timeout while the store does not answer. A store with data first flushes it, and some
+/// stores are unresponsive during that time. With a shorter timeout, every attempt would fail at
+/// that point.
 const SILENCE_LIMIT: Duration = Duration::from_mins(2);
-/// How long a broken stream gets to resume. Resuming costs the donor nothing, but the next donor
-/// would have to send everything.
+/// How long a broken stream gets to resume. Resuming costs the donor nothing, whereas the next
+/// donor would have to send everything.
 const LINK_PATIENCE: Duration = Duration::from_secs(5);
-/// How often a store may restart the full copy in one attempt. A store without room for the copy
-/// would retry for ever.
+/// How many times a store may restart the full sync in one attempt. A store with too little space
+/// for the copy would retry for ever.
 const COPIES: u64 = 2;
 
-/// With a lag this small, the rest arrives while the engine holds writes.
+/// The replication lag at which the cut begins. The remaining bytes arrive while the engine buffers
+/// writes.
 const NEAR_BYTES: u64 = 1 << 20;
-/// The assumed size of a record, where offsets count records.
+/// The assumed size of a record, for stores whose replication offsets count records instead of
+/// bytes.
 const RECORD_BYTES: u64 = 512;
 /// After following for this long, the cut is tried at any lag. Under constant writes, some lag
 /// always remains.
@@ -94,7 +97,8 @@ impl WarmUp {
                     self.begin_transfer(cx.now);
                     return Outcome::Advance(Step::Copy);
                 }
-                // A replica begins with `PING`, and after an error it retries for ever.
+                // A Redis replica starts its handshake with `PING`, and retries for ever if that
+                // returns an error. So fail here at once.
                 let refusal = donor.refuses.as_ref();
                 if let Some(error) = refusal.filter(|it| it.starts_with("MISCONF")) {
                     let why = format!(
@@ -147,7 +151,8 @@ impl WarmUp {
                        because its buffer for new writes overflowed, give both more memory";
             return Outcome::Fail(reason::COPY_NOT_TAKEN, why.to_owned());
         }
-        // The memory of a store also varies while its donor refuses it, which is no progress.
+        // A store's memory use also varies while its donor refuses it. That must not count as
+        // progress.
         let receives = link.up || link.copying || info.facts.loading;
         let memory = if receives {
             info.facts.used_memory_bytes
@@ -221,8 +226,8 @@ impl WarmUp {
         let mut lag = donor.offset.saturating_sub(link.offset);
         if !cx.desired.store_has(Ability::RedisReplication) {
             lag = lag.saturating_mul(RECORD_BYTES);
-            // The donor's log is on disk and may hold hours of writes, so the limit starts over
-            // while the copy gains on it.
+            // The donor's log is on disk and may hold hours of writes. So the timeout for following
+            // restarts as long as the lag keeps shrinking.
             if lag > NEAR_BYTES && self.least_lag.is_none_or(|least| lag < least) {
                 (self.lag, self.least_lag) = (Some(lag), Some(lag));
                 return follow_on(cx, cx.now);
@@ -273,7 +278,7 @@ impl WarmUp {
     }
 }
 
-/// Keeps following the stream, and reads the donor again after a pause.
+/// Keeps following the stream, and queries the donor again after an interval.
 pub(super) fn follow_on(cx: &Context, since: Timestamp) -> Outcome {
     Outcome::Advance(Step::follow(since, after(cx.now, FOLLOW_PAUSE)))
 }
@@ -287,8 +292,9 @@ fn follows_already(cx: &Context, prover: &Prover, donor: &DonorObservation) -> b
     fresh.is_some_and(|info| info.link.is_some() && info.replication_id == donor.replication_id)
 }
 
-/// A donor may hand out a checkpoint that is older than the files that it replaces. A recovery
-/// must then not credit this node with its earlier writes.
+/// Forgets which writes the files held, once a copy has replaced them. A donor may send a
+/// checkpoint that is older than those files, and a recovery must then not credit this node with
+/// its earlier writes.
 fn track_replaced_files(cx: &mut Context) {
     let store = cx.store.fresh();
     let is_replaced =
@@ -298,8 +304,8 @@ fn track_replaced_files(cx: &mut Context) {
     }
 }
 
-/// Estimates the length of a copy when the donor does not send it. The bytes per memory so far are
-/// extrapolated to the size of the donor's data.
+/// Estimates the length of a copy when the donor does not send it. The ratio of bytes received to
+/// memory used so far is extrapolated to the size of the donor's data.
 fn copy_estimate(done: u64, own: u64, donor: u64) -> Option<u64> {
     /// Below 1/`SHARE` of the donor's data, the store's own overhead would dominate the estimate.
     const SHARE: u64 = 20;
@@ -313,8 +319,9 @@ fn copy_estimate(done: u64, own: u64, donor: u64) -> Option<u64> {
     u64::try_from(total).ok()
 }
 
-/// Whether a donor may never get commits that this node's store still has. If the order ended after such a copy,
-/// most replicas would lack those writes, and would outvote them.
+/// Whether a donor may never get committed writes that this node's store still has. If the ring
+/// switched to leaderless replication after such a copy, most replicas would be missing those
+/// writes, and would outvote them.
 fn lacks_commits(cx: &Context, donor: &DonorObservation) -> bool {
     let own = cx.order_facts().and_then(|it| it.position);
     let theirs = donor.order.as_ref().filter(|it| !it.majority);

@@ -1,6 +1,8 @@
-//! The cutover that ends a warm-up, with deduplication by sequence numbers.
+//! The *cut*: the cut-over from copying to live writes that ends a warm-up, with deduplication by
+//! sequence numbers.
 //!
-//! The engine holds writes, the copy reaches a fixed point of its donor, and becomes a primary.
+//! The engine buffers (*holds*) incoming writes. The store catches up to a fixed point in its
+//! donor's stream, and then becomes a primary.
 //!
 //! ```text
 //!   Hold -+-> Pause -> ReadCut -> Check -> LetThrough -> CatchUp ---+-> Detach   exact
@@ -9,23 +11,25 @@
 //!         +-> First ------> Second ------> Reach -------------------+            plain
 //! ```
 //!
-//! The exact cut needs engines that number their writes. The donor names an offset of its stream,
-//! and the writes it had executed by then. The tunnel passes the stream up to that offset, so the
-//! copy has exactly those writes. The engine began to capture writes before that point, so it has
-//! every later write. It drops the earlier ones by their numbers. So each write is applied once.
+//! The *exact* cut needs engines that number their writes. The donor reports an offset of its
+//! stream, and the writes that it had executed by then. The tunnel forwards the stream up to that
+//! offset, so the copy has exactly those writes. The engine began to buffer (*capture*) writes
+//! before that point, so it has every later write. It drops the earlier writes by their numbers. So
+//! each write is applied once.
 //!
 //! For example, the engine has captured a coordinator's writes 8 to 12, and the donor's cut has the
 //! writes up to 10. The engine drops 8 to 10, and applies 11 and 12. A cut that ends at 6 would
 //! lose write 7, so the node asks for a later cut.
 //!
-//! With one order for the token, the donor also names its position in that order. The store then
-//! follows its own engine, which gets the later entries from the leader.
+//! If the token has a leader, the donor also reports its position in the leader's log. The store
+//! then replicates from its own engine, which gets the later entries from the leader.
 //!
-//! The plain cut has no numbers. The stream continues until shortly after the engine began to hold
-//! writes. No write to this node is lost, but a write in flight may be applied twice.
+//! The *plain* cut works without sequence numbers. The stream continues until shortly after the
+//! engine began to buffer writes. No write to this node is lost, but a write in flight may be
+//! applied twice.
 //!
-//! Writes are held only for a limited time, and a failed cut is retried after a pause. Before a
-//! plain cut, a new pod waits until the other engines have learnt its address.
+//! Writes are buffered only for a limited time, and a failed cut is retried after a backoff. Before
+//! a plain cut, a new pod waits until the other engines have learnt its address.
 
 use std::time::Duration;
 
@@ -43,49 +47,50 @@ use crate::proof::OpeningCause;
 use crate::reason;
 use crate::time::{after, elapsed};
 
-/// The wait between holding writes and the last read of the donor. A write that this node still
-/// refused has reached the donor by then.
+/// The delay between starting to buffer writes and the last query of the donor. By then, the donor
+/// has every write that this node refused before it started buffering.
 pub(super) const IN_FLIGHT_WAIT: Duration = Duration::from_millis(200);
-/// The pause before the donor is asked for another cut. Coordinators send their position ten times
-/// a second while a node is not NORMAL.
+/// The delay before the donor is asked for a later cut point. Coordinators send their latest
+/// sequence number ten times a second while a node is not NORMAL.
 const AGAIN_PAUSE: Duration = Duration::from_millis(50);
-/// The extra time that the engine gets to resume after the cut. It keeps the captured writes, or
-/// reports their loss.
+/// The extra time that the engine gets to resume after the cut. That is safe, because the engine
+/// either keeps the buffered writes, or reports their loss.
 const COMMIT_LIMIT: Duration = Duration::from_secs(5);
 
-/// The limit of a cut with a donor in another datacenter, which takes several round trips. No client waits
-/// for it: the writes after the cut come from the home's log.
+/// The timeout of a cut with a donor in another datacenter, which takes several round trips. No
+/// client waits for it: the writes after the cut come from the home's log.
 const REMOTE_CUT_LIMIT: Duration = Duration::from_secs(8);
 
-/// How many cuts use the shortest hold before longer holds are tried. A short peak of load may have
-/// delayed them.
+/// How many cuts use the shortest timeout before longer timeouts are tried. The first cuts may have
+/// failed only because of a brief load spike.
 const SHORT_CUTS: u32 = 5;
-/// How long Netflix's engine may take to reconnect to the store. It tries once a second, and holds
-/// no writes while it is not connected.
+/// How long Netflix's engine may take to reconnect to the store. It tries once a second, and
+/// buffers no writes while it is not connected.
 const CONNECTS: Duration = Duration::from_millis(1500);
-/// The most cuts with one donor when they only time out. The last cut gets the longest hold.
+/// The most cuts with one donor if they only time out. The last cut gets the longest timeout.
 const CUTS_LIMIT: u32 = SHORT_CUTS + 3;
-/// The most cuts when they fail for a cause that another donor would not remove.
+/// The most cuts if they fail for a cause that another donor would not fix.
 const TROUBLED_CUTS_LIMIT: u32 = 30;
-/// The pause after a failed cut. It doubles while the trouble lasts.
+/// The backoff after a failed cut. It doubles while the cause persists.
 const CUT_PAUSE: Duration = Duration::from_secs(1);
-/// The pause after a short cut. All short cuts together take no longer than one pause and a long
-/// cut.
+/// The backoff after a cut with the shortest timeout. All of these short cuts together take no
+/// longer than one normal backoff and one long cut.
 const SHORT_CUT_PAUSE: Duration = Duration::from_millis(100);
 const CUT_PAUSE_LIMIT: Duration = Duration::from_secs(10);
-/// This long after its timeout, an engine without numbered writes has surely dropped the writes
-/// that it held in a failed cut.
+/// This long after its timeout, an engine without numbered writes has certainly dropped the writes
+/// that it buffered in a failed cut.
 const DROPPED: Duration = Duration::from_secs(1);
 
-/// So many attempts fail for a rejected effect. Then the copy counts, because clients may send that command all
-/// the time. The comparison after the copy repairs its keys.
+/// This many attempts fail because the store rejected a replicated command. After that the copy is
+/// accepted anyway, because clients may be sending that command all the time. The comparison of
+/// replicas after the copy repairs the affected keys.
 const REJECTED_COPIES: u32 = 3;
 
 /// How long engines without numbered writes get to learn this node's address. Netflix's engines
 /// read their seeds every 30 s.
 const INTRODUCE_LIMIT: Duration = Duration::from_secs(45);
 
-/// The pause between two checks whether the peers know this node's address.
+/// The interval between checks of whether the peers know this node's address.
 const INTRODUCE_PAUSE: Duration = Duration::from_secs(1);
 
 impl WarmUp {
@@ -135,8 +140,8 @@ impl WarmUp {
     }
 
     fn hold_writes(&mut self, cx: &mut Context, until: Timestamp) -> Outcome {
-        // The engine needs the store's socket before it releases the held writes. Exposing it is
-        // safe: a replica refuses writes, and the engine's state refuses reads.
+        // The engine needs the store's socket before it releases the buffered writes. Exposing it
+        // is safe: a replica refuses writes, and the engine refuses reads in this state.
         if !cx.outbox.is_exposed() {
             return ask(cx, Command::Expose);
         }
@@ -182,7 +187,8 @@ impl WarmUp {
             return Outcome::Stay;
         };
         if info.facts.role == StoreRole::Replica {
-            // A primary would expire keys by its own clock, outside the order of its token.
+            // If the token has a leader, the store stays a replica, of its own engine. As a primary
+            // it would expire keys by its own clock, outside the leader's log.
             let is_ordered = cut.is_some_and(|cut| cut.received.position.is_some());
             let command = if is_ordered {
                 Command::FollowFeed
@@ -216,7 +222,7 @@ impl WarmUp {
         Outcome::Copied(OpeningCause::Copy { resume_by, commit }, is_exact)
     }
 
-    /// Handles the donor's cut, or the reason why it has none.
+    /// Handles the donor's cut point, or the reason why the donor cannot provide it.
     pub(crate) fn handle_cut(&mut self, answer: CutObservation) -> Outcome {
         let Step::ReadCut { until } = self.step else {
             return Outcome::Stay;
@@ -244,7 +250,8 @@ impl WarmUp {
         }
     }
 
-    /// The engine keeps holding writes, and the stream runs on until the next request.
+    /// Schedules a request for a later cut point. Until then the engine keeps buffering writes, and
+    /// the donor's stream continues.
     pub(super) fn ask_for_later_cut(
         &mut self,
         cx: &mut Context,
@@ -257,14 +264,16 @@ impl WarmUp {
         Outcome::Advance(Step::Again { until, at })
     }
 
-    /// Whether a cut has failed because its time is over, or the engine has stopped holding writes.
+    /// Whether a cut has failed because it has timed out, or the engine has stopped buffering
+    /// writes.
     pub(super) fn hold_has_ended(&self, cx: &Context) -> bool {
         let released = matches!(cx.engine_state(), Some(it) if it != EngineState::WritesOnly);
         let is_late = self.step.cut_until().is_some_and(|until| until <= cx.now);
         is_late || (self.step.holds_writes() && released)
     }
 
-    /// Goes back to following the donor. Returns why the donor is given up, if no cut may follow.
+    /// Goes back to following the donor after a failed cut. If no further cut is allowed, returns
+    /// why this donor is abandoned.
     pub(super) fn undo_cut(&mut self, cx: &mut Context) -> Option<Why> {
         cx.outbox.withdraw();
         cx.outbox.abandon();
@@ -284,8 +293,8 @@ impl WarmUp {
         let pause = if cx.numbers_writes() {
             pause
         } else {
-            // This engine keeps the held writes until its timeout. After the next cut it would
-            // apply them over newer writes.
+            // An engine without numbered writes keeps the buffered writes until its timeout. Wait
+            // for that, or it would apply them over newer writes after the next cut.
             let timeout = cx.desired.get().map_or(0, |d| d.engine.timeout_ms);
             Duration::from_millis(timeout.into()) + DROPPED
         };
@@ -319,7 +328,7 @@ impl WarmUp {
             );
             cx.warn(reason::NOT_INTRODUCED, message);
         }
-        // The donor has taken more writes meanwhile.
+        // Catch up again first: the donor has accepted more writes meanwhile.
         Outcome::Advance(Step::follow(cx.now, cx.now))
     }
 }
@@ -342,7 +351,7 @@ fn catch_up(cx: &Context, until: Timestamp, cut: Box<CutPoint>) -> Outcome {
     if link.offset < cut.offset {
         return Outcome::Stay;
     }
-    // The engine of a donor without databases counts only database 0.
+    // A donor whose engine does not support multiple databases counts only the keys in database 0.
     let in_zero = info.facts.keys.saturating_sub(info.facts.other_keys);
     if ![info.facts.keys, in_zero].contains(&cut.keys) && cx.desired.store_has(Ability::KeyCount) {
         let why = format!(
@@ -354,15 +363,16 @@ fn catch_up(cx: &Context, until: Timestamp, cut: Box<CutPoint>) -> Outcome {
     leave(cx, until, Some(cut))
 }
 
-/// The copy has reached the cut and detaches from its donor. That cannot be undone, so the
-/// deadline is extended: a longer hold costs less than a new copy.
+/// The copy has reached the cut point and detaches from its donor. That cannot be undone, so the
+/// deadline is extended: buffering writes for longer costs less than a new copy.
 fn leave(cx: &Context, until: Timestamp, cut: Option<Box<CutPoint>>) -> Outcome {
     let until = after(until, hold_limit(cx, u32::MAX) / 2);
     Outcome::Advance(Step::Detach { until, cut })
 }
 
-/// The limit after `cuts` failed cuts. The plain cut waits for writes in flight, so it starts
-/// with a longer hold. It gets the longest hold when a failed cut would need a long pause.
+/// How long writes may be buffered, after `cuts` failed cuts. The plain cut waits for writes in
+/// flight, so it starts with a longer timeout. An engine without numbered writes gets the longest
+/// timeout at once, because each of its failed cuts needs a long backoff.
 fn hold_for_cut(cx: &Context, cuts: u32, exact: bool) -> Duration {
     if cx.numbers_writes() {
         let long_cuts = (cuts + 1).saturating_sub(SHORT_CUTS);
@@ -372,11 +382,12 @@ fn hold_for_cut(cx: &Context, cuts: u32, exact: bool) -> Duration {
     }
 }
 
-/// How long the engine may hold writes in a cut, after the limit was doubled `doublings` times.
+/// How long the engine may buffer writes in a cut, after the limit was doubled `doublings` times.
 ///
-/// A quarter of a second is enough unless the machine or the network is slow. A client that waits
-/// for this node's vote notices no more than that. The limit grows to half of the engine's
-/// `timeout`, after which the engine drops held writes, but to at least 0.5 s and at most 2 s.
+/// A quarter of a second is enough unless the machine or the network is slow. A client whose quorum
+/// needs this node waits no longer than that. The limit grows to half of the engine's `timeout`,
+/// because the engine drops buffered writes after that `timeout`. This maximum is kept between 0.5
+/// s and 2 s.
 fn hold_limit(cx: &Context, doublings: u32) -> Duration {
     const FIRST: Duration = Duration::from_millis(250);
     const LONGEST: Duration = Duration::from_secs(2);

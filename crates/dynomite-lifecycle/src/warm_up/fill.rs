@@ -21,7 +21,7 @@ use crate::proof::OpeningCause;
 use crate::reason;
 use crate::time::elapsed;
 
-/// A full cache loses some items in every fill. A greater loss than this causes a warning.
+/// A full cache loses some items in every fill. Losing more than this percentage causes a warning.
 const LOSS_LIMIT_PERCENT: u64 = 50;
 
 /// The steps of a warm-up after its engine has begun to apply writes.
@@ -79,7 +79,8 @@ impl WarmUp {
         }
     }
 
-    /// Whether `id` names the running fill. That command has no time limit while it makes progress.
+    /// Whether `id` is the command of the running fill. That command has no time limit while it
+    /// makes progress.
     pub(crate) fn awaits_fill(&self, id: CommandId) -> bool {
         matches!(self.step, Step::Fill(FillStep::Running(own, _)) if own == id)
     }

@@ -4,11 +4,11 @@
 //! donor, and turns that outcome into a proof or a retry.
 //!
 //! - `attempt`: the steps of one attempt
-//! - `copy`, `cut`: the running copy, and its end
-//! - `fill`: the copy of a store without a replication stream
-//! - `resumption`: going on from the node's own files instead
+//! - `copy`, `cut`: the running copy, and the cut-over to live writes
+//! - `fill`: the key-by-key copy of a store without a replication stream
+//! - `resumption`: catching up from the node's own files instead of copying
 //! - `rejoin`: serving those files without a log, if no donor has all their writes
-//! - `renewal`: giving up a proof after missed writes
+//! - `renewal`: dropping a proof and resyncing after missed writes
 
 mod attempt;
 mod copy;
@@ -41,16 +41,19 @@ pub(crate) use fill::{FillStep, fills_by_key};
 pub(crate) use renewal::{Renewal, give_up_proof};
 pub(crate) use resumption::{check_resumable, track_resumable};
 
-/// The pause after an attempt with too many restarts, which cost the donor several forks. It
-/// doubles.
+/// The backoff after an attempt in which the store kept restarting the full sync, which cost the
+/// donor several forks. It doubles each time.
 const NOT_TAKEN_PAUSE: Duration = Duration::from_secs(10);
-/// The longest such pause, and so the longest needless wait once there is room.
+/// The cap on that backoff. It limits how long the node waits needlessly once there is enough
+/// space.
 const NOT_TAKEN_PAUSE_LIMIT: Duration = Duration::from_mins(2);
 
-/// A donor reports its position about so often.
+/// The delay before a lagging donor is checked again. A donor reports its position about this
+/// often.
 const LAG_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long a former leader waits for its followers to elect. Then its own files go on, and the others must copy them.
+/// How long a former leader waits for its followers to elect a new leader. After that it resumes
+/// from its own files, and the other replicas must copy it.
 const ELECTION_LIMIT: Duration = Duration::from_secs(10);
 
 /// What an event means for an attempt.
@@ -59,17 +62,18 @@ pub(crate) enum Outcome {
     Advance(Step),
     /// The store has loaded the snapshot, and follows the donor's stream.
     Loaded,
-    /// The donor is given up.
+    /// The attempt with this donor has failed.
     Fail(&'static str, String),
     /// The attempt ends through no fault of the donor.
     Abort(&'static str, String),
-    /// The donor does not yet have all that the node's files have.
+    /// The donor does not yet have all the writes in this node's files.
     DonorLags,
-    /// The node has led before a power cut, and its followers can elect without it.
+    /// The node was the leader before a power cut, and its followers can elect a new leader without
+    /// it.
     FollowersElect,
     /// The node's files must be kept aside before the copy.
     KeepFiles,
-    /// The store has caught up from its own files, with so many entries.
+    /// The store has caught up from its own files, by fetching this many log entries.
     Resumed(u64),
     NotResumed(String),
     /// No donor has all writes of the node's data, so the node serves that data.
@@ -79,25 +83,25 @@ pub(crate) enum Outcome {
     Copied(OpeningCause, bool),
 }
 
-/// The facts about warm-ups that outlast one attempt.
+/// The state of warm-ups that outlasts a single attempt.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WarmUps {
     /// Attempts that failed since the data was last proven.
     failed: u32,
-    /// Those of them whose copy differed from its donor.
+    /// The failed attempts whose copy differed from its donor.
     differing_copies: u32,
     /// Copies in a row that the store did not finish loading.
     not_taken: u32,
-    /// Since when this former leader has waited for the election of its followers.
+    /// Since when this former leader has been waiting for its followers to elect a new leader.
     awaits_election_since: Option<Timestamp>,
     last: Option<Remedy>,
-    /// The operator's order to give up the last proof.
+    /// The operator's order to drop the last proof and resync.
     order: Option<Box<RenewalOrder>>,
 }
 
 impl WarmUps {
-    /// Starts a warm-up from the best donor that has not failed in this round, once no pause
-    /// applies.
+    /// Starts a warm-up from the best donor that has not failed in this round, unless the node is
+    /// backing off or queued.
     pub(crate) fn begin(&self, cx: &mut Context, prover: &Prover) -> Option<WarmUp> {
         // A node that resumes costs its donor nothing, so it need not queue.
         let copies = cx.record.why_copy(&cx.desired).is_some();
@@ -108,7 +112,8 @@ impl WarmUps {
         let (donor, step) = match source_of_resumption(cx) {
             Some(home) => (home, Step::Resume { is_asked: false }),
             None => (
-                // A donor is asked again if the fault was this node's, or another donor's refusal would hide it.
+                // Copies that this node's store failed to load do not advance to the next donor.
+                // The fault is this node's, and another donor's refusal would hide it.
                 cx.desired
                     .donor_in_turn(self.failed.saturating_sub(self.not_taken))?
                     .clone(),
@@ -246,7 +251,7 @@ impl WarmUps {
         })
     }
 
-    /// Gives up this donor. The next donor is tried, after a pause if all have failed.
+    /// Abandons this donor. The next donor is tried, after a backoff if all donors have failed.
     fn give_up_donor(
         &mut self,
         cx: &Context,
@@ -260,7 +265,8 @@ impl WarmUps {
         let donors = cx.desired.donors_in_round();
         let grant = cx.store.last().and_then(|store| usable_grant(cx, store));
         let pause = if grant.is_some() {
-            // It has come during this attempt, and the token may be down until the node uses it.
+            // A grant has arrived during this attempt. Do not back off: the token may be down until
+            // the node uses the grant.
             Duration::ZERO
         } else if reason == reason::COPY_NOT_TAKEN {
             // Another donor would fail in the same way.
@@ -284,7 +290,7 @@ impl WarmUps {
         });
     }
 
-    /// Notes the node's writes when a `Distrust` of its proof arrives.
+    /// Records which writes the node has when the operator's `Distrust` of its proof arrives.
     pub(crate) fn track_order(&mut self, cx: &Context, proof: &ProofRecord) {
         match cx.desired.distrust(proof) {
             None => self.order = None,
@@ -293,7 +299,7 @@ impl WarmUps {
         }
     }
 
-    /// A warm-up whose proof cannot be saved has gained nothing.
+    /// Forgets the last successful warm-up, because its proof could not be saved.
     pub(crate) fn forget_success(&mut self) {
         self.last = None;
     }
@@ -302,7 +308,8 @@ impl WarmUps {
         self.failed
     }
 
-    /// The node has its data, so the next loss begins without a backoff.
+    /// Resets the failure counts once the node has its data, so that the next warm-up starts
+    /// without a backoff.
     pub(crate) fn reset(&mut self, cx: &mut Context, prover: &mut Prover) {
         (self.failed, self.differing_copies) = (0, 0);
         (self.not_taken, self.awaits_election_since) = (0, None);

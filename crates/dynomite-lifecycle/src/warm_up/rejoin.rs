@@ -1,23 +1,28 @@
-//! A restarted node of a classical ring does not overwrite writes that its donor lacks.
+//! In a classical (leaderless) ring, a restarted node does not overwrite writes that its donor is
+//! missing.
 //!
 //! ```text
-//! the donor has all that the node's data can have -> copy
-//! another replica that serves has                 -> that replica is the next donor
-//! no replica has                                  -> rejoin: the node serves its own data again
+//! the donor has every write that the node's data may have -> copy
+//! another serving replica has them all                    -> that replica is the next donor
+//! no replica has them all                                 -> rejoin: the node serves its own data again
 //! ```
 //!
-//! For example, A has missed write 1, and C has missed write 2. After a copy of A, only C would have
-//! write 1, and the other two would outvote it. So B keeps both writes, and its engine takes over the
-//! numbers of B's account. The writes that B has missed while it was away become gaps in those numbers.
+//! For example, B restarts, A has missed write 1, and C has missed write 2. If B copied A, only C
+//! would have write 1, and A and B would outvote it. So B keeps its data with both writes, and its
+//! engine adopts the sequence numbers from B's account. The writes that B missed while it was down
+//! become gaps in those numbers.
 //!
-//! B is then like a replica after a partition. The operator compares the keys, in which every quorum
-//! write has its majority, and renews one node at a time. Until it does, no data is overwritten.
+//! B is then like a replica after a partition. The operator has the keys compared, and every quorum
+//! write wins by its majority. It then renews (resyncs) one node at a time. Until then, no data is
+//! overwritten.
 //!
-//! If B has lost its data, it must copy A all the same. That copy is partial: the operator assumes that B
-//! had every write, and B does not vote against a key that it lacks. A renewal ends that state.
+//! If B has lost its data, it must copy A anyway. That copy is marked as *partial*: the operator
+//! assumes that B had every write, and B does not vote against a key that it does not have. A
+//! renewal clears that mark.
 //!
-//! A renewal may give writes up, but no more than the operator has counted, and none that reach the
-//! node after the order. The donor may be cut off while the order is on its way, or the node is leaving.
+//! A renewal may discard writes, but no more than the operator has counted, and no write that
+//! reaches the node after the operator's order. The node checks this itself, because the donor may
+//! be cut off while the order is on its way, or while the node drains its clients.
 
 use std::time::Duration;
 
@@ -40,15 +45,16 @@ use crate::time::elapsed;
 /// How long a write may take to reach a donor.
 const IN_FLIGHT: Duration = Duration::from_secs(1);
 
-/// What the operator had weighed when it ordered a renewal.
+/// The state on which the operator based its order to renew (resync) this node.
 #[derive(Clone, Debug)]
 pub(super) struct RenewalOrder {
     donors: Vec<String>,
     /// The node's writes when the order arrived.
     received: Received,
-    /// [`Distrust::drops`]. The operator's reports are older than its order.
+    /// [`Distrust::drops`]: how many writes the renewal may discard. The operator counted them
+    /// from reports that are older than its order.
     drops: Option<u64>,
-    /// The node's writes when it gave up its proof. Its account may be a second older.
+    /// The node's writes when it dropped its proof. The account on disk may be a second older.
     last: Option<Received>,
 }
 
@@ -73,7 +79,8 @@ impl RenewalOrder {
 }
 
 impl WarmUp {
-    /// What the node does in place of a copy, if the donor may lack writes of the node or of a replica.
+    /// What the node does instead of a copy, if the donor may be missing writes of this node or of
+    /// another replica.
     pub(super) fn check_donor_writes(
         &self,
         cx: &Context,
@@ -82,14 +89,16 @@ impl WarmUp {
     ) -> Option<Outcome> {
         let report = donor.reports.iter().find(|it| it.node == self.donor.name)?;
         let account = self.own_account.as_deref();
-        // A ring that asks for leaders stays classical until it has repaired its missed writes.
+        // A ring that is switching to leaders stays classical until it has repaired its missed
+        // writes.
         let is_classical =
             cx.desired.is_classical() || account.is_some() && report.unproven.is_none();
         let theirs = numbers_of(report).filter(|_| is_classical)?;
         let own = account.and_then(|it| OwnData::new(cx, it, &donor.reports));
         let Some(own) = own.filter(|it| it.shares_history(theirs) && !it.is_superseded(donor))
         else {
-            // Without data of its own, the node still adds a copy of the writes that are scarce.
+            // A node without data of its own still prefers the replica with more writes. Its copy
+            // then adds a replica of the writes that few nodes have.
             let has_more = |it: &Received| theirs.lacks(it) > 0 && it.lacks(theirs) == 0;
             return self.skip_donor(cx, donor, has_more);
         };
@@ -104,7 +113,9 @@ impl WarmUp {
             if theirs.awaits(has) == 0 && drops.is_none_or(|it| theirs.awaits(&own.has) <= it) {
                 return None;
             }
-            // An engine notices only after seconds that a coordinator is cut off from it.
+            // Wait briefly for writes in flight, but no longer. The donor's engine may still expect
+            // writes from a coordinator that is cut off, because it notices that only after
+            // seconds.
             if prover.unproven_for(cx.now) < IN_FLIGHT {
                 return Some(Outcome::DonorLags);
             }
@@ -115,8 +126,9 @@ impl WarmUp {
         })
     }
 
-    /// Whether the node has lost its data, and the donor may lack writes that the node had acknowledged.
-    /// Those writes are at another replica, so every replica must show that it has no more than the donor.
+    /// Whether the node has lost its data, and the donor may be missing writes that the node had
+    /// acknowledged. Another replica would have those writes. So the donor is complete only if
+    /// every replica shows that it has no more writes than the donor.
     pub(super) fn may_miss_lost_writes(&self, cx: &Context, donor: &DonorObservation) -> bool {
         let report = donor.reports.iter().find(|it| it.node == self.donor.name);
         let desired = cx
@@ -134,7 +146,8 @@ impl WarmUp {
             return false;
         }
         let may_have_more = |it: &NodeReport| {
-            // No number shows the commits of a replica that has crashed before its order ended.
+            // A replica that crashed while its token still had a leader has a log position.
+            // Sequence numbers do not show its committed writes.
             let position = it.received_in_files().and_then(|it| it.position);
             it.proof.is_approximate
                 || position.is_some()
@@ -143,7 +156,8 @@ impl WarmUp {
         donor.reports.len() < cx.desired.replicas() || donor.reports.iter().any(may_have_more)
     }
 
-    /// Gives the donor up for a better replica. That replica may refuse for ever, so it gets one round.
+    /// Abandons the donor in favour of a better replica. That replica may refuse for ever, so this
+    /// is done only in the first round of donors.
     fn skip_donor(
         &self,
         cx: &Context,
@@ -170,7 +184,8 @@ impl WarmUp {
     }
 }
 
-/// The account of the data that a copy would replace, if that data is classical and the ring serves.
+/// The account of the data that a copy would replace, if that data was written without a leader and
+/// the ring is serving.
 pub(super) fn account_to_protect(
     cx: &Context,
     prover: &Prover,
@@ -192,7 +207,8 @@ fn serves(desired: &NodeDesired) -> bool {
 
 /// Waits until store and engine can open with the node's own data.
 pub(super) fn advance_rejoin(cx: &mut Context, rejoin: Box<Rejoin>) -> Outcome {
-    // A store that started as a replica of its engine takes no writes, and has no stream that a log could continue.
+    // Make the store a primary first. A store that started as a replica of its engine accepts no
+    // writes, and a later log could not continue its stream anyway.
     if is_replica(cx) || cx.store.fresh().is_some_and(|it| it.is_fed) {
         return ask(cx, Command::Detach);
     }
@@ -211,13 +227,14 @@ fn is_replica(cx: &Context) -> bool {
     store.is_some_and(|it| it.facts.role == StoreRole::Replica)
 }
 
-/// The writes of the unproven data.
+/// Which writes this node's own, unproven data holds.
 struct OwnData {
     rejoined: Rejoined,
     until: Timestamp,
-    /// The writes of its account.
+    /// The writes that the account on disk records.
     has: Received,
-    /// After a crash, also every later write, because the account is saved only once a second.
+    /// The writes that the data may hold. After a crash, that includes every later write, because
+    /// the account is saved only once a second.
     can_have: Received,
 }
 
@@ -231,7 +248,8 @@ impl OwnData {
         }
         let was_approximate = cx.record.rejoined.is_some_and(|it| it.is_approximate);
         let is_approximate = was_approximate || !account.complete || cx.volume.has_loaded_flaw();
-        // No coordinator has had a connection to this data since it has ended.
+        // No coordinator has been connected to this data since it stopped serving, so add that time
+        // to each disconnect.
         let age = elapsed(cx.now, account.until()).as_secs();
         let aged = |(name, source): (&String, &Source)| {
             let source = Source {
@@ -249,7 +267,8 @@ impl OwnData {
             });
         }
         if was_approximate {
-            // The last writes before the earlier crash have become gaps.
+            // After the earlier crash, the last writes before it were recorded as gaps, although
+            // the data may hold them.
             for name in sources.keys() {
                 can_have.source_mut(name).missing.clear();
             }
@@ -265,13 +284,14 @@ impl OwnData {
         })
     }
 
-    /// An old volume in a new ring knows none of the ring's coordinators.
+    /// Whether the donor knows any coordinator that wrote this data. If not, this is an old volume
+    /// in a new ring.
     fn shares_history(&self, theirs: &Received) -> bool {
         let mut names = self.has.sources().keys();
         names.any(|it| theirs.sources().contains_key(it))
     }
 
-    /// Whether a recovery or a restore has given the token other data.
+    /// Whether a recovery or a restore has since replaced the token's data.
     fn is_superseded(&self, donor: &DonorObservation) -> bool {
         let is_restored = |report: &NodeReport| {
             report.proof.kind == ProofKind::Restored && report.proof.since > Some(self.until)
@@ -280,7 +300,8 @@ impl OwnData {
     }
 
     fn into_rejoin(mut self, replicas: &[NodeReport]) -> Rejoin {
-        // The engine cannot learn by itself of coordinators that have ended meanwhile.
+        // Add the coordinators that the replicas know. The engine cannot learn by itself of
+        // coordinators that exited while it was down.
         extend(&mut self.has, replicas, Source::given);
         Rejoin {
             rejoined: self.rejoined,
@@ -298,7 +319,7 @@ fn numbers_of(report: &NodeReport) -> Option<&Received> {
     received.filter(|it| it.position.is_none())
 }
 
-/// The writes of `own` that came after the last numbers of `earlier`.
+/// The writes in `own` whose sequence numbers come after the last ones in `earlier`.
 fn writes_after(own: &Received, earlier: &Received) -> Received {
     let mut later = own.clone();
     for (name, old) in earlier.sources().iter().filter(|(_, it)| it.last > 0) {
@@ -313,7 +334,8 @@ fn writes_after(own: &Received, earlier: &Received) -> Received {
     later
 }
 
-/// Passes each coordinator's last number at the replicas to `reach`.
+/// Calls `reach` with each coordinator's entry in `own`, and the last sequence number that a
+/// replica has from that coordinator.
 fn extend(own: &mut Received, replicas: &[NodeReport], reach: fn(&mut Source, u64)) {
     let all = replicas.iter().filter_map(numbers_of);
     for (name, theirs) in all.flat_map(Received::sources) {

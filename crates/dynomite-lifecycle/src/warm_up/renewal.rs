@@ -1,23 +1,25 @@
-//! The resynchronisation of a stale replica: find a donor, leave the endpoints, stand by, and give
-//! up the proof.
+//! A *renewal* is the resync of a stale replica: find a donor, leave the endpoints, go to standby,
+//! and drop the proof.
 //!
 //! ```text
-//!   Open --writes missed--> Ask --a donor grants--> Quiet --clients are gone--> Standby --> Unproven
-//!                           ^  `--none does: later, it serves on--'
+//!   Open --writes missed--> Ask --a donor agrees--> Quiet --clients drained--> Standby --> Unproven
+//!                           ^  `--no donor agrees: keep serving, ask again later--'
 //! ```
 //!
 //! The operator tells a node that it has missed writes, including writes that its store refused.
 //! Such a node is worse than its replicas, but better than nothing. So it keeps serving until a
-//! complete donor has agreed to a copy. The volumes of replicas fill at about the same time. If
-//! each replica gave up its proof for that, none would be left to read or to copy. The operator
-//! lets only one replica of a token leave at a time.
+//! complete donor has agreed to a copy. For example, the volumes of replicas fill at about the same
+//! time. If each replica dropped its proof for that, no replica would be left to read or to copy.
+//! The operator lets only one replica of a token leave at a time.
 //!
-//! Without numbered writes, the operator does not learn of missed writes. Then a node with a store
-//! that refuses writes gives up its proof on its own, and at once: another rack would spare its
-//! clients the errors. It does so only when every replica agrees to a copy. Then no replica is out,
-//! or about to leave for the same reason.
+//! Without numbered writes, the operator does not learn of missed writes. Then a node whose store
+//! refuses writes drops its proof by itself. It does not wait for its clients to drain, because
+//! they get errors here and would be served by another rack. It does so only when every replica
+//! agrees to a copy. That shows that no replica is out of service, or about to leave for the same
+//! reason.
 //!
-//! The operator's `Distrust` names one proof, so it does not apply to the proof from the next copy.
+//! The operator's `Distrust` refers to one specific proof, so it does not apply to the proof from
+//! the next copy.
 
 use std::time::Duration;
 
@@ -35,11 +37,11 @@ use crate::reason;
 use crate::record::ProofRecord;
 use crate::time::elapsed;
 
-/// After this long, the node gives up its proof even if the engine is not on standby. That takes
-/// the store away from the engine.
+/// After this long, the node drops its proof even if the engine is not on standby. Dropping the
+/// proof fences the store from the engine.
 const STANDBY_LIMIT: Duration = Duration::from_secs(1);
 
-/// The progress of a serving node that gives up its proof.
+/// The progress of a serving node that is dropping its proof in order to resync.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Renewal {
     /// Why the node has missed writes; `None` while it keeps its proof.
@@ -53,7 +55,7 @@ pub(crate) struct Renewal {
 enum RenewalStep {
     #[default]
     Ask,
-    /// Clients go elsewhere and open requests finish. Other racks answer reads.
+    /// Clients move to other nodes, and open requests finish. Other racks answer reads.
     Quiet(ClientDrain),
     /// The engine is ordered to standby.
     Standby { since: Timestamp },
@@ -85,7 +87,7 @@ impl Renewal {
         Some((reason::WRITES_MISSED, message))
     }
 
-    /// Takes one step towards giving up the proof, if the node has missed writes.
+    /// Takes one step towards dropping the proof, if the node has missed writes.
     pub(crate) fn advance(
         &mut self,
         cx: &mut Context,
@@ -102,7 +104,9 @@ impl Renewal {
             if self.is_leaving()
                 && let Some(facts) = resumes
             {
-                // The engine has taken every write meanwhile, and holds them while it has no store.
+                // The renewal was called off. The engine has accepted every write meanwhile, so it
+                // can return to NORMAL. It must be connected to its store first, because it buffers
+                // writes until then.
                 if facts.store_connected.unwrap_or(true) {
                     cx.command(Command::EngineState(EngineState::Normal));
                 }
@@ -135,7 +139,7 @@ impl Renewal {
             }
         };
         if gives_up {
-            // The donor that answered is the first to be copied.
+            // Start the warm-up with the donor that agreed.
             warm_ups.failed = self.refusals;
             if let Some(order) = &mut warm_ups.order {
                 order.note_last_writes(cx);
@@ -147,8 +151,8 @@ impl Renewal {
     }
 }
 
-/// The store's error for writes, if replicas may take those writes and the operator cannot
-/// notice.
+/// The store's error for writes, if replicas may be accepting those writes and the operator cannot
+/// detect that, because writes are not numbered.
 fn refused_writes(cx: &Context) -> Option<String> {
     let unheard = cx.desired.has_replicas() && !cx.numbers_writes();
     let store = cx.store.last().filter(|it| unheard && complains(it))?;
@@ -156,14 +160,15 @@ fn refused_writes(cx: &Context) -> Option<String> {
     Some(format!("its store refuses writes: {complaint}"))
 }
 
-/// Has the engine take writes but send reads to another rack, which has the missed writes.
+/// Has the engine keep accepting writes, but send reads to another rack, which has the missed
+/// writes.
 fn redirect_reads(cx: &mut Context) {
     if cx.numbers_writes() && cx.engine_state() == Some(EngineState::Normal) {
         cx.command(Command::EngineState(EngineState::Resuming));
     }
 }
 
-/// Ends the proof of a node that has missed writes. Only a copy brings those writes back.
+/// Drops the proof of a node that has missed writes. Only a copy brings those writes back.
 pub(crate) fn give_up_proof(cx: &mut Context, why: &str) -> Next {
     cx.record.require_copy(&mut cx.outbox, why);
     Next::Unproven(reason::WRITES_MISSED, format!("gave up its proof: {why}"))

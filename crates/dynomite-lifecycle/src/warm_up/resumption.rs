@@ -1,10 +1,11 @@
-//! Log catch-up instead of a copy: the store goes on from its own files, and its engine fetches the
+//! Log catch-up instead of a copy: the store starts from its own files, and its engine fetches the
 //! writes that it has missed.
 //!
-//! The engine judges the position in those files. The sidecar vouches that nothing else has changed them:
-//! [`Record::resumable`](crate::Record::resumable) ends whenever the store could have taken other writes.
-//! For example, files at entry 100 need only the entries from 101 on. But a store that ran as a
-//! primary may also hold a write that never committed. No later entry undoes it, so that node copies.
+//! The engine checks the log position in those files. The sidecar guarantees that nothing else has
+//! changed them: [`Record::resumable`](crate::Record::resumable) is cleared whenever the store
+//! could have accepted other writes. For example, files at entry 100 need only the entries from 101
+//! on. But a store that ran as a primary may also hold a write that never committed. No later entry
+//! undoes that write, so that node copies a donor.
 
 use dynomite_api::contract::{Donor, EngineState};
 use dynomite_protocol::order::Resumption;
@@ -46,7 +47,8 @@ impl WarmUp {
     }
 }
 
-/// Records that the store of an open node keeps its position with its data.
+/// Records that the store of a serving node saves its log position together with its data, so that
+/// it can resume later.
 pub(crate) fn track_resumable(cx: &mut Context) {
     let is_news = !cx.record.resumable && cx.order_facts().is_some_and(|it| it.resumable);
     // A command in flight may be writing the old record.
@@ -57,7 +59,8 @@ pub(crate) fn track_resumable(cx: &mut Context) {
 
 /// Rules out a resumption if the unproven store runs as a primary.
 pub(crate) fn check_resumable(cx: &mut Context, store: &StoreInfo) {
-    // A store that is always a primary loses its applied position before it leads.
+    // A store without Redis replication is always a primary. It needs no check here, because it
+    // drops its log position before it leads.
     let has_led = !store.is_fed && cx.desired.store_has(Ability::RedisReplication);
     if cx.record.resumable && has_led && durability::files(cx).is_none() {
         let why = "its store was a primary, and may hold writes that never committed";
@@ -65,15 +68,16 @@ pub(crate) fn check_resumable(cx: &mut Context, store: &StoreInfo) {
     }
 }
 
-/// The source of a following node that resumes. It is never asked: the files hold only entries that the
-/// home has committed, and the engine notices if the home has another history.
+/// A placeholder donor for a node that follows the home datacenter and resumes. That donor is never
+/// queried: the files hold only entries that the home has committed, and the engine notices if the
+/// home has another history.
 pub(super) fn source_of_resumption(cx: &Context) -> Option<Donor> {
     let home = cx.desired.get()?.log.home?;
     (cx.follows_home() && cx.record.why_copy(&cx.desired).is_none())
         .then(|| Donor::in_datacenter(home.name(), 0))
 }
 
-/// The state of a node that tries to resume.
+/// The reason and message for a node that is trying to resume.
 pub(super) fn resuming_why(cx: &Context) -> Why {
     let progress = match cx.order_facts().and_then(|it| it.resumption.as_ref()) {
         Some(Resumption::Running {

@@ -1,4 +1,4 @@
-//! A store that lacks abilities of Redis.
+//! A store that does not support all features of Redis.
 
 use dynomite_api::contract::WarmUpStage;
 use dynomite_lifecycle::{StoreObservation, reason};

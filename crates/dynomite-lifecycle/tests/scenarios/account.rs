@@ -1,4 +1,5 @@
-//! The account of the writes in a node's files, and how the next sidecar reports it.
+//! The account (checkpoint) of the writes in a node's files, and how a restarted sidecar reports
+//! it.
 
 use crate::world::{self, World, desired};
 use dynomite_api::contract::{Account, Permission, Persistence, ProofKind, Unproven};
@@ -13,7 +14,7 @@ fn serving() -> World {
     world
 }
 
-/// The number of the last write that an account has.
+/// The sequence number of the last write in an account.
 fn last(account: &Account) -> u64 {
     let received = account.received.as_ref().expect("it numbers");
     received
@@ -39,7 +40,7 @@ fn the_account_is_a_second_old_at_most_while_writes_come_and_costs_nothing_witho
     for _ in 0..100 {
         world.steps(1);
         let account = world.record.account.as_ref().expect("it is noted");
-        // A write comes with each step of 50 ms.
+        // One write arrives in each step of 50 ms.
         let behind = world.newest() - last(account);
         assert!(behind <= 23, "{behind} writes behind");
         assert!(!account.complete);
@@ -130,7 +131,7 @@ fn a_node_that_was_killed_says_until_when_its_files_took_writes() {
         ..account
     };
     assert_eq!(noted(&world), expected);
-    // The store's writes at its start are not writes of clients.
+    // What the store writes to its files at startup must not count as a client's write.
     let later = world.now();
     world.send(Event::FilesFound(later));
     world.steps(20);
@@ -181,7 +182,7 @@ fn the_report_says_whether_a_permission_can_still_be_used() {
     world.steps(20);
     assert_eq!(unproven(&world).permission, None);
     let since = unproven(&world).since;
-    // Without an engine it cannot use it yet.
+    // Without an engine, the node cannot use the grant yet.
     world.container_goes(ProcessName::Engine);
     world.desire(|desired| {
         desired.grant = Some(dynomite_api::contract::Grant::AcceptLocal {
@@ -229,7 +230,8 @@ fn a_record_of_the_release_before_opens_whole_and_gets_the_time_of_its_files() {
 }
 
 /// Whether a node keeps its files when it comes back after another replica's data was accepted. The
-/// arguments: it shut down cleanly, it was present at the decision, its volume has room.
+/// arguments say whether it shut down cleanly, whether it was up when the operator decided, and
+/// whether its volume has free space.
 fn kept(in_order: bool, was_there: bool, room: bool) -> (bool, bool) {
     let mut world = serving();
     if in_order {
@@ -293,7 +295,8 @@ fn no_copy_replaces_files_that_could_not_be_moved_aside() {
     assert!(world.kept.is_some());
 }
 
-/// Otherwise the donor's data would look superseded, and the donor would be renewed in turn.
+/// Otherwise the donor's data would look superseded by this node's, and the donor would be resynced
+/// in turn.
 #[test]
 fn a_copy_of_older_data_forgets_that_its_own_data_was_accepted() {
     let mut world = serving();

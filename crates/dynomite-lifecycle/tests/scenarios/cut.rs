@@ -1,4 +1,4 @@
-//! The cut that ends a warm-up, with and without numbered writes.
+//! The cut-over to live writes that ends a warm-up, with and without numbered writes.
 
 use dynomite_api::contract::{EngineState, OrderPosition};
 use dynomite_lifecycle::{Event, ProcessName, reason};
@@ -8,7 +8,7 @@ use crate::{copies, numbered, ordered, until_cut};
 
 #[test]
 fn a_cut_that_takes_too_long_lets_the_writes_go() {
-    // How long writes may be held in each cut, in ms.
+    // How long writes may be buffered in each cut, in ms.
     for (is_numbered, limits) in [
         (true, [250, 250, 250, 250, 250, 500].as_slice()),
         (false, &[2000, 2000, 2000]),
@@ -217,7 +217,7 @@ fn an_engine_that_cannot_be_resumed_in_time_costs_the_proof() {
     let mut world = World::new(desired());
     until_cut(&mut world);
     world.engine_deaf = true;
-    // Longer than the engine holds writes.
+    // Wait for longer than the engine buffers writes.
     world.steps(120);
     world.engine_deaf = false;
     world.until_ready();

@@ -1,4 +1,4 @@
-//! Findings and their remedies.
+//! Findings and their automatic fixes.
 
 use dynomite_api::contract::ProofKind;
 use dynomite_lifecycle::{ProcessName, reason};
@@ -6,7 +6,7 @@ use dynomite_lifecycle::{ProcessName, reason};
 use crate::world::{World, bootstrap, desired, one_rack};
 use crate::{copies, found, kind, ordered, remedied};
 
-/// Two hours in which the node is looked at every ten seconds.
+/// Lets two hours pass, with a health check every ten seconds.
 fn hours_pass(world: &mut World) {
     world.ring.writes = false;
     for _ in 0..720 {
@@ -58,7 +58,8 @@ fn replicas_that_hang_together_are_not_restarted() {
         let (message, remedies) = found(&world, reason).expect("it hangs");
         assert_eq!(remedies, 0);
         assert!(message.contains("connection refused"), "{message}");
-        // A new sidecar knows no more than that there was a proof.
+        // A restarted sidecar knows only that there was a proof, and must not restart the process
+        // either.
         world.sidecar_restarts();
         hours_pass(&mut world);
         assert_eq!(found(&world, reason).map(|found| found.1), Some(0));
@@ -74,7 +75,7 @@ fn a_store_that_hangs_for_ever_is_left_to_a_person_in_the_end() {
     world.until_ready();
     world.store_slow = true;
     world.probing = false;
-    // Longer than all the pauses between the restarts.
+    // This is longer than all the backoffs between the restarts together.
     hours_pass(&mut world);
     let (message, remedies) = found(&world, reason::STORE_HANGS).expect("it hangs");
     assert_eq!(remedies, 5);

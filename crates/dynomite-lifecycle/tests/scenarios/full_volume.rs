@@ -11,7 +11,7 @@ use crate::{copies, distrust, found, kind, numbered, ordered, remedied};
 
 const FULL: &str = "MISCONF Errors writing to the AOF file: No space left on device";
 
-/// The volume has 100 MiB.
+/// Reports that `percent` of a 100 MiB volume is used.
 fn is_used(world: &mut World, percent: u64) {
     world.send(Event::VolumeUsed(VolumeUse {
         percent,
@@ -21,7 +21,7 @@ fn is_used(world: &mut World, percent: u64) {
     }));
 }
 
-/// A node that serves, with these sizes in MiB.
+/// A serving node whose append-only file has these sizes, in MiB.
 fn with_file(bytes: u64, base: u64, data: u64) -> World {
     let mut world = numbered();
     world.append_file = Some(AppendFile {
@@ -53,7 +53,7 @@ fn a_store_that_refuses_writes_costs_the_proof_where_another_takes_them() {
     complains(&mut world, None);
     world.until_ready();
     assert_eq!(copies(&world), 2);
-    // The refused writes are missing, even if there is room again at once.
+    // The refused writes are missing, even if space is freed at once.
     complains(&mut world, Some(FULL));
     world.steps(10);
     complains(&mut world, None);
@@ -63,7 +63,7 @@ fn a_store_that_refuses_writes_costs_the_proof_where_another_takes_them() {
 
 #[test]
 fn volumes_that_fill_together_cost_no_proof_and_are_read() {
-    // The others are away, or as full.
+    // The other replicas are down, or just as full.
     for away in [true, false] {
         let mut world = World::new(desired());
         world.until_ready();
@@ -83,7 +83,7 @@ fn volumes_that_fill_together_cost_no_proof_and_are_read() {
         assert!(found(&world, reason::STORE_CANNOT_SAVE).is_some());
         let (message, _) = found(&world, reason::WRITES_MISSED).expect("it is found");
         assert!(message.contains("no donor yet"), "{message}");
-        // A new sidecar finds the same state.
+        // A restarted sidecar finds the same state.
         world.sidecar_restarts();
         world.until_ready();
         complains(&mut world, None);
@@ -96,7 +96,7 @@ fn volumes_that_fill_together_cost_no_proof_and_are_read() {
 
 #[test]
 fn a_volume_that_fills_after_anothers_costs_no_second_proof() {
-    // Node b has given up its proof for its own full volume; c takes writes.
+    // Node b has dropped its proof because its own volume is full. Node c accepts writes.
     for numbered in [false, true] {
         let mut world = World::new(desired());
         world.numbered = numbered;
@@ -267,7 +267,8 @@ fn a_failed_write_is_told_and_rewritten_once_there_is_room() {
 
 #[test]
 fn a_rewrite_begins_at_its_last_chance_and_never_without_room() {
-    // The file, its size after the last rewrite, the data, and the used share.
+    // The sizes of the file, of the file after its last rewrite, and of the data; then the used
+    // percentage.
     for (sizes, percent, rewrites, is_held) in [
         ((40, 20, 20), 40, false, false),
         ((65, 20, 20), 65, true, false),
@@ -290,7 +291,7 @@ fn a_rewrite_begins_at_its_last_chance_and_never_without_room() {
 
 #[test]
 fn a_rewrite_leaves_room_for_the_writes_that_go_on() {
-    // The reserve has room for the smaller data, however fast clients write.
+    // The smaller data set fits into the reserve, however fast clients write.
     for (data, rewrites) in [(50, false), (4, true)] {
         let mut world = with_file(1, 1, 1);
         is_used(&mut world, 40);

@@ -98,7 +98,7 @@ fn a_grant_that_comes_during_a_failing_warm_up_does_not_wait_for_its_pause() {
     one_donor.donors.truncate(1);
     let mut world = World::unborn(one_donor);
     world.ring.reachable = false;
-    // The pause between attempts grows to its limit.
+    // The backoff between attempts grows to its limit.
     world.steps(1200);
     world.until("a pause", |it| it.phase() == NodePhase::Failed);
     world.until("an attempt", |it| it.phase() == NodePhase::WarmingUp);
@@ -185,7 +185,7 @@ fn with_replicas_a_grant_to_accept_local_data_counts_once() {
         desired.grant = Some(accept_local());
         desired
     });
-    // A person has accepted that the writes made so far are lost.
+    // An administrator has accepted that the writes so far are lost.
     world.ring.writes = false;
     world.files = Some([0].into());
     world.ring = {

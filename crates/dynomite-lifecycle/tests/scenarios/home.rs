@@ -1,4 +1,5 @@
-//! A node among datacenters: it copies the home, resumes without it, and keeps data of its own.
+//! A node of linked datacenters: it copies the home, resumes without the home, and keeps its own
+//! unreplicated data.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{

@@ -1,4 +1,4 @@
-//! Scenarios of one node's life, judged by the state of a simulated pod.
+//! Scenarios of one node's lifecycle, checked against the true state of a simulated pod.
 
 mod abilities;
 mod access;
@@ -79,7 +79,7 @@ fn found(world: &World, reason: &str) -> Option<(String, u32)> {
     Some((found.message, found.remedies))
 }
 
-/// The remedies that the node reports.
+/// The reasons of the automatic fixes that the node reports.
 fn remedied(world: &World) -> Vec<String> {
     let remedies = world.outline().remedies.into_iter();
     remedies.map(|remedy| remedy.reason).collect()

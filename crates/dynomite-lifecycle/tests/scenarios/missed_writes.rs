@@ -1,4 +1,4 @@
-//! A node that has missed writes gives up its proof.
+//! A node that has missed writes drops its proof and resyncs.
 
 use dynomite_api::contract::EngineState;
 use dynomite_lifecycle::reason;

@@ -162,7 +162,7 @@ fn happen(world: &mut World, happening: Happening) {
         Happening::HaltedProcesses(what) => world.tell(what),
         Happening::FilesSpoilt => world.files_spoilt = world.files.is_some(),
         Happening::Terminating(who) => {
-            // Kubelet takes the container away once its launcher has ended.
+            // The kubelet removes the container once its launcher has exited.
             world.send(Event::Process(who.into(), ProcessEvent::Terminating));
             world.steps(200);
             world.container_goes(who.into());
@@ -196,9 +196,8 @@ fn heal(world: &mut World) {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 192, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// The world checks after every event that a ready node has all the data,
-    /// that nothing reads from a store that has not, and that every wait has a
-    /// reason.
+    /// After every event, the simulation checks that a ready node has all the data, that nothing
+    /// reads from an incomplete store, and that a waiting node reports a reason.
     #[test]
     fn a_node_of_a_ring_that_serves(
         persistent in any::<bool>(),

@@ -71,7 +71,7 @@ fn it_leaves_the_endpoints_only_if_other_nodes_serve_better() {
         (DcQuorum, false, true, true, false),
         // No replica has a majority: all of them still answer reads.
         (DcQuorum, false, true, false, true),
-        // The document is stale, as it is while the operator is away.
+        // The desired document is stale, as it is while the operator is down.
         (DcQuorum, false, false, true, true),
         (DcOne, false, true, true, true),
     ] {

@@ -30,7 +30,8 @@ fn serving() -> World {
     serving_with(desired())
 }
 
-/// The report of a serving donor that has received every number, apart from the gaps.
+/// The report of a serving donor that has received every write, except the sequence numbers in
+/// `gaps`.
 fn donor(world: &World, name: &str, gaps: &[(u64, u64)]) -> NodeReport {
     let EngineObservation::Facts(own) = world.look_at_engine() else {
         panic!("the engine runs");
@@ -49,7 +50,7 @@ fn donor(world: &World, name: &str, gaps: &[(u64, u64)]) -> NodeReport {
     report
 }
 
-/// The writes end, and the two donors have these gaps.
+/// Stops the writes, and gives the two donors these gaps in their sequence numbers.
 fn donors_lack(world: &mut World, gaps: [&[(u64, u64)]; 2]) {
     (world.no_clients, world.ring.writes) = (true, false);
     world.ring.reports = vec![donor(world, "b", gaps[0]), donor(world, "c", gaps[1])];
@@ -173,7 +174,8 @@ fn after_a_crash_the_writes_of_the_last_second_count_too() {
         assert_eq!(data(&world), all);
         assert!(world.outline().proof.is_approximate);
 
-        // Its numbers may now name those writes as missing, and a clean shutdown does not correct them.
+        // The node's sequence numbers may now list writes from before the crash as missing. A clean
+        // shutdown does not correct that.
         world.sidecar_restarts();
         world.until_ready();
         world.steps(40);

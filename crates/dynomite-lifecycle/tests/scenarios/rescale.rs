@@ -1,4 +1,4 @@
-//! A node saves the desired map of a ring that changes its size, and the keys that a move brings.
+//! During a rescale, a node saves the desired ring map and the keys that are moved to it.
 
 use dynomite_api::contract::{OrderFacts, OrderPosition, Persistence};
 use dynomite_lifecycle::{DesiredRefusal, accept};

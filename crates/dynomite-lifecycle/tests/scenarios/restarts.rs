@@ -89,8 +89,8 @@ fn a_new_sidecar_after_a_store_that_was_killed_trusts_nothing() {
 
 #[test]
 fn a_new_sidecar_continues_a_complete_copy_and_restarts_a_partial_one() {
-    // Where the copy is, whether the donor is another store by then, and how often the
-    // store is told to copy.
+    // The stage of the copy, whether the donor has restarted by then, and how many times the store
+    // is told to copy.
     for (stage, changed, expected) in [
         (WarmUpStage::Copying, false, 2),
         (WarmUpStage::Following, false, 1),
@@ -171,7 +171,7 @@ fn the_volume_knows_until_which_minute_its_data_served() {
     let mut world = World::new(desired());
     world.until_ready();
     assert_eq!(world.outline().proof.served_until, None, "it serves now");
-    // While writes come, their account is written down more often.
+    // Stop the clients, because the record is saved more often while writes arrive.
     world.no_clients = true;
     world.steps(40);
     let before = ordered(&world, "Save(");
@@ -186,7 +186,7 @@ fn the_volume_knows_until_which_minute_its_data_served() {
         killed.duration_since(until).as_secs()
     };
     assert!((0..60).contains(&age(&world)));
-    // Whatever happens meanwhile, it stays so until the data serves again.
+    // Whatever happens meanwhile, `served_until` stays unchanged until the data serves again.
     world.steps(3 * 60 * 20);
     world.sidecar_restarts();
     world.steps(20);

@@ -1,4 +1,5 @@
-//! Loading a backup while the ring is held: never half, and never a second time without an order.
+//! Loading a backup while the ring is held. A partial load never counts, and a load is never
+//! repeated without the operator's order.
 
 use std::collections::BTreeSet;
 
@@ -94,7 +95,7 @@ fn loads(world: &World) -> usize {
     world.log.iter().filter(of).count()
 }
 
-/// A node that serves, held with its ring, with the backup staged.
+/// A node that was serving, and is now held with its whole ring, with the backup staged.
 fn held(of: NodeDesired) -> World {
     hold_it(World::new(of))
 }
@@ -129,7 +130,7 @@ fn tell(world: &mut World, goal: RestoreGoal, attempt: u32) {
     });
 }
 
-/// One rack: its own data is all there is.
+/// A node in a ring of one rack, so its own data is the only copy.
 fn alone() -> World {
     alone_with(Persistence::Aof)
 }
@@ -197,7 +198,8 @@ fn a_backup_replaces_files_that_the_store_cannot_load() {
     assert!(world.set_aside.is_empty(), "it was told to stage, no more");
     tell_alone(&mut world, RestoreGoal::Load, 0);
     world.until("set aside", |world| !world.set_aside.is_empty());
-    // The restore is given up. A node without replicas must not accept the empty store as its data.
+    // The restore is cancelled. A node without replicas must not accept the empty store as its
+    // data.
     world.desire(|desired| desired.restore = None);
     world.steps(100);
     assert!(!world.outline().proof.before);
@@ -217,7 +219,7 @@ fn a_node_that_serves_loads_nothing() {
     world.steps(100);
     assert!(world.life.is_ready());
     assert_eq!(loads(&world), 0);
-    // When the node is held alone, the other nodes still take writes.
+    // When the node is held alone, the other nodes still accept writes.
     world.hold(false, true);
     world.steps(200);
     assert_eq!(loads(&world), 0);
@@ -264,7 +266,7 @@ fn a_store_that_dies_in_the_middle_leaves_nothing_proven_and_only_another_attemp
 
 #[test]
 fn a_sidecar_that_starts_again_believes_no_half_and_does_not_load_twice() {
-    // After each count of steps of a load.
+    // Restart the sidecar after each possible number of steps of a load.
     for steps in 0..40 {
         let mut world = held(desired());
         tell(&mut world, RestoreGoal::Load, 0);
@@ -320,7 +322,7 @@ fn a_copy_that_stands_still_or_is_not_what_was_staged_is_given_up() {
     };
     assert_eq!(reason, reason::LOAD_DIFFERS);
     assert_eq!(world.outline().proof.kind, ProofKind::Unproven);
-    // Keys with an expiry may be missing.
+    // Keys with a TTL may be missing.
     let mut world = held(desired());
     world.staged = Some([1_000_001, 1_000_002].into());
     tell(&mut world, RestoreGoal::Load, 0);
@@ -341,8 +343,8 @@ fn an_estimated_number_of_keys_fails_no_load() {
     });
 }
 
-/// A store without room for its files keeps restarting the transfer, or cannot rewrite its log.
-/// Meanwhile the ring is held and serves no client.
+/// A store without space for its files keeps restarting the transfer, or cannot rewrite its
+/// append-only file. The load must fail soon, because the ring serves no client meanwhile.
 #[test]
 fn a_store_without_room_for_the_data_is_given_up() {
     for copies in [true, false] {
@@ -583,7 +585,7 @@ fn the_empty_store_after_one_without_files_is_not_saved_as_the_nodes_data() {
     assert!(says_that_it_is_lost(&world));
 }
 
-/// Only the engine has ended, and the store has the only copy.
+/// Only the engine has exited, and the store has the only copy.
 #[test]
 fn unproven_data_in_memory_is_saved_before_a_load() {
     let mut of = desired();
@@ -618,7 +620,7 @@ fn a_sidecar_that_starts_again_names_the_proof_that_it_may_find_again() {
     world.until_ready();
     let proof = world.outline().proof;
     assert_eq!((proof.since, proof.remembered), (since, None));
-    // The proof of a store that has ended is not found again.
+    // A restarted sidecar does not recover the proof of a store that has exited.
     world.kill(ProcessName::Store);
     world.sidecar_restarts();
     assert_eq!(world.outline().proof.remembered, None);
@@ -639,7 +641,7 @@ fn a_node_is_no_donor_while_a_restore_replaces_its_data() {
     assert!(why.contains("exchanged"), "{why}");
 }
 
-/// A replica that is away may have newer data, so going back must not prove the copy.
+/// A replica that is down may have newer data, so a rollback must not give this copy a proof.
 #[test]
 fn a_last_copy_without_a_proof_is_saved_and_comes_back_without_a_proof() {
     let mut world = held(desired());

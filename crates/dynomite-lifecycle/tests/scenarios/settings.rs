@@ -88,7 +88,8 @@ fn settings_change_live_where_the_store_takes_them() {
 
 #[test]
 fn a_setting_that_times_out_is_set_again_and_needs_no_restart() {
-    // The store may have taken the unanswered value, so the earlier value is set again too.
+    // The store may have applied the unconfirmed value, so a return to the earlier value must be
+    // sent too.
     for last in ["30", "20"] {
         let mut world = World::new(desired());
         world.until_ready();

@@ -1,4 +1,4 @@
-//! A node that lacks processor time or memory.
+//! A node that is short of CPU or memory.
 
 use std::time::Duration;
 

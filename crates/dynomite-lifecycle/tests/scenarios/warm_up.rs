@@ -50,7 +50,7 @@ fn a_store_that_is_killed_is_out_at_once_and_comes_back_warm() {
     assert_eq!(kind(&world), ProofKind::WarmUp);
 }
 
-/// A store that ends before it has rewritten its files loads the data from before the copy.
+/// A store that exits before it has rewritten its files loads the data from before the copy.
 #[test]
 fn copied_data_counts_as_kept_once_the_files_hold_it() {
     let mut world = World::new(desired());
@@ -109,7 +109,7 @@ fn with_no_donor_left_it_says_so_and_goes_on_trying() {
 
 #[test]
 fn a_copy_is_not_in_sync_while_the_store_does_not_answer() {
-    // From each moment of the copy on, for a while or for long.
+    // The store stops answering at each possible step of the copy, for a short or a long time.
     for (begins, lasts) in (0..).flat_map(|begins| [(begins, 5), (begins, 100)]) {
         let mut world = World::new(desired());
         world.steps(begins);
@@ -140,7 +140,7 @@ fn a_copy_that_stands_still_goes_to_the_next_donor() {
             .warm_up
             .is_some_and(|copy| copy.stage == WarmUpStage::Copying)
     });
-    // The link is gone and the donor's sidecar says nothing.
+    // The replication link is down, and the donor's sidecar does not respond.
     world.ring.reachable = false;
     world.until("it gives up", |world| {
         world.life.donor().is_none_or(|donor| donor.name == "c")
@@ -158,7 +158,7 @@ fn a_store_without_room_for_a_copy_is_reported_and_backs_off() {
         found(world, reason::WARM_UP_FAILS).is_some_and(|(why, _)| why.contains("make it larger"))
     });
     assert_eq!(world.outline().phase, NodePhase::Failed);
-    // Five minutes of a store that asks again at once would be a thousand copies.
+    // Without a backoff, the store would start a thousand copies in five minutes.
     let five_minutes = 6_000;
     world.steps(five_minutes);
     assert!(world.copies < 30, "{} copies", world.copies);
@@ -175,7 +175,7 @@ fn donors_that_were_away_do_not_lengthen_the_pause_of_a_store_without_room() {
     let mut world = World::new(desired());
     world.ring.reachable = false;
     world.steps(40 * 20);
-    // Earlier attempts do not lengthen the pause either, once a copy has succeeded.
+    // Once a copy has succeeded, earlier attempts do not lengthen the backoff either.
     for _ in 0..2 {
         (world.ring.reachable, world.no_room) = (true, true);
         world.until("it is given up", |world| {
@@ -279,7 +279,8 @@ fn a_cluster_made_again_takes_over_without_a_restart() {
             .may_be_copied(world.now(), cluster, dynomite_api::Token(7))
     };
     assert_eq!(may("cluster-2"), Ok(()));
-    // A peer that has not been told yet waits for its own document, and is told why.
+    // A peer that still belongs to the old cluster must wait for its own new document. The refusal
+    // says why.
     let why = may("cluster-1").expect_err("it is half-way").to_string();
     assert!(why.contains("cluster-2"), "{why}");
 }

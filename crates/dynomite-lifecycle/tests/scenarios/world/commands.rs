@@ -94,7 +94,8 @@ order: None,
                 return failed("no answer");
             }
             Command::EngineState(EngineState::Normal)
-                // A store that has just ended is nobody's mistake.
+                // If the store has just exited, the lifecycle cannot know that yet, so this is not
+                // its mistake.
                 if self.engine.is_some()
                     && !self.foreign
                     && self.exposed_at.is_some()
@@ -219,9 +220,9 @@ order: None,
         }))
     }
 
-    /// Whether the engine has found the store since its path was opened.
+    /// Whether the engine has connected to the store since the store's socket was exposed.
     pub(super) fn has_link(&self) -> bool {
-        /// How long it takes to look there again.
+        /// The steps until the engine tries to reconnect.
         const LINK_STEPS: u64 = 3;
         let found = |at| self.step - at >= LINK_STEPS;
         self.exposed_at.is_some_and(found)

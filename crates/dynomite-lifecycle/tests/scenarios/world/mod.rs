@@ -27,53 +27,53 @@ use dynomite_lifecycle::{
 };
 use jiff::Timestamp;
 
-/// The page that explains each finding to people.
+/// The page of the manual that explains each finding.
 const PAGE: &str = include_str!("../../../../../docs/runbooks/index.md");
 /// The pod's UID.
 pub const POD: &str = "pod-1";
 /// One step of the world, milliseconds.
 pub const STEP_MS: i64 = 50;
-/// Steps after which the rest of the ring has applied a write that this node
-/// got, or refused, when it was made.
+/// The steps until the rest of the ring has applied a write. This node gets or refuses the write at
+/// once.
 const DONOR_DELAY: u64 = 4;
 /// Steps by which a replica is behind its donor.
 const REPLICA_LAG: usize = 3;
-/// Steps of a first copy.
+/// The steps that a full sync takes.
 const COPY_STEPS: u64 = 5;
 /// Bytes of the replication stream for one write.
 const WRITE_BYTES: u64 = 100;
-/// Steps after which a coordinator has said how far it is.
+/// The steps until a coordinator has sent its latest sequence number.
 const POSITION_DELAY: u64 = 2;
-/// The one coordinator of the ring's writes.
+/// The only coordinator of the ring's writes.
 pub const COORDINATOR: &str = "c";
 /// Steps until an engine without numbered writes has connected to its store. It tries once a
-/// second, and holds no writes before that.
+/// second, and buffers no writes before that.
 const CONNECT_STEPS: u64 = 20;
-/// Steps after which an engine drops what it holds (its `timeout`, 5 s).
+/// Steps after which an engine drops its buffered writes (its `timeout`, 5 s).
 const HOLD_STEPS: u64 = 100;
 
-/// One incarnation of the store.
+/// One run of the store process.
 pub struct Store {
     pub run_id: String,
     pub has: BTreeSet<u64>,
     pub role: StoreRole,
-    /// While it is a replica: when the first copy will have arrived.
+    /// While the store is a replica: the step at which its full sync is complete.
     copied_at: Option<u64>,
     offset: u64,
     history: String,
     pub loading: bool,
     pub complaint: Option<String>,
-    /// When the rewrite of its log is complete.
+    /// The step at which the rewrite of its append-only file is complete.
     pub durable_at: Option<u64>,
 }
 
-/// One incarnation of the engine.
+/// One run of the engine process.
 pub struct Engine {
     pub incarnation: String,
     pub state: EngineState,
     held: Vec<(u64, u64)>,
     requests: u64,
-    /// Since when the engine holds writes, and the first write from which its capture is complete.
+    /// Since when the engine buffers writes, and the first write from which that buffer has no gap.
     capture: Option<(u64, Option<u64>)>,
     /// The received writes; empty until the engine has adopted those of a donor.
     pub received: Received,
@@ -91,7 +91,7 @@ pub struct Ring {
     pub run: u64,
     /// How far the donor's offset is ahead of its stream.
     pub unsent: u64,
-    /// The donor's position in the order of its token.
+    /// The donor's position in its token's log.
     pub position: Option<OrderPosition>,
     /// What the donors report.
     pub reports: Vec<NodeReport>,
@@ -117,24 +117,25 @@ pub struct World {
     /// Since which step the engine could have connected to the store.
     exposed_at: Option<u64>,
     pub ring: Ring,
-    /// The content of the store's files, for its next incarnation; `None` is memory only.
+    /// The content of the store's files, which it loads at its next start; `None` without
+    /// persistence.
     pub files: Option<BTreeSet<u64>>,
     pub store_slow: bool,
     /// How the store appears while it executes a slow request.
     pub occupied: Option<StoreObservation>,
     pub script_has_written: bool,
     pub engine_slow: bool,
-    /// The processor time that a busy engine uses in each step.
+    /// The CPU time that a busy engine uses in each step.
     pub engine_uses: Option<Duration>,
-    /// The store goes on saving when it is told to end.
+    /// The store keeps saving its data after SIGTERM.
     pub store_saves: bool,
     pub ping_fails: bool,
     /// The store starts as a replica of its engine.
     pub is_fed: bool,
     pub order_facts: Option<dynomite_api::contract::OrderFacts>,
-    /// The donor can be read, but nothing comes over the replication link.
+    /// The donor answers queries, but nothing arrives over the replication link.
     pub link_stands: bool,
-    /// The engine answers, but takes no other state.
+    /// The engine answers, but ignores commands to change its state.
     pub engine_deaf: bool,
     pub disk_full: bool,
     /// The step of the store's last snapshot.
@@ -147,25 +148,25 @@ pub struct World {
     pub other_keys: u64,
     /// The store has keys in the engine's databases.
     pub has_engine_keys: bool,
-    /// The further settings in the store's file.
+    /// The additional settings in the store's configuration file.
     pub file: BTreeMap<String, String>,
-    /// The files that are kept for a while.
+    /// The files that were kept aside because they may hold writes that the donor does not have.
     pub kept: Option<BTreeSet<u64>>,
-    /// Sets of files that lie aside.
+    /// The sets of files that were moved aside because the store could not load them.
     pub set_aside: Vec<BTreeSet<u64>>,
-    /// The engine is Netflix's, which does not name its incarnation.
+    /// The engine is Netflix's, which does not report its incarnation.
     pub foreign: bool,
     /// Whether the engines number their writes, as ours do.
     pub numbered: bool,
-    /// Whether the donor's engine does.
+    /// Whether the donor's engine numbers its writes.
     pub donor_numbers: bool,
     /// The coordinator has no connection to this node.
     pub cut_off: bool,
-    /// The engine has lost something of what it held.
+    /// The engine has lost some of its buffered writes.
     pub capture_void: bool,
-    /// Nodes that do not know this one's address.
+    /// The nodes that do not know this node's address.
     pub unaware: Vec<String>,
-    /// How far the donor's stream is let through, bytes.
+    /// The offset, in bytes, up to which the donor's stream is forwarded.
     limit: Option<u64>,
     /// The content of the staged backup.
     pub staged: Option<BTreeSet<u64>>,
@@ -173,30 +174,30 @@ pub struct World {
     pub previous: Option<(String, BTreeSet<u64>)>,
     /// The replication id and the data that the tunnel serves to the store.
     pub given: Option<(String, BTreeSet<u64>)>,
-    /// The tunnel gives only the first half.
+    /// The tunnel serves only the first half of the data.
     pub given_cut: bool,
-    /// The store has no room for a copy, and keeps asking for it.
+    /// The store has no space for a copy, and keeps requesting it.
     pub no_room: bool,
-    /// The running fill, and the step at which it began.
+    /// The running key-by-key copy, and the step at which it began.
     pub fill: Option<(CommandId, u64)>,
     pub fill_steps: u64,
     /// How many copies were begun.
     pub copies: u64,
-    /// The store cannot rewrite its log.
+    /// The store cannot rewrite its append-only file.
     pub log_fails: bool,
     pub append_file: Option<dynomite_lifecycle::AppendFile>,
     /// Writes that were applied twice.
     pub twice: Vec<u64>,
     pub probing: bool,
-    /// Nobody writes to the ring that serves.
+    /// No client writes to the ring, although it serves.
     pub no_clients: bool,
     pub exited: bool,
-    /// Whether somebody changed store or engine behind the node's back since it
-    /// last looked.
+    /// Whether the test has changed the store or the engine without the node's knowledge since its
+    /// last health check.
     pub meddled: bool,
-    /// Whether somebody ever did.
+    /// Whether `meddled` was ever set.
     pub was_meddled: bool,
-    /// Effects in words, for transcripts.
+    /// The effects as text, for transcripts.
     pub log: Vec<String>,
     incarnations: u64,
     commands: VecDeque<(CommandId, Command)>,
@@ -205,7 +206,7 @@ pub struct World {
 /// A setting that no store knows.
 pub const TYPO: &str = "maxmemory-polcy";
 
-/// Whether the store refuses a line.
+/// Whether the store rejects this line of its configuration.
 fn is_bad(name: &str, value: &str) -> bool {
     let numeric = ["hz", "databases"].contains(&name);
     name == TYPO || (numeric && value.parse::<u32>().is_err())
@@ -281,7 +282,7 @@ pub fn desired() -> NodeDesired {
     }
 }
 
-/// The same in a ring of one rack: nobody else has the data.
+/// Like [`desired`], but in a ring of one rack, where no other node has the data.
 pub fn one_rack() -> NodeDesired {
     NodeDesired {
         peers: Vec::new(),
@@ -290,7 +291,7 @@ pub fn one_rack() -> NodeDesired {
     }
 }
 
-/// The permission to begin empty.
+/// The permission to start empty.
 pub fn bootstrap() -> Grant {
     Grant::Bootstrap {
         pod_uid: POD.to_owned(),
@@ -323,8 +324,8 @@ impl Ring {
 }
 
 impl World {
-    /// A pod with `desired` and idle launchers; the ring
-    /// serves already and goes on writing.
+    /// A pod with the document `desired` and idle launchers. The ring is already serving, and keeps
+    /// getting writes.
     pub fn new(desired: NodeDesired) -> Self {
         let mut world = Self {
             step: 0,
@@ -508,7 +509,7 @@ impl World {
         self.send(Event::Desired(Box::new(self.desired.clone())));
     }
 
-    /// The operator holds the node, with the whole ring or alone. A held ring takes no writes.
+    /// The operator holds the node, with the whole ring or alone. A held ring accepts no writes.
     pub fn hold(&mut self, ring: bool, store_runs: bool) {
         self.desire(|desired| {
             desired.hold = Some(Hold {
@@ -524,13 +525,13 @@ impl World {
         self.ring.writes &= !ring;
     }
 
-    /// A person makes one of the old REST calls.
+    /// An administrator makes one of the legacy REST calls.
     pub fn tell(&mut self, call: ProcessCall) {
         let by = "dynomite-admin".to_owned();
         self.send(Event::ProcessCall { call, by });
     }
 
-    /// The node is told to leave, in order, and its sidecar ends.
+    /// Shuts the node down gracefully, until its sidecar exits.
     pub fn leaves(&mut self) {
         self.send(Event::Terminate);
         self.until("the sidecar ends", |world| world.exited);
@@ -554,7 +555,7 @@ impl World {
         self.launcher_speaks(ProcessName::Engine);
     }
 
-    /// The donor's store starts again and is whole again: another history.
+    /// The donor's store restarts and has all data again, under a new replication ID.
     pub fn donor_restarts(&mut self) {
         self.ring.run += 1;
         self.ring.base = self.ring.applied.len();
@@ -572,7 +573,7 @@ impl World {
         }
     }
 
-    /// Lets time pass until something holds; panics when it never does.
+    /// Lets time pass until a condition holds. Panics if it never does.
     pub fn until(&mut self, what: &str, holds: impl Fn(&Self) -> bool) {
         for _ in 0..2400 {
             if holds(self) {
@@ -619,8 +620,8 @@ impl World {
         self.send(Event::Tick);
     }
 
-    /// Somebody puts the engine on standby, and the next look comes before the next command: nobody
-    /// can see what was changed and changed back between two looks.
+    /// Puts the engine on standby without the node's knowledge. A health check follows before the
+    /// next command, because the node cannot see a change that is undone between two checks.
     pub fn meddle_with_engine(&mut self) {
         let idle = self.is_idle();
         if let Some(engine) = self.engine.as_mut().filter(|_| idle) {
@@ -631,7 +632,7 @@ impl World {
         }
     }
 
-    /// Whether the store has, or its engine holds for it, every write there is.
+    /// Whether every write is either in the store or buffered in its engine.
     pub fn is_whole(&self) -> bool {
         let Some(store) = &self.store else {
             return false;
@@ -649,7 +650,8 @@ impl World {
             .all(|write| store.has.contains(write) || held.contains(write))
     }
 
-    /// A node may lack writes only while a donor does too, and while its engine names each as missing.
+    /// A serving node may be missing writes only while a donor is too, and while its engine lists
+    /// each of them as missing.
     fn may_serve(&self) -> bool {
         let (Some(store), Some(engine)) = (&self.store, &self.engine) else {
             return self.is_whole();
@@ -691,7 +693,8 @@ impl World {
             assert!(PAGE.contains(&row), "{row} is not explained to people");
             assert!(!finding.message.is_empty(), "{row} says nothing");
         }
-        // A node that is left out still serves its open connections.
+        // A node that is left out (cut off from its replicas) is not ready, but still serves its
+        // open connections.
         let serves = ready || outline.reason == dynomite_lifecycle::reason::LEFT_OUT;
         assert_eq!(serves, outline.phase == NodePhase::Serving, "{outline:#?}");
         if !ready {

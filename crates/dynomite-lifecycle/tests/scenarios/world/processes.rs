@@ -57,7 +57,7 @@ impl World {
             ProcessName::Engine if self.engine.is_none() => {
                 assert!(!self.exposed, "an engine starts and finds the store");
                 let incarnation = self.fresh_name("engine");
-                // As Netflix's engine does it.
+                // The engine starts in NORMAL, as Netflix's engine does.
                 let state = EngineState::Normal;
                 self.engine = Some(Engine {
                     incarnation,
@@ -110,7 +110,7 @@ impl World {
         }
     }
 
-    /// The process dies, and its launcher says so.
+    /// Kills the process. Its launcher reports the exit.
     pub fn kill(&mut self, name: ProcessName) {
         self.exit(name, format!("{} 9", dynomite_lifecycle::KILLED_BY));
     }
@@ -126,13 +126,13 @@ impl World {
         }
     }
 
-    /// The whole container goes, launcher and all.
+    /// Kills the whole container, including its launcher.
     pub fn container_goes(&mut self, name: ProcessName) {
         self.drop_process(name);
         self.launcher_goes(name);
     }
 
-    /// Only the connection to the launcher goes.
+    /// Breaks only the connection to the launcher.
     pub fn launcher_goes(&mut self, name: ProcessName) {
         match name {
             ProcessName::Store => self.store_launcher = false,

@@ -11,7 +11,7 @@ use super::{
 };
 
 impl World {
-    /// A client writes: this node's engine gets it now, the others apply it later.
+    /// A client writes. This node's engine gets the write now, and the other nodes apply it later.
     pub(super) fn ring_writes(&mut self) {
         if self.life.is_ready() {
             self.ring.writes = !self.no_clients;
@@ -108,7 +108,7 @@ impl World {
         }
     }
 
-    /// The store copies the tunnel's data and rewrites its log.
+    /// The store copies the tunnel's data and rewrites its append-only file.
     pub(super) fn load_given(&mut self, history: String, has: BTreeSet<u64>) {
         let (step, cut) = (self.step, self.given_cut);
         let Some(store) = &mut self.store else { return };
@@ -177,7 +177,8 @@ impl World {
         };
         match &mut engine.capture {
             _ if engine.state != EngineState::WritesOnly => engine.capture = None,
-            // A session that broke may have lost something.
+            // A broken connection to the coordinator may have lost writes, so the capture starts
+            // over.
             Some((since, first)) if self.cut_off => (*since, *first) = (step, None),
             Some((since, first)) if step - *since >= POSITION_DELAY => {
                 first.get_or_insert(self.ring.next);
@@ -200,7 +201,7 @@ impl World {
         }
     }
 
-    /// The donor's cut: the data of its store, and the writes that its engine had passed on.
+    /// The donor's cut point: the data of its store, and the writes that its engine had passed on.
     pub(super) fn donor_cut(&self) -> CutObservation {
         if !self.donor_numbers {
             let why = "its engine does not number its writes".to_owned();
