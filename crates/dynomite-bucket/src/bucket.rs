@@ -33,7 +33,7 @@ use crate::s3::{S3Connector, S3State};
 use crate::secrets::Secrets;
 use crate::transport::Connector;
 
-/// The entry of a Secret with certificates in PEM that are trusted besides the public ones.
+/// The Secret's key that holds PEM certificates, which are trusted in addition to the public CAs.
 pub const ENTRY_CA: &str = "ca.crt";
 
 const DELETIONS: usize = 16;
@@ -51,7 +51,7 @@ pub struct Bucket {
     secrets: Secrets,
 }
 
-// Never derived: the storage's client holds the credentials.
+// Written by hand, because a derived `Debug` would print the credentials in the storage client.
 impl std::fmt::Debug for Bucket {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Bucket")
@@ -61,11 +61,11 @@ impl std::fmt::Debug for Bucket {
 }
 
 impl Bucket {
-    /// Opens a place with its credentials. Sends no request yet.
+    /// Opens the storage that `place` describes, with its credentials. Sends no request yet.
     ///
     /// # Errors
-    /// `CredentialsMissing` if the place names other credentials; `CredentialsInvalid` or `Invalid`
-    /// if the credentials or the place are unusable.
+    /// `CredentialsMissing` if `place` refers to credentials other than those given;
+    /// `CredentialsInvalid` or `Invalid` if the credentials or `place` are unusable.
     pub fn open(
         place: &BackupPlace,
         credentials: Option<&StoreCredentials>,
@@ -99,7 +99,7 @@ impl Bucket {
                 return Err(BucketError::new(FailureReason::CredentialsMissing, what));
             }
         };
-        // A provider that is installed already stays.
+        // This fails harmlessly if a rustls crypto provider is already installed.
         let _ = dynomite_tls::provider().install_default();
         let provider = place.provider.with_urls(ServiceUrl::for_requests);
         let client = client(&provider)?;
@@ -211,7 +211,8 @@ impl Bucket {
             return Ok(());
         };
         let error = self.explain("write", key, &error);
-        // A write is repeated when its answer was lost, and a write-once bucket refuses the repeat.
+        // A write is retried when its response was lost, and a write-once bucket rejects that
+        // retry. The write has succeeded if the object already has this content.
         if (error.denied || error.reason == FailureReason::ObjectLocked)
             && self.get(key, content.len()).await == Ok(Some(content))
         {
@@ -220,7 +221,7 @@ impl Bucket {
         Err(error)
     }
 
-    /// Reads a small object of at most `limit` bytes; `None` when there is none.
+    /// Reads a small object of at most `limit` bytes. Returns `None` if the object does not exist.
     ///
     /// # Errors
     /// `TooLarge` above the limit; any error of the storage.
@@ -250,7 +251,7 @@ impl Bucket {
         Ok(Some(content.freeze()))
     }
 
-    /// Size and time of an object; `None` when there is none.
+    /// The size and modification time of an object, or `None` if the object does not exist.
     pub async fn head(&self, key: &str) -> Result<Option<ObjectFacts>, BucketError> {
         let path = self.path(key)?;
         match self.store.head(&path).await {
@@ -277,7 +278,7 @@ impl Bucket {
         let mut found = BTreeMap::new();
         while let Some(object) = listed.next().await {
             let object = object.map_err(|error| self.explain("list", under, &error))?;
-            // Some services begin at the first key whatever they are asked.
+            // Some services ignore the start offset, and always list from the first key.
             if after
                 .as_ref()
                 .is_some_and(|it| object.location.as_ref() <= it.as_ref())
@@ -315,15 +316,15 @@ impl Bucket {
         missing::<()>(error).map(|_| ())
     }
 
-    /// Deletes objects, some at a time; missing objects are no error.
-    /// After an error, some objects may be deleted.
+    /// Deletes objects, several concurrently. A missing object is not an error.
+    /// After an error, some of the objects may already be deleted.
     pub async fn delete_all(&self, keys: &[String]) -> Result<(), BucketError> {
         self.deletions(keys.to_vec()).try_collect().await
     }
 
     /// Deletes the objects that are not locked, and reports what remains. Old versions are never
     /// deleted: they are the owner's protection against a wrong deletion.
-    /// After an error, some objects may be deleted.
+    /// After an error, some of the objects may already be deleted.
     pub async fn expire(&self, keys: &[String]) -> Result<Expired, BucketError> {
         let sample = self.sample_version(keys).await;
         let mut locked = Vec::new();
@@ -332,7 +333,7 @@ impl Bucket {
             .zip(futures::stream::iter(keys));
         while let Some((deleted, key)) = deletions.next().await {
             match deleted {
-                // Some services answer a lock with a plain "access denied".
+                // Some services report a locked object with a plain "access denied".
                 Err(error) if error.denied || error.reason == FailureReason::ObjectLocked => {
                     locked.push(key.clone());
                 }
@@ -362,8 +363,8 @@ impl Bucket {
         futures::stream::iter(keys).map(delete).buffered(DELETIONS)
     }
 
-    /// The version of the first object. Google and Azure do not say whether a deletion keeps it,
-    /// so it is looked for afterwards.
+    /// The version ID of the first object. Google and Azure do not report whether a deletion keeps
+    /// the old version, so the caller checks after the deletion whether this version exists.
     async fn sample_version(&self, keys: &[String]) -> Option<(Path, String)> {
         if !matches!(self.uploads, UploadListing::Hidden) {
             return None;
@@ -414,7 +415,8 @@ fn client(provider: &Provider) -> Result<ClientOptions, BucketError> {
         let url = Url::parse(given.reveal()).ok();
         let usable = url.filter(|url| url.has_host() && matches!(url.scheme(), "http" | "https"));
         usable.ok_or_else(|| {
-            // The text is not repeated: nobody can tell where a password ends in a broken URL.
+            // The error does not quote the URL: it may hold a password, which cannot be redacted
+            // reliably if the URL is malformed.
             let what = "the store's endpoint is no URL such as https://storage.example.com";
             BucketError::new(FailureReason::Invalid, what)
         })
@@ -447,14 +449,15 @@ fn s3(place: &S3<'_>) -> object_store::Result<(Arc<dyn ObjectStore>, UploadListi
     let mut builder = AmazonS3Builder::new().with_http_connector(connector)
         .with_bucket_name(place.bucket)
         .with_region(&session.region)
-        // Not every service that speaks the protocol knows how to delete several at once.
+        // Not every S3-compatible service supports bulk deletion.
         .with_disable_bulk_delete(true)
         .with_client_options(place.client.clone())
         .with_retry(place.patience.retry());
     let endpoint = place
         .endpoint
         .and_then(|endpoint| Url::parse(endpoint).ok());
-    // TLS protects the payload. Without TLS the signature must, which hashes each part once more.
+    // TLS protects the payload's integrity. Without TLS, the signature must cover the payload,
+    // which costs one more hash of each part.
     let protected = endpoint
         .as_ref()
         .is_none_or(|endpoint| endpoint.scheme() == "https");
@@ -469,7 +472,7 @@ fn s3(place: &S3<'_>) -> object_store::Result<(Arc<dyn ObjectStore>, UploadListi
         virtual_hosted &= !address && host != "localhost";
         if virtual_hosted {
             let host = format!("{}.{host}", place.bucket);
-            // An invalid host fails at the first request.
+            // If the host name is invalid, the first request fails and reports it.
             let _ = endpoint.set_host(Some(&host));
         }
         builder = builder.with_endpoint(endpoint.as_str().trim_end_matches('/'));
@@ -497,7 +500,7 @@ fn google(
 ) -> object_store::Result<GoogleCloudStorage> {
     let mut builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(bucket)
-        // A batch needs Google's JSON API. All our other requests use its XML API.
+        // Bulk deletion needs Google's JSON API. All our other requests use its XML API.
         .with_disable_bulk_delete(true)
         .with_client_options(client)
         .with_http_connector(connector)

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
-/// A larger buffer was made for one large value, and is not kept.
+/// The largest buffer that the pool keeps. A larger buffer was allocated for a single large value.
 const LARGEST: usize = 16 << 20;
 
-/// It keeps as many buffers as were in use at once. Clones share them.
+/// A pool that keeps as many buffers as were ever in use at once. Clones share the buffers.
 #[derive(Clone, Default)]
 pub struct BufferPool(Arc<Mutex<Vec<Vec<u8>>>>);
 
@@ -22,7 +22,7 @@ impl BufferPool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// An empty buffer with room for so many bytes.
+    /// Returns an empty buffer with a capacity of at least `bytes`.
     pub fn take(&self, bytes: usize) -> Vec<u8> {
         let mut buffer = self.spare().pop().unwrap_or_default();
         buffer.clear();

@@ -9,7 +9,7 @@ use object_store::aws::AmazonS3ConfigKey;
 use object_store::azure::AzureConfigKey;
 use object_store::gcp::{GcpCredential, GoogleCloudStorageBuilder};
 
-/// The names of a Secret's entries that open storage, of whatever kind.
+/// The keys of a Secret that hold storage credentials, for all providers.
 pub fn entry_names() -> impl Iterator<Item = &'static str> {
     let s3 = ENTRIES_S3.iter().map(|(name, _)| *name);
     let azure = ENTRIES_AZURE.iter().map(|(name, _)| *name);
@@ -22,7 +22,7 @@ pub(crate) const ENTRIES_S3: [(&str, AmazonS3ConfigKey); 3] = [
     ("AWS_SECRET_ACCESS_KEY", AmazonS3ConfigKey::SecretAccessKey),
     ("AWS_SESSION_TOKEN", AmazonS3ConfigKey::Token),
 ];
-/// The pod's environment where its `ServiceAccount` has an identity at Amazon.
+/// The environment variables of a pod whose `ServiceAccount` has an AWS identity.
 pub(crate) const IDENTITY_S3: [(&str, AmazonS3ConfigKey); 6] = [
     ("AWS_ROLE_ARN", AmazonS3ConfigKey::RoleArn),
     (
@@ -40,15 +40,15 @@ pub(crate) const IDENTITY_S3: [(&str, AmazonS3ConfigKey); 6] = [
         AmazonS3ConfigKey::ContainerAuthorizationTokenFile,
     ),
 ];
-/// The agent of EKS Pod Identity.
+/// The variable with the URL of the EKS Pod Identity agent.
 pub(crate) const CONTAINER_URI: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
-/// Another address for Amazon's metadata service.
+/// The variable that overrides the address of Amazon's metadata service.
 pub(crate) const METADATA_S3: &str = "AWS_EC2_METADATA_SERVICE_ENDPOINT";
-/// Another address for Azure's metadata service.
+/// The variable that overrides the address of Azure's metadata service.
 pub(crate) const METADATA_AZURE: &str = "IDENTITY_ENDPOINT";
-/// `true` forbids asking Amazon's metadata service.
+/// If this variable is `true`, Amazon's metadata service is not queried.
 const METADATA_OFF_S3: &str = "AWS_EC2_METADATA_DISABLED";
-/// `true` forbids asking Google's metadata service.
+/// If this variable is `true`, Google's metadata service is not queried.
 const METADATA_OFF_GOOGLE: &str = "NO_GCE_CHECK";
 /// The region of the pod, set by Amazon's webhook.
 pub(crate) const REGION_S3: &str = "AWS_REGION";
@@ -62,7 +62,7 @@ pub(crate) const ENTRIES_AZURE: [(&str, AzureConfigKey); 5] = [
     ("AZURE_CLIENT_SECRET", AzureConfigKey::ClientSecret),
     ("AZURE_TENANT_ID", AzureConfigKey::AuthorityId),
 ];
-/// The pod's environment where its `ServiceAccount` has an identity at Azure.
+/// The environment variables of a pod whose `ServiceAccount` has an Azure identity.
 pub(crate) const IDENTITY_AZURE: [(&str, AzureConfigKey); 4] = [
     ("AZURE_CLIENT_ID", AzureConfigKey::ClientId),
     ("AZURE_TENANT_ID", AzureConfigKey::AuthorityId),
@@ -78,7 +78,7 @@ pub(crate) const IDENTITY_AZURE: [(&str, AzureConfigKey); 4] = [
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct PodIdentity(BTreeMap<String, String>);
 
-// Never derived: an address may hold a secret.
+// Written by hand, because a derived `Debug` would print URLs that may hold a secret.
 impl std::fmt::Debug for PodIdentity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("PodIdentity").field(&self.0.keys()).finish()
@@ -104,7 +104,7 @@ impl PodIdentity {
         self.0.get(name)
     }
 
-    /// The variable that forbids asking this provider's metadata service, if it is set.
+    /// The name of the variable that disables this provider's metadata service, if it is set.
     pub(crate) fn metadata_off(&self, provider: &Provider) -> Option<&'static str> {
         let name = match provider {
             Provider::S3 { .. } => METADATA_OFF_S3,
@@ -115,7 +115,8 @@ impl PodIdentity {
         (value.eq_ignore_ascii_case("true") || value == "1").then_some(name)
     }
 
-    /// The identity of a pod that assumes this role. Without a role, the webhook's identity counts.
+    /// The identity of a pod that assumes `role`. If no role is given, returns the identity that
+    /// the cloud's webhook injected.
     pub(crate) fn unless_role(&self, role: Option<&WebIdentity>) -> Self {
         let Some(role) = role else {
             return self.clone();
@@ -139,7 +140,7 @@ impl<const N: usize> From<[(&str, String); N]> for PodIdentity {
     }
 }
 
-/// The Secret's entries, or else the pod's own identity.
+/// The credentials to use: the Secret's entries if it has any, otherwise the pod's identity.
 pub(crate) fn chosen<K: Copy>(
     entries: &[(&'static str, K)],
     secret: &BTreeMap<String, String>,
@@ -160,8 +161,8 @@ pub(crate) fn chosen<K: Copy>(
     of_pod.collect()
 }
 
-/// Gives Google the Secret's key. Without a key, requests to a self-hosted service go unsigned,
-/// because that service has no Google identities.
+/// Configures the Google client with the Secret's service account key. Without a key, requests to a
+/// self-hosted service go unsigned, because that service has no Google identities.
 pub(crate) fn with_google_key(
     builder: GoogleCloudStorageBuilder,
     entries: &BTreeMap<String, String>,
@@ -170,7 +171,8 @@ pub(crate) fn with_google_key(
     match entries.get(ENTRY_GOOGLE) {
         Some(key) => builder.with_service_account_key(key.trim()),
         None if is_self_hosted => {
-            // Writes still ask for a token, and no service would issue it.
+            // The client fetches a token even for unsigned writes, and no service would issue it.
+            // So supply an empty token.
             let token = StaticCredentialProvider::new(GcpCredential {
                 bearer: String::new(),
             });

@@ -1,4 +1,4 @@
-//! Turns an error of `object_store` into a reason, a remedy and a message without secrets.
+//! Turns an error of `object_store` into a reason, a suggested fix and a message without secrets.
 
 use std::error::Error as StdError;
 use std::io::ErrorKind;
@@ -9,26 +9,27 @@ use crate::bucket::Bucket;
 use crate::error::{BucketError, FailureReason};
 use crate::secrets::Secrets;
 
-/// Characters of a storage's message that are kept.
+/// The storage's error message is truncated to this many characters.
 const MAX_WORDS: usize = 300;
 
-/// Addresses of the services from which a machine gets its identity.
+/// The addresses of the cloud metadata services, which provide a machine's credentials.
 const IDENTITY_SERVICES: [&str; 2] = ["//169.254.169.254", "//169.254.170.2"];
 
 /// `object_store` prints this in place of a URL that holds a secret.
 const HIDDEN_ADDRESS: &str = " REDACTED ";
 
-/// Whether the request went to a credentials service, not to the storage. For S3, only that
-/// service's URL is hidden. For Azure, every signed URL is hidden, so hiding proves nothing.
+/// Whether the failed request went to a credentials service, not to the storage. For S3,
+/// `object_store` redacts only that service's URL, so a redacted URL identifies the service. For
+/// Azure it redacts every signed URL, so that test does not work there.
 fn asked_for_credentials(error: &object_store::Error, text: &str) -> bool {
     let of_s3 = matches!(error, object_store::Error::Generic { store: "S3", .. });
     (of_s3 && text.contains(HIDDEN_ADDRESS)) || text.contains("Error performing token request")
 }
 
-/// Error codes of S3, Google and Azure for a known caller that lacks a right.
+/// Error codes of S3, Google and Azure for an authenticated caller without the required permission.
 const DENIED: [&str; 2] = ["AccessDenied", "AuthorizationPermissionMismatch"];
 
-/// Phrases for a lock, from services that have no error code for it.
+/// Phrases that indicate a locked object, for services that have no error code for it.
 const LOCKED: [&str; 4] = [
     "protected by object lock",
     "forbidden by object lock",
@@ -51,7 +52,7 @@ pub(crate) fn explain(error: &object_store::Error, doing: &str, secrets: &Secret
     explained
 }
 
-/// The cause that this crate's HTTP client has already found.
+/// The `BucketError` that this crate's HTTP client attached to the error chain, if any.
 pub(crate) fn diagnosis<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a BucketError> {
     causes(error).find_map(|cause| cause.downcast_ref())
 }
@@ -61,7 +62,8 @@ fn of_answer(error: &object_store::Error, text: &str) -> BucketError {
     let mut words = match (code, between(text, "<Message>", "</Message>")) {
         (Some(code), Some(message)) => format!("{code}: {message}"),
         (Some(code), None) => code.to_owned(),
-        // The URL comes first, and is long enough to push the answer out of the message.
+        // The text starts with the URL, which is so long that truncation would cut off the
+        // response. So keep only the response.
         _ => match text.split_once("status code: ") {
             Some((_, answer)) => format!("the answer is {}", answer.trim_end_matches([':', ' '])),
             None => text.to_owned(),
@@ -191,7 +193,8 @@ fn reason_of(error: &object_store::Error, text: &str, code: Option<&str>) -> Fai
             Some(401 | 403) => FailureReason::Forbidden,
             Some(404) => FailureReason::NoSuchObject,
             Some(416) => FailureReason::Changed,
-            // The answer to HEAD has no body, so a bare 400 may be a token that has just expired.
+            // A response to HEAD has no body, so a 400 without a body may mean that a token has
+            // just expired. That is worth a retry.
             Some(400) if text.trim_end().ends_with("Bad Request:") => FailureReason::Unavailable,
             Some(400 | 405 | 411 | 413 | 501) => FailureReason::RequestRejected,
             Some(507) => FailureReason::Full,
@@ -207,7 +210,7 @@ pub(crate) fn causes<'a>(
     std::iter::successors(Some(error), |error| (*error).source())
 }
 
-/// All that an error and its causes say; each cause once.
+/// The messages of an error and its causes, joined without repetitions.
 pub(crate) fn chain(error: &(dyn StdError + 'static)) -> String {
     let mut text = error.to_string();
     for words in causes(error).map(ToString::to_string) {
@@ -231,7 +234,7 @@ fn io_of(error: &object_store::Error) -> Option<ErrorKind> {
 }
 
 fn status(text: &str) -> Option<u16> {
-    // The second form is that of a deletion at Azure.
+    // Errors of Azure deletions use the second format.
     let (_, rest) = text
         .split_once("status code: ")
         .or_else(|| text.split_once("(code: "))?;
@@ -255,8 +258,9 @@ fn scrub(words: &str, secrets: &Secrets) -> String {
 }
 
 impl Bucket {
-    /// Explains a failed read. Without the right to list the whole bucket, storages answer 403
-    /// for a missing object. A listing of its directory may still be allowed, and settles it.
+    /// Explains a failed read. Without permission to list the whole bucket, object stores return
+    /// 403 for a missing object. Listing the object's directory may still be allowed, and shows
+    /// whether the object exists.
     pub(crate) async fn explain_read(
         &self,
         doing: &str,
@@ -277,7 +281,8 @@ impl Bucket {
                 self.failure(FailureReason::NoSuchObject, doing, key, "it does not exist")
             }
             Err(listing) if !listing.denied => error,
-            // Never reported as missing: retention deletes a backup that has no manifest.
+            // When in doubt, never report the object as missing: retention deletes a backup whose
+            // manifest is missing.
             _ => error.with_remedy(
                 "the object does not exist, or may not be read; the storage says which only with \
                  the right to list (s3:ListBucket, storage.objects.list), so check the name and \

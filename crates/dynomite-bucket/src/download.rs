@@ -1,7 +1,7 @@
 //! Downloads a large object in pieces, and resumes after a broken connection.
 //!
 //! ```text
-//! object   | being given out | comes | comes | not asked for yet ...
+//! object   | being returned | prefetching | prefetching | not requested yet ...
 //! ```
 //!
 //! One connection to a large object storage is slower than a network or a disk. If the reader has
@@ -27,20 +27,20 @@ use crate::bucket::Bucket;
 use crate::buffer_pool::BufferPool;
 use crate::error::{BucketError, FailureReason};
 
-/// The speed of the single connection is checked after every so many bytes.
+/// The speed of the single connection is checked each time this many bytes have arrived.
 const TRIAL: u64 = 8 << 20;
 
-/// A longer wait for [`TRIAL`] bytes means less than 160 MB a second.
+/// The connection is slow if [`TRIAL`] bytes take longer than this, which is less than 160 MB/s.
 const SLOW: Duration = Duration::from_millis(50);
 
-/// Bytes of a range: enough that the wait for its first byte matters little.
+/// The size of a range request: large enough that the time to its first byte matters little.
 const RANGE: u64 = 4 << 20;
 
 /// Ranges fetched at once; all may have to be held in memory.
 const AT_A_TIME: usize = 4;
 
-/// Bytes of a local file that are read at once: `object_store` would read 8 KiB, each time in
-/// another thread.
+/// The read size for a local file. `object_store` would read only 8 KiB at a time, and hand each
+/// read to another thread.
 const PIECE: usize = 1 << 20;
 
 /// Pieces of a local file that are read ahead.
@@ -48,7 +48,8 @@ const AHEAD: usize = 2;
 
 /// An object that is being read from its beginning to its end.
 pub struct Download {
-    /// The beginning of the object, or all of it.
+    /// The first range. It covers the whole object, unless the download switches to parallel
+    /// ranges.
     first: Range,
     /// The following ranges that have been requested.
     coming: VecDeque<Prefetch>,
@@ -65,11 +66,11 @@ struct Range {
     bucket: Bucket,
     key: String,
     stream: Option<BoxStream<'static, object_store::Result<Bytes>>>,
-    /// The next byte.
+    /// The offset of the next byte to read.
     at: u64,
     /// The end, exclusive; `None` for the whole object.
     end: Option<u64>,
-    /// Bytes of the whole object.
+    /// The size of the whole object in bytes.
     length: u64,
     /// The `ETag`, to detect that the object was replaced.
     tag: Option<String>,
@@ -223,7 +224,7 @@ impl Range {
     async fn give(mut self, to: mpsc::UnboundedSender<Result<Bytes, BucketError>>) {
         while let Some(piece) = self.next().await.transpose() {
             let failed = piece.is_err();
-            // The reader may be gone.
+            // The receiver may have been dropped.
             if to.send(piece).is_err() || failed {
                 return;
             }

@@ -1,11 +1,11 @@
-//! Errors of object storage, each with a reason and a remedy.
+//! Errors of object storage, each with a reason and a suggested fix.
 
 use dynomite_api::contract::FAILURE_NO_SUCH_OBJECT;
 
-/// The kind of a failure; one word for status and reports.
+/// The kind of a failure. It appears as a `CamelCase` reason in the status and in reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureReason {
-    /// No Secret was handed over, or the pod has no identity.
+    /// No Secret was provided, or the pod has no cloud identity.
     CredentialsMissing,
     CredentialsInvalid,
     /// The cloud rejects the pod's identity.
@@ -25,7 +25,7 @@ pub enum FailureReason {
     Invalid,
     WrongRegion,
     CertificateRefused,
-    /// The proxy wants another login.
+    /// The proxy rejects the username and password, or requires them.
     ProxyRefused,
     /// A lock, a hold or a retention policy protects the object.
     ObjectLocked,
@@ -35,7 +35,7 @@ pub enum FailureReason {
 }
 
 impl FailureReason {
-    /// The word for status and reports, `CamelCase`.
+    /// The `CamelCase` reason for the status and for reports.
     pub fn word(self) -> &'static str {
         match self {
             Self::CredentialsMissing => "CredentialsMissing",
@@ -99,7 +99,7 @@ impl FailureReason {
     }
 }
 
-/// A failure, for people; never with a secret in it.
+/// A failure with a message for administrators. The message never contains a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what}: {remedy}")]
 pub struct BucketError {
@@ -107,7 +107,7 @@ pub struct BucketError {
     /// The operation, its object, and the storage's answer.
     pub what: String,
     remedy: &'static str,
-    /// Whether the storage denied access without finding fault with the credentials.
+    /// Whether the storage accepted the credentials but denied access.
     pub(crate) denied: bool,
 }
 
@@ -121,7 +121,9 @@ impl BucketError {
         }
     }
 
-    /// A directory has no credentials. A network share ignores `fsGroup`, so only its owner may write.
+    /// The error for a local directory that denies access. File permissions are the cause, since a
+    /// directory has no credentials. A network share ignores `fsGroup`, so only its owner may
+    /// write.
     pub(crate) fn of_file_permissions(what: &str) -> Self {
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let ids = status.lines().find_map(|it| it.strip_prefix("Uid:"));
@@ -132,13 +134,13 @@ impl BucketError {
         )
     }
 
-    /// The same failure with a more exact remedy than its reason has.
+    /// The same failure, with a more specific suggested fix than the default for its reason.
     #[must_use]
     pub fn with_remedy(self, remedy: &'static str) -> Self {
         Self { remedy, ..self }
     }
 
-    /// The message for a status: the cause, the remedy, and whether a retry follows.
+    /// The message for a status: the cause, the suggested fix, and whether a retry follows.
     pub fn for_status(&self) -> String {
         if self.reason.is_passing() {
             format!("{self}; such a failure is tried again")

@@ -27,9 +27,9 @@ const DEEPEST: usize = 8;
 /// How to find a storage's incomplete uploads.
 #[derive(Clone)]
 pub(crate) enum UploadListing {
-    /// By a request that `object_store` does not offer.
+    /// S3 lists them through `ListMultipartUploads`, which `object_store` does not offer.
     S3(Arc<AmazonS3>, HttpClient, Arc<S3State>),
-    /// They are files with a special name.
+    /// In a local directory, incomplete uploads are files named `<key>#<number>`.
     Local(PathBuf),
     /// The storage does not list them. Azure drops uncommitted blocks after a week, Google by a
     /// lifecycle rule of the bucket.
@@ -141,7 +141,7 @@ fn read(body: &str) -> Vec<IncompleteUpload> {
     found.take(AT_ONCE).collect()
 }
 
-/// Files of a local place that are not objects yet: a key, `#` and a number.
+/// The incomplete uploads in a local directory. These are files named `<key>#<number>`.
 fn staged(root: &File, under: &str) -> Vec<IncompleteUpload> {
     let mut found = Vec::new();
     let mut open = vec![(root.join(under), 0)];

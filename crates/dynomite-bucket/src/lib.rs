@@ -6,13 +6,13 @@
 //! | `retry_policy` | retries and timeouts |
 //! | `upload`, `download`, `throttle`, `buffer_pool` | large objects |
 //! | `incomplete_uploads` | aborting the uploads that a killed process left |
-//! | `error`, `diagnosis` | reasons and remedies for the storage's errors |
+//! | `error`, `diagnosis` | reasons and suggested fixes for the storage's errors |
 //! | `transport`, `trust_roots`, `s3` | HTTP: proxies, TLS, and the special needs of S3 |
 //!
 //! ```text
 //! BackupPlace + StoreCredentials ──open──▶ Bucket ──┬─▶ put, get, head, list, delete
 //!                                                   ├─▶ Upload    parts, bounded memory, all or nothing
-//!                                                   └─▶ Download  ranges, goes on after a cut
+//!                                                   └─▶ Download  ranges, resumes after a disconnect
 //! ```
 
 mod bucket;

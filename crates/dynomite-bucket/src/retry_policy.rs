@@ -7,7 +7,7 @@ use object_store::{BackoffConfig, RetryConfig};
 use crate::error::FailureReason;
 
 impl FailureReason {
-    /// Whether a retry may succeed without a person's help.
+    /// Whether the failure is transient: a retry may succeed without an administrator's help.
     pub fn is_passing(self) -> bool {
         matches!(
             self,
@@ -19,11 +19,12 @@ impl FailureReason {
 #[derive(Clone, Copy, Debug)]
 pub struct RetryPolicy {
     pub retries: usize,
-    /// The longest pause before a retry.
+    /// The maximum backoff before a retry.
     pub pause: Duration,
-    /// How long retries continue; a request's credentials last only some minutes.
+    /// The total time for retries. It is limited because a request's credentials expire within
+    /// minutes.
     pub whole: Duration,
-    /// How long the storage may be silent during a request or a read.
+    /// The read timeout: how long the storage may send nothing during a request or a download.
     pub silence: Duration,
 }
 
@@ -39,10 +40,12 @@ impl Default for RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// Shortened so that a request fails, with its cause, before `limit` is over.
+    /// This policy with shorter timeouts, so that a request fails with its real cause before the
+    /// caller's timeout `limit` expires.
     #[must_use]
     pub fn within(self, limit: Duration) -> Self {
-        // The last try may begin one pause after `whole`, and last for `silence`.
+        // The last attempt may start one backoff after `whole` has elapsed, and may then run for
+        // `silence`. The three fractions add up to less than `limit`.
         Self {
             retries: self.retries,
             pause: self.pause.min(limit / 10),

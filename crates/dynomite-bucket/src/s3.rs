@@ -1,8 +1,9 @@
-//! Additions to `object_store` for S3 buckets: checksums on demand, and the headers that tell of
-//! another region or of kept versions.
+//! Additions to `object_store` for S3 buckets: checksums on demand, and detection of a wrong region
+//! or a versioned bucket from response headers.
 //!
-//! A bucket with Object Lock wants a checksum on every write. `Content-MD5` is the only one that all
-//! services know, but it is slow. So writes carry it only after the bucket has refused one without.
+//! A bucket with Object Lock requires a checksum on every write. `Content-MD5` is the only checksum
+//! that all services support, but it is slow. So writes carry it only after the bucket has rejected
+//! a write without it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -28,7 +29,8 @@ const PAYLOAD_HASH: &str = "x-amz-content-sha256";
 #[derive(Debug, Default)]
 pub(crate) struct S3State {
     pub(crate) region: String,
-    /// For its credentials. Weak, because the store owns the session.
+    /// The client, whose credentials are needed to sign a request again. The reference is weak
+    /// because the client owns this state.
     pub(crate) store: OnceLock<Weak<AmazonS3>>,
     pub(crate) wants_checksums: AtomicBool,
     /// Whether a deletion has only added a delete marker.
@@ -73,7 +75,8 @@ impl HttpService for Client {
 fn may_want_checksum(answer: &Result<HttpResponse, HttpError>) -> bool {
     match answer {
         Ok(answer) => answer.status() == StatusCode::BAD_REQUEST,
-        // A server may refuse by the headers and close while the body is still being sent.
+        // A server may reject a request on seeing its headers, and close the connection while the
+        // body is still being sent.
         Err(error) => {
             let cause = crate::diagnosis::diagnosis(error);
             cause.is_some_and(|cause| cause.reason.is_passing())
@@ -113,7 +116,7 @@ impl Client {
     /// The request with `Content-MD5`, signed again so that the signature covers the header.
     async fn with_checksum(&self, request: HttpRequest) -> Result<HttpRequest, HttpError> {
         let (mut head, body) = request.into_parts();
-        // A part is one piece of memory, so this copies nothing.
+        // An upload part is contiguous in memory, so this copies nothing.
         let body = HttpResponseBody::new(body).bytes().await?;
         let content = body.clone();
         let digest = tokio::task::spawn_blocking(move || STANDARD.encode(Md5::digest(content)));

@@ -12,11 +12,11 @@ use crate::bucket::ENTRY_CA;
 
 const HIDDEN: &str = "***";
 
-/// Hiding a shorter value would garble every message.
+/// Shorter values are not redacted: they match ordinary text, and would garble every message.
 const LENGTH_MIN: usize = 6;
 
-/// What stands before a credential in a query or a header, in lower case. Such credentials are
-/// derived or rotate, so their values are not known here.
+/// The labels, in lower case, that precede a credential in a query string or a header. These
+/// credentials are derived or rotated, so their values are not known here.
 const LABELS: [&str; 8] = [
     "sig=",
     "signature=",
@@ -28,10 +28,10 @@ const LABELS: [&str; 8] = [
     "authorization: sharedkey ",
 ];
 
-/// How a JSON web token, an access token of Google, and Amazon's temporary key ids begin.
+/// The prefixes of a JSON web token, a Google access token, and a temporary AWS key ID.
 const SHAPES: [&str; 3] = ["eyJ", "ya29.", "ASIA"];
 
-/// The values that no message may quote, the longest first. It has no `Debug`.
+/// The values that no message may quote, the longest first. The type deliberately has no `Debug`.
 #[derive(Clone, Default)]
 pub(crate) struct Secrets(Arc<[String]>);
 
@@ -76,8 +76,8 @@ impl Secrets {
     }
 }
 
-/// Hides the word that begins `kept` bytes after each `mark`. `searched` is the text in the letter
-/// case of the mark.
+/// Redacts the word that starts `kept` bytes after the start of each `mark`. The search runs on
+/// `searched`, which is `text` converted to the letter case of `mark`.
 fn hide(text: &str, searched: &str, mark: &str, kept: usize) -> String {
     let of_word = |c: char| c.is_ascii_alphanumeric() || "-_.~%+/=:".contains(c);
     let (mut clean, mut done) = (String::new(), 0);

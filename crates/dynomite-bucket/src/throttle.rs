@@ -4,18 +4,18 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Unused budget that may be spent later. It is small, so that no burst follows a pause.
+/// How much unused budget may be spent later. It is small, so that no burst follows an idle period.
 const SAVED: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
 pub struct Throttle {
     per_second: Option<u64>,
-    /// When the bytes so far would be done at the exact rate.
+    /// The time at which the bytes so far would have been transferred at exactly the allowed rate.
     due: Instant,
 }
 
 impl Throttle {
-    /// At most so many bytes per second; unlimited when absent or 0.
+    /// Limits the rate to `per_second` bytes per second. `None` or 0 means unlimited.
     pub fn new(per_second: Option<u64>) -> Self {
         Self {
             per_second: per_second.filter(|bytes| *bytes > 0),
@@ -23,7 +23,7 @@ impl Throttle {
         }
     }
 
-    /// Waits until this many more bytes fit the rate.
+    /// Waits until `bytes` more bytes can pass without exceeding the rate.
     pub async fn pass(&mut self, bytes: usize) {
         let Some(per_second) = self.per_second else {
             return;

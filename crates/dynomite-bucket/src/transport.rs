@@ -1,4 +1,4 @@
-//! Sends the requests of `object_store`, and names the cause when one does not arrive.
+//! Sends the HTTP requests of `object_store`, and diagnoses why a request gets no response.
 //!
 //! ```text
 //! request ──┬─ to a metadata service ──▶ directly, with a short timeout
@@ -42,13 +42,13 @@ pub(crate) struct Connector {
     tls: rustls::ClientConfig,
     proxy: Option<reqwest::Proxy>,
     silence: Duration,
-    /// The variable that forbids asking the metadata service, if it is set.
+    /// The name of the environment variable that disables the metadata service, if it is set.
     metadata_off: Option<&'static str>,
-    /// The agent on the Kubernetes node that gives credentials; no proxy can reach it.
+    /// The URL of the credentials agent on the Kubernetes node. No proxy can reach that agent.
     agent: Option<http::Uri>,
 }
 
-// Never derived: the proxy holds its password.
+// Written by hand, because a derived `Debug` could print the proxy's password.
 impl std::fmt::Debug for Connector {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Connector").finish_non_exhaustive()
@@ -80,7 +80,8 @@ impl Connector {
                 .https_only(!allow_http)
                 .http1_only()
                 .connect_timeout(CONNECT)
-                // A large object has no deadline: silence is what shows a dead connection.
+                // A large transfer has no overall deadline. The read timeout detects a dead
+                // connection.
                 .read_timeout(self.silence)
         };
         let remote = match &self.proxy {
@@ -120,16 +121,17 @@ fn proxy(text: &str, entries: &BTreeMap<String, String>) -> Result<reqwest::Prox
         .ok()
         .filter(|url| matches!(url.scheme(), "http" | "https") && !text.contains('@'))
         .and_then(|url| reqwest::Proxy::all(url).ok());
-    // The text is not repeated: it may hold a password.
+    // The error does not quote the URL, which may hold a password.
     let what = "proxy.url is not an address such as http://proxy.example.com:3128";
     let proxy = proxy.ok_or_else(|| BucketError::new(FailureReason::Invalid, what))?;
-    // `kubectl create secret --from-file` keeps the end of the line.
+    // `kubectl create secret --from-file` keeps the file's trailing newline.
     let entry = |name| Some(entries.get(name)?.trim_end_matches(['\r', '\n']));
     let Some(user) = entry(StoreCredentials::PROXY_USERNAME) else {
         return Ok(proxy);
     };
     let password = entry(StoreCredentials::PROXY_PASSWORD).unwrap_or_default();
-    // reqwest keeps the login in the URL and percent-decodes it later.
+    // reqwest stores the username and password in the URL and percent-decodes them later, so `%`
+    // must be escaped.
     Ok(proxy.basic_auth(&user.replace('%', "%25"), &password.replace('%', "%25")))
 }
 
@@ -141,7 +143,7 @@ struct Transport {
     metadata_exists: AtomicBool,
 }
 
-// Never derived: the clients hold the proxy's password.
+// Written by hand, because a derived `Debug` could print the proxy's password.
 impl std::fmt::Debug for Transport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Transport").finish_non_exhaustive()
@@ -224,7 +226,8 @@ fn root_cause(error: &HttpError) -> String {
     causes(error).last().map_or_default(ToString::to_string)
 }
 
-/// Why a request got no answer. The HTTP library keeps its error types private, so the text decides.
+/// Diagnoses why a request got no response. The HTTP library keeps its error types private, so this
+/// matches on the error text.
 fn diagnose(error: &HttpError, host: &str, proxied: bool) -> BucketError {
     let (text, cause) = (chain(error), root_cause(error));
     let passing = |what: String, remedy| {

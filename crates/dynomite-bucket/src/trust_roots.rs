@@ -42,8 +42,9 @@ fn invalid(error: impl std::fmt::Display) -> BucketError {
 
 /// Verifies chains as usual, and also accepts a server certificate that is itself in the bundle.
 ///
-/// `openssl req -x509` marks a self-signed certificate as an authority, and the usual rules refuse
-/// an authority as a server. Name, dates and the proof of the key are checked all the same.
+/// `openssl req -x509` marks a self-signed certificate as a CA, and normal verification rejects a
+/// CA certificate as a server certificate. The host name, the validity period and possession of the
+/// private key are still checked.
 #[derive(Debug)]
 struct BundleVerifier {
     chains: Arc<WebPkiServerVerifier>,

@@ -1,9 +1,9 @@
-//! Uploads a large object in parts, a few at a time, all or nothing.
+//! Uploads a large object in parts, a few at a time. The object is stored completely or not at all.
 //!
 //! ```text
-//! push ──▶ part at hand ──full──▶ in flight (sent again from memory) ──▶ storage
-//!               ▲                 at most BUDGET bytes in all            complete | abort
-//!               └────memory of parts that landed────┘
+//! push ──▶ current part ──full──▶ in flight (retried from memory) ──▶ storage
+//!               ▲                 at most BUDGET bytes in all         complete | abort
+//!               └────buffers of uploaded parts────┘
 //! ```
 
 use bytes::{Bytes, BytesMut};
@@ -15,28 +15,28 @@ use crate::error::{BucketError, FailureReason};
 
 /// Bytes of the smallest part that S3 accepts, except for the last part.
 const SMALLEST: usize = 5 << 20;
-/// Bytes of the largest part: 10,000 of them make more than an object may have.
+/// The largest part size. 10,000 parts of this size exceed the maximum size of an object.
 const LARGEST: usize = 512 << 20;
-/// Parts of an object of the expected size, at most.
+/// The part size is chosen so that an object of the expected size has at most this many parts.
 const PARTS: u64 = 4_000;
-/// So many parts have one size, as Cloudflare R2 demands: enough for twice the expected bytes.
-/// Later parts grow, because no object may have more than 10,000.
+/// This many parts have equal size, as Cloudflare R2 requires. That covers twice the expected
+/// object size. Later parts grow, because an object may have at most 10,000 parts.
 const EQUAL_PARTS: u64 = 2 * PARTS;
-/// After [`EQUAL_PARTS`], the size doubles every so many parts.
+/// After [`EQUAL_PARTS`] parts, the part size doubles each time this many more parts are sent.
 const DOUBLES_EVERY: u64 = 160;
-/// Bytes in memory, unless a single part is larger.
+/// The most bytes that an upload keeps in memory, unless a single part is larger.
 const BUDGET: usize = 24 << 20;
 
-/// An object that is being uploaded. Dropped before [`complete`](Self::complete), it removes what
-/// it has stored.
+/// An object that is being uploaded. If it is dropped before [`complete`](Self::complete), the
+/// upload is aborted and its parts are removed.
 pub struct Upload {
     bucket: Bucket,
     key: String,
     parts_of: Option<Box<dyn MultipartUpload>>,
     part: usize,
     buffer: BytesMut,
-    /// Buffers of uploaded parts, for reuse. The allocator would return them to the system and
-    /// request them again, or keep some for each thread.
+    /// Buffers of uploaded parts, for reuse. If they were freed, the allocator would either return
+    /// them to the system and request them again, or cache some for each thread.
     spare: Vec<BytesMut>,
     flying: JoinSet<object_store::Result<Bytes>>,
     parts: u64,
@@ -50,7 +50,7 @@ impl Bucket {
         let upload = self.store.put_multipart(&path).await;
         let upload = upload.map_err(|error| {
             let error = self.explain("write", key, &error);
-            // On a write, "not found" can only mean the bucket.
+            // On a write, "not found" can only mean that the bucket does not exist.
             if error.reason == FailureReason::NoSuchObject {
                 return BucketError::new(FailureReason::NoSuchBucket, error.what);
             }
@@ -127,8 +127,8 @@ impl Upload {
         match upload.complete().await {
             Ok(_) => Ok(self.stored),
             Err(error) => {
-                // The first answer may have been lost. The retry then fails because the upload is
-                // already complete, and the object exists.
+                // The response to the first attempt may have been lost. The retry then fails
+                // because the upload is already complete. So check whether the object exists.
                 let made = self.bucket.head(&self.key).await;
                 if matches!(made, Ok(Some(made)) if made.bytes == self.stored) {
                     return Ok(self.stored);
@@ -142,7 +142,8 @@ impl Upload {
     /// Aborts the upload and removes its parts.
     ///
     /// # Errors
-    /// When the storage does not remove them; they then take space until its own rules do.
+    /// When the storage does not remove the parts. They then use space until the storage's own
+    /// lifecycle rules remove them.
     pub async fn abort(mut self) -> Result<(), BucketError> {
         self.flying.shutdown().await;
         let Some(mut upload) = self.parts_of.take() else {
@@ -175,7 +176,8 @@ impl Upload {
         Ok(())
     }
 
-    /// Reports an upload that the storage has forgotten as `Unavailable`: a new upload may succeed.
+    /// Reports an upload ID that the storage does not know as `Unavailable`, because a new upload
+    /// may succeed.
     fn failed(&self, doing: &str, error: &object_store::Error) -> BucketError {
         let error = self.bucket.explain(doing, &self.key, error);
         match error.reason {
@@ -191,7 +193,8 @@ impl Upload {
         match landed {
             Ok(Ok(part)) => {
                 self.stored += part.len() as u64;
-                // A connection may still hold the buffer; the next part then allocates.
+                // A connection may still hold the buffer. The next part then allocates a new
+                // buffer.
                 if let Ok(mut memory) = part.try_into_mut() {
                     memory.clear();
                     self.spare.push(memory);
@@ -237,7 +240,8 @@ mod tests {
             assert!(part * 10_000 >= expected, "{expected}");
             assert!(part >= SMALLEST as u64);
         }
-        // No size is expected, and five terabytes arrive.
+        // The expected size is 0, but the object turns out huge. The growing parts must still hold
+        // it.
         let sum: u64 = sizes(0).sum();
         assert!(sum > 500 << 30, "{sum}");
     }

@@ -327,7 +327,7 @@ async fn a_slow_download_uses_several_connections_and_keeps_its_order() {
         (4..=6).contains(&asked),
         "8 MiB, and 9 in ranges of 4: {asked}"
     );
-    // An object that is replaced meanwhile is not mixed in.
+    // If the object is replaced during the download, old and new bytes are not mixed.
     let mut coming = bucket.download("x").await.expect("begins");
     coming.next().await.expect("comes");
     let other: Bytes = content.iter().rev().copied().collect();
@@ -446,7 +446,8 @@ async fn a_directory_is_made_in_its_volume_and_nowhere_else() {
         }
         Bucket::open(&place, None)
     };
-    // The pod is older than the store: what is written there would be lost with it.
+    // The pod was created before the backup store, so it has not mounted the store's volume. Files
+    // written to that path would be lost with the pod.
     let error = within("unmounted").expect_err("there is no volume");
     assert_eq!(error.reason, FailureReason::NoSuchBucket);
     assert!(!path.path().join("unmounted").exists());
@@ -457,7 +458,7 @@ async fn a_directory_is_made_in_its_volume_and_nowhere_else() {
     assert!(path.path().join("nas/team/backups/ring/x").is_file());
 }
 
-/// The identity from the cloud's webhook applies only to places that name no role.
+/// The identity from the cloud's webhook applies only if the `BackupPlace` sets no role.
 #[tokio::test]
 async fn a_place_is_opened_by_the_role_that_it_names() {
     let server = S3::start().await;

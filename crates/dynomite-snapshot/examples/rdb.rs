@@ -1,5 +1,5 @@
-//! Verifies an RDB, or copies the keys of one token, as the sidecar does it; for measuring and for
-//! looking at a file.
+//! Verifies an RDB file, or copies the keys of one token from it, as the sidecar does. Use it to
+//! measure throughput or to inspect a file.
 //!
 //! ```text
 //! rdb verify < dump.rdb

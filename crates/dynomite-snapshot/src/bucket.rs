@@ -1,4 +1,4 @@
-//! What the tasks ask of a bucket: its objects, its backups, and why a request failed.
+//! The bucket requests of backup tasks: listing objects, finding backups, and classifying failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,15 +9,15 @@ use crate::future_times::is_ahead;
 use crate::layout::{BackupObject, Directory, Found, find};
 use crate::manifest::Manifest;
 
-/// The most pages of a listing, of a thousand objects each.
+/// The most pages that a listing reads. A page has a thousand objects.
 pub(crate) const PAGES: usize = 100;
 pub(crate) const KEYS_PER_DELETE: usize = 500;
 
-/// Why a request to a bucket got no answer, for people.
+/// A human-readable explanation of why a request to a bucket got no answer.
 #[derive(Debug)]
 pub struct NoAnswer(pub String);
 
-/// A bucket, as the route of a node offers it.
+/// A bucket that is accessed through the HTTP API of a node's sidecar.
 pub trait TaskBucket: Send {
     fn call(
         &mut self,
@@ -28,7 +28,7 @@ pub trait TaskBucket: Send {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskError {
     pub origin: FailureOrigin,
-    /// One word, for a status.
+    /// A `CamelCase` reason, for a status.
     pub reason: String,
     pub message: String,
 }
@@ -36,9 +36,9 @@ pub struct TaskError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureOrigin {
     NoAnswer,
-    /// The bucket has a fault that may pass.
+    /// The bucket has a fault that may be transient.
     Outage,
-    /// The bucket refuses the request. Only other credentials or a person can help.
+    /// The bucket refuses the request. Only other credentials or an administrator can help.
     Refusal,
     /// The bucket does not hold what the task needs.
     Content,
@@ -157,7 +157,7 @@ pub(crate) async fn readable_manifest(
     Ok(text.and_then(|text| Manifest::read(text.as_bytes()).ok()))
 }
 
-/// The text of an object, unless it is missing, or so damaged that the node cannot give it as a small text.
+/// The text of an object. `None` if it is missing, or so damaged that it is too large or not text.
 pub(crate) async fn readable_text(
     bucket: &mut impl TaskBucket,
     key: String,
@@ -185,7 +185,8 @@ pub(crate) fn backups(prefix: &str, objects: &[ObjectFacts]) -> Vec<Directory> {
     let mut found: Vec<_> = objects.iter().filter_map(with_manifest).collect();
     found.sort_by_key(|(directory, stored)| {
         let started = directory.id.started();
-        // A backup cannot begin after its manifest was stored, so the bucket's clock counts then.
+        // A backup cannot have begun after its manifest was stored. If it claims so, its clock was
+        // ahead, and the bucket's time is used.
         let at = if is_ahead(started, *stored) {
             *stored
         } else {
@@ -196,7 +197,8 @@ pub(crate) fn backups(prefix: &str, objects: &[ObjectFacts]) -> Vec<Directory> {
     found.into_iter().map(|(directory, _)| directory).collect()
 }
 
-/// The first of these backups that is not known to be derived.
+/// The first of these backups that was taken from a live ring, as far as is known, and not derived
+/// from the archived log.
 pub(crate) async fn first_taken<'a>(
     bucket: &mut impl TaskBucket,
     directories: Vec<&'a Directory>,
@@ -211,7 +213,8 @@ pub(crate) async fn first_taken<'a>(
     Ok(None)
 }
 
-/// Leaves rings with only derived backups out of a choice. A new ring derives a backup before it has any data.
+/// Removes the backups of rings that have only derived backups from the candidates. Such a ring is
+/// new: it derives a backup from an archived log before it has any data of its own.
 pub(crate) async fn drop_derived_rings(
     bucket: &mut impl TaskBucket,
     directories: &mut Vec<Directory>,
@@ -228,9 +231,11 @@ pub(crate) async fn drop_derived_rings(
     Ok(())
 }
 
-/// Several rings may have had the same name. The own ring comes first; among others a person chooses.
+/// Narrows the candidates to one ring, because several rings may have had the same name. The ring
+/// with the UID `own` is preferred. Among other rings, an administrator must choose.
 ///
-/// A ring that was created again without its data takes a base at once. So bases alone do not decide the latest data.
+/// A ring that was recreated without its data takes an automatic base backup at once. So when the
+/// latest data is wanted, automatic backups alone do not give the ring `own` that preference.
 pub(crate) fn keep_one_ring(
     newest_first: &mut Vec<Directory>,
     own: &str,

@@ -1,14 +1,14 @@
 //! The backups in a bucket, and their states.
 //!
 //! ```text
-//!  manifest   all its objects listed    state      restore   retention
-//!  read       yes                       Good       yes       may delete it, never the newest
-//!  read       no, or verified as wrong  Bad        no        waits while it is the newest
-//!  no sense                             Bad        no        waits while it is the newest
-//!  none       (upload goes on)          Running    no        looks past it
-//!  none                                 Failed     no        waits while it is the newest
-//!  listed, not asked                    Unread     no        counts it, and waits while it is the newest
-//!  not asked, no answer                 Unknown    no        waits while it is the newest
+//!  manifest            all its objects listed     state     restorable   retention
+//!  read                yes                        Good      yes          may delete it, unless it is the newest
+//!  read                no, or failed to verify    Bad       no           waits while it is the newest
+//!  cannot be parsed                               Bad       no           waits while it is the newest
+//!  missing             (upload is running)        Running   no           ignores it
+//!  missing                                        Failed    no           waits while it is the newest
+//!  listed, not read                               Unread    no           counts it, and waits while it is the newest
+//!  not requested, or the request failed           Unknown   no           waits while it is the newest
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,10 +23,10 @@ use crate::manifest::Manifest;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ManifestLookup {
     Read(Box<Manifest>),
-    /// It exists but cannot be parsed; holds the reason.
+    /// The manifest exists but cannot be parsed. Holds the reason.
     Unreadable(String),
     Absent,
-    /// The storage did not answer; holds the reason.
+    /// The storage did not answer. Holds the reason.
     Unknown(String),
 }
 
@@ -34,11 +34,12 @@ pub enum ManifestLookup {
 pub struct BucketFacts {
     /// Objects under the prefix.
     pub listing: Vec<ObjectFacts>,
-    /// The requested manifests: of directories in the listing, and of backups known from elsewhere.
+    /// The manifests that were requested, both for directories in the listing and for backups known
+    /// from elsewhere.
     pub manifests: BTreeMap<Directory, ManifestLookup>,
     /// Backups that did not load when they were verified.
     pub refuted: BTreeSet<Directory>,
-    /// Backups that are being restored or verified, or that a person asked to keep.
+    /// Backups that are being restored or verified, or that an administrator asked to keep.
     pub in_use: BTreeSet<Directory>,
     /// Backups that are being taken.
     pub running: BTreeSet<Directory>,
@@ -55,11 +56,12 @@ pub struct Catalog {
 pub struct CatalogEntry {
     pub directory: Directory,
     pub state: BackupState,
-    /// Whether it must stay whatever its age.
+    /// Whether the backup must be kept, whatever its age.
     pub in_use: bool,
-    /// Whether an upload into it is running.
+    /// Whether an upload into the backup's directory is running.
     pub running: bool,
-    /// Whether its manifest was read, and says that it was derived from the log.
+    /// Whether its manifest was read, and says that the backup was rebuilt from the archived log
+    /// instead of taken from a live ring.
     pub is_derived: bool,
     pub objects: BTreeMap<String, (u64, Timestamp)>,
 }
@@ -67,9 +69,9 @@ pub struct CatalogEntry {
 /// Whether a backup can be restored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BackupState {
-    /// It can.
+    /// The backup can be restored.
     Good(Box<Manifest>),
-    /// It cannot, and why.
+    /// The backup cannot be restored. Holds the reason.
     Bad(String),
     Running,
     /// It has no manifest, and no upload is running.
@@ -83,7 +85,7 @@ pub enum BackupState {
 /// A day's files of Dynomite-manager from one rack.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ManagerDay {
-    /// The midnight before.
+    /// The midnight at which that day began.
     pub day: Timestamp,
     pub datacenter: String,
     pub rack: String,
@@ -146,7 +148,7 @@ impl Catalog {
         entries.filter(move |entry| entry.directory.place.uid() == uid)
     }
 
-    /// Days of Dynomite-manager, newest first.
+    /// The daily file sets of Dynomite-manager, newest first.
     pub fn manager_days(&self) -> &[ManagerDay] {
         &self.days
     }

@@ -1,13 +1,13 @@
-//! Converts a snapshot to Redis commands, for people who read, search or pipe them.
+//! Converts a snapshot to Redis commands, which users can read, search or pipe into a store.
 //!
 //! ```text
 //! SELECT 0 │ FUNCTION LOAD .. │ SET k v │ RPUSH l a b c │ HSET h f v │ PEXPIREAT h 4102444800000 │ ..
 //! ```
 //!
 //! Strings, lists, sets, hashes and sorted sets become their usual commands. Streams, arrays,
-//! module values and hashes with expiring fields become `RESTORE`, which only a store reads; so
-//! does anything in an encoding that is not decoded here. A store takes all of it by
-//! `redis-cli --pipe`.
+//! module values and hashes with expiring fields become `RESTORE`, whose payload only a store can
+//! read. So does any value in an encoding that is not decoded here. The whole output can be loaded
+//! with `redis-cli --pipe`.
 
 mod dumps;
 mod value;
@@ -49,8 +49,9 @@ pub struct Commands {
 }
 
 impl Commands {
-    /// A writer that holds values of up to `limit` bytes as stored in the file, and several times
-    /// that while decoding. A value that fits only while compressed becomes `RESTORE`.
+    /// Creates a writer that buffers values of up to `limit` bytes as stored in the file. Decoding
+    /// needs several times as much memory. A value that fits the limit only while compressed
+    /// becomes `RESTORE`.
     pub fn new(limit: usize) -> Self {
         Self {
             reader: Reader::new(),
@@ -62,7 +63,8 @@ impl Commands {
         }
     }
 
-    /// Writes only the chosen keys, and no libraries. A `DEL` precedes each key, because the target has data.
+    /// Writes only the chosen keys, and no function libraries. A `DEL` precedes each key, because
+    /// the target store may already have it.
     pub fn choose(&mut self, is_chosen: impl Fn(&[u8]) -> bool + Send + 'static) {
         self.only = Some(Box::new(is_chosen));
     }
@@ -93,7 +95,8 @@ impl Commands {
                 _ if !self.is_holding => {}
                 RdbEvent::Ended(RecordKind::Function) => {
                     if let Some(code) = value::text(&self.held, self.limit) {
-                        // The snapshot of every token has the same libraries.
+                        // `REPLACE` is needed because the snapshots of all tokens have the same
+                        // libraries.
                         command(out, &[b"FUNCTION", b"LOAD", b"REPLACE", &code]);
                     }
                     self.is_holding = false;
@@ -121,7 +124,7 @@ impl Commands {
         }
     }
 
-    /// After the last byte: an error unless the file was whole.
+    /// Call this after the last byte. Fails if the file was incomplete.
     pub fn finish(mut self, out: &mut BytesMut) -> Result<(), CommandsError> {
         self.push(&[], out)?;
         self.reader.finish()?;
@@ -165,7 +168,8 @@ fn dumped(version: Option<Version>, encoding: u8, bytes: &[u8]) -> Vec<u8> {
     dumped
 }
 
-/// The oldest format that has the type, so that every store that knows the type takes the value.
+/// The oldest RDB version that has the type, so that every store that knows the type accepts the
+/// payload.
 fn format_of(version: Option<Version>, encoding: u8) -> u16 {
     match (encoding, version) {
         (0..=15, _) => 9,
@@ -179,7 +183,7 @@ fn format_of(version: Option<Version>, encoding: u8) -> u16 {
     }
 }
 
-/// Appends format and checksum.
+/// Appends the RDB version and the checksum.
 fn seal(version: Option<Version>, encoding: u8, dumped: &mut Vec<u8>) {
     dumped.extend_from_slice(&format_of(version, encoding).to_le_bytes());
     let checksum = crc64_of(dumped);

@@ -23,7 +23,8 @@ impl SnapshotFormat {
         }
     }
 
-    /// The oldest `formatVersion` that has this format, so that earlier releases read what they can.
+    /// The oldest `formatVersion` that supports this format. Using it lets older releases read as
+    /// many backups as possible.
     pub fn manifest_version(self) -> u32 {
         match self {
             Self::Rdb => 1,

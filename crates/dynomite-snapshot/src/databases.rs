@@ -1,7 +1,11 @@
-//! Databases 1 to 15 in backups: their numbers, and the group that gets them back.
+//! Databases 1 to 15 in backups: how they are numbered, and which group they are restored to.
 //!
-//! A backup has the clients' numbers, so that any server loads it. Earlier releases placed imported keys
-//! of all databases by token. So any snapshot may have such keys, and clients saw only the first group's.
+//! A *group* is the replicas of one token. Only database 0 is sharded, and the *first group* holds
+//! all other databases. A backup uses the database numbers that clients see, not the store's
+//! internal numbers, so that any Redis server can load it.
+//!
+//! Older releases sharded the imported keys of all databases by token. So any snapshot may have
+//! keys in databases 1 to 15, although clients saw only those of the first group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -11,21 +15,22 @@ use dynomite_protocol::database::{Database, StoreDatabase};
 use crate::limits::MAX_MARKS;
 use crate::rdb::{Counts, RdbKey};
 
-/// The auxiliary field that marks the first group's snapshot. Stores ignore it, while earlier releases
-/// would refuse a new field in the manifest.
+/// The auxiliary RDB field that marks the first group's snapshot. Stores ignore it, whereas older
+/// releases would reject a new field in the manifest.
 pub const FIRST_GROUP_FIELD: &[u8] = b"dynomite-first-group";
 
 /// The databases that one group holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum DatabaseShare {
-    /// Clients have only database 0. Other keys are placed like its keys, and keep their numbers.
+    /// Clients have only database 0. Keys of other databases are sharded by token too, and keep
+    /// their database numbers.
     #[default]
     ByToken,
-    /// A range of database 0.
+    /// A token range of database 0.
     Zero,
-    /// A range of database 0, and all other databases.
+    /// A token range of database 0, and all other databases.
     All,
-    /// All databases but 0: the first group can be without a range while the ring changes its size.
+    /// All databases except 0. During a rescale, the first group can be without a token range.
     Others,
 }
 
@@ -34,7 +39,8 @@ impl DatabaseShare {
         matches!(self, Self::All | Self::Others)
     }
 
-    /// Whether the group holds all keys or no keys of a database; `None` if their tokens decide.
+    /// Whether the group holds all keys or no keys of a database; `None` if each key's token
+    /// decides.
     pub fn holds(self, database: u32) -> Option<bool> {
         match (self, database) {
             (Self::Others, 0) => Some(false),
@@ -78,13 +84,14 @@ pub(crate) fn mark(database: u32, name: &[u8]) -> u64 {
     hasher.finish()
 }
 
-/// Gives a store's databases the clients' numbers.
+/// Maps a store's internal database numbers to the numbers that clients see.
 ///
-/// An earlier release may have left users' keys, the *strays*, in the store's databases 1 and 2. In a
-/// backup they share their number with the store's databases 16 and 17, which follow later.
+/// The store keeps the clients' databases 1 and 2 in its databases 16 and 17. But an older release
+/// may have left users' keys, the *strays*, in the store's own databases 1 and 2. In a backup,
+/// strays share their database number with the keys from 16 and 17, which come later in the RDB.
 pub(crate) struct BackupNumbers {
     has_databases: bool,
-    /// The marks of the strays, by database.
+    /// The hashes of the strays' names, by database.
     strays: BTreeMap<u32, BTreeSet<u64>>,
 }
 
@@ -96,8 +103,9 @@ impl BackupNumbers {
         }
     }
 
-    /// A ring without databases never moves its strays and restores all numbers unchanged. So it merges
-    /// no databases, and renumbers only those that its clients may once have had.
+    /// The number in the backup for the store's database `in_store`. A ring without multiple
+    /// databases never moves its strays, and restores all numbers unchanged. So it merges no
+    /// databases, and renumbers only those that its clients may once have used.
     pub(crate) fn of(&self, in_store: u32) -> u32 {
         let is_free = |it: u32| Database::new(it).is_some() && !self.strays.contains_key(&it);
         StoreDatabase(in_store)
@@ -106,7 +114,7 @@ impl BackupNumbers {
             .unwrap_or(in_store)
     }
 
-    /// Notes a key of the backup. Returns false if the backup may have that key already.
+    /// Records a key of the backup. Returns false if the backup may have that key already.
     pub(crate) fn add(&mut self, key: &RdbKey) -> bool {
         let number = self.of(key.database);
         if StoreDatabase(key.database).in_backup().is_none() {

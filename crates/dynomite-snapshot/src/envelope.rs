@@ -4,8 +4,8 @@
 //! RDB ──▶ zstd, one frame ──▶ magic, salt, sealed pieces ──▶ object
 //! ```
 //!
-//! Both are optional. [`Pack`] goes to the object, [`Unpack`] comes back from it; they hold a few
-//! pieces at most, and digest the object on its way.
+//! Both steps are optional. [`Pack`] produces the object, and [`Unpack`] reads it. Each buffers a
+//! few pieces at most, and computes the object's digest as it streams.
 
 mod encryption;
 
@@ -24,18 +24,19 @@ pub use encryption::{EncryptionKey, OVERHEAD, SALT, context};
 /// The zstd level. Higher levels take several times as long and save only a few percent.
 pub const LEVEL: i32 = 1;
 
-/// For data that hardly shrinks: the compressor looks at few bytes, and its buffers stay in the cache.
+/// The settings for data that hardly compresses. The compressor then examines few bytes, and its
+/// buffers stay in the CPU cache.
 const LIGHT: [CParameter; 2] = [CParameter::CompressionLevel(-20), CParameter::WindowLog(16)];
 
 /// Approximate limit of the bytes that one call returns, so that a small compressed input cannot
 /// fill the memory.
 pub const OUTPUT: usize = 256 << 10;
 
-/// How far back a compressed stream may refer, as a power of two: it decides how much memory
-/// unpacking takes. Level 1 uses less.
+/// The largest zstd window that is accepted, as a power of two. It limits the memory for
+/// decompression. Level 1 uses a smaller window.
 const WINDOW: u32 = 23;
 
-/// Bytes that are asked of the compressor at once.
+/// The size of the output buffer for one call of zstd.
 const STEP: usize = 64 << 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +47,8 @@ pub enum EnvelopeError {
     Damaged(#[source] io::Error),
     #[error("the object is not encrypted as the manifest says")]
     NotEncrypted,
-    /// Another key, another place, or bytes that were changed, moved or cut off.
+    /// Authentication failed: the key or the object's context is wrong, or bytes were changed,
+    /// moved or truncated.
     #[error(
         "piece {0} is not what was encrypted here with this key: the object was changed, cut or \
          exchanged, or the key is another one"
@@ -82,12 +84,12 @@ pub struct Unpack {
     full: bool,
     /// The compressed data is complete.
     ended: bool,
-    /// The last piece was opened.
+    /// Whether the last piece has been decrypted.
     opened: bool,
     stored: Stored,
 }
 
-/// Counts and digests an object.
+/// The size and the running digest of an object.
 #[derive(Default)]
 struct Stored {
     bytes: u64,
@@ -113,9 +115,9 @@ impl Stored {
 
 /// The inputs of an object's encryption.
 pub struct Secret<'a> {
-    /// The key; one for many objects.
+    /// The key, which many objects share.
     pub key: &'a EncryptionKey,
-    /// Random for each object, never used again with the key.
+    /// A random salt for each object. It must never be reused with the same key.
     pub salt: [u8; SALT],
     /// Identifies the object, such as by backup and token; decryption needs the same context.
     pub context: &'a [u8],
@@ -144,13 +146,14 @@ impl Pack {
         })
     }
 
-    /// Saves the time for SHA-256 where the content has its own checksums. The digest is then meaningless.
+    /// Skips SHA-256 to save time, for content that has its own checksums. The returned digest is
+    /// then meaningless.
     pub(crate) fn without_digest(mut self) -> Self {
         self.stored.skips_digest = true;
         self
     }
 
-    /// Call it before the first bytes.
+    /// Switches to the fastest compression. Call it before the first bytes.
     pub(crate) fn compress_lightly(&mut self) -> Result<(), EnvelopeError> {
         if let Some(zstd) = &mut self.zstd {
             for parameter in LIGHT {
@@ -243,7 +246,8 @@ impl Unpack {
         })
     }
 
-    /// Saves the time for SHA-256 where the content has its own checksums. The digest is then meaningless.
+    /// Skips SHA-256 to save time, for content that has its own checksums. The returned digest is
+    /// then meaningless.
     pub(crate) fn without_digest(mut self) -> Self {
         self.stored.skips_digest = true;
         self

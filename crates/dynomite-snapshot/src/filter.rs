@@ -1,13 +1,14 @@
-//! Copies RDBs while they stream, with only the keys that one node of a ring owns.
+//! Re-shards RDB files as they stream: copies only the keys that one node of a ring owns.
 //!
 //! ```text
 //! snapshot of token a ──┐   keys that the source owned     ┌─▶ one RDB, to be loaded
 //! snapshot of token b ──┴─▶ and that the new node owns ────┘   by the new node
 //! ```
 //!
-//! In a ring of another size, each node needs every snapshot that overlaps its range. Keys that a
-//! source held without owning them are left out: the owner's snapshot has them too, and a store
-//! refuses a file that has a key twice. A [`DatabaseShare`] decides about the other databases than 0.
+//! In a ring of another size, each node needs every snapshot (*source*) that overlaps its range.
+//! Keys that a source held without owning them are left out: the owner's snapshot has them too, and
+//! a store refuses a file that has a key twice. A [`DatabaseShare`] decides which keys of databases
+//! other than 0 are copied.
 
 mod key_choice;
 
@@ -27,10 +28,10 @@ use key_choice::{KeyChoice, KeyFate};
 pub enum FilterError {
     #[error(transparent)]
     Rdb(#[from] rdb::RdbError),
-    /// The key is too long to hold, so its owner is unknown.
+    /// The key's name is too long to buffer, so its owner cannot be computed.
     #[error("the key at byte {at} is longer than {MAX_HELD} bytes: delete it and back up again")]
     KeyTooLong { at: u64 },
-    /// The copy's header is already written, and does not cover a later source.
+    /// A later source has a newer RDB version than the header that was already written.
     #[error("a source is written as {later}, the first one as {first}: give the newest one first")]
     Newer { first: Version, later: Version },
 }
@@ -42,7 +43,7 @@ pub struct Filtered {
     pub kept: Counts,
     /// Keys that belong to other nodes.
     pub others: u64,
-    /// Keys that belong to the new node, but the source did not own them.
+    /// Keys in the new node's range that were left out, because their source did not own them.
     pub strays: u64,
     /// Keys in the copy that were chosen by their token.
     pub placed: u64,
@@ -50,7 +51,8 @@ pub struct Filtered {
     pub elsewhere: u64,
 }
 
-/// How often a key occurs in all sources, by its mark. Only keys that occur several times are listed.
+/// How often a key occurs in all sources, by its mark (a hash of its database and name). Only keys
+/// that occur several times are listed.
 pub type Duplicates = BTreeMap<u64, usize>;
 
 /// Copies one source after the other into one RDB.
@@ -59,12 +61,12 @@ pub struct Filter {
     now: Timestamp,
     reader: Reader,
     route: Route,
-    /// The start of a record, held until it is clear whether the record is copied.
+    /// The start of a record, buffered until it is clear whether the record is copied.
     held: Vec<u8>,
     database: u32,
     /// The source's hint of how many keys follow: all keys, and expiring keys.
     hint: Option<(u64, u64)>,
-    /// Marks of copied keys, until `take_marks`; `None` if marks are off.
+    /// The hashes of copied keys since the last `take_marks`; `None` unless `mark_keys` was called.
     marks: Option<Vec<u64>>,
     remove_expiry: bool,
     output: RdbWriter,
@@ -110,33 +112,35 @@ impl Filter {
         }
     }
 
-    /// Records a mark for each copied key that may occur twice. Sources from different rings may
-    /// share keys, and a store refuses a file that has a key twice.
+    /// Records a hash (*mark*) of each copied key that may occur twice. Sources from different
+    /// rings may share keys, and a store refuses a file that has a key twice.
     pub fn mark_keys(&mut self) {
         self.marks.get_or_insert_default();
     }
 
-    /// Also keeps the keys that a source owned if its ring had no hash tag.
+    /// Also keeps the keys that a source would have owned if its ring had no hash tag.
     pub fn sources_are_untagged(&mut self) {
         self.choice.untagged = true;
     }
 
-    /// Copies only this share of the databases, and gives them a store's numbers.
+    /// Copies only this share of the databases, and maps their numbers to a store's internal
+    /// numbers.
     pub fn take_databases(&mut self, share: DatabaseShare) {
         self.choice.share = share;
     }
 
-    /// Copies each of these keys once: from the first group's snapshot, or else from its last source.
+    /// Copies each of these keys only once: from the first group's snapshot, or else from the last
+    /// source that has it.
     pub fn resolve(&mut self, duplicates: Duplicates) {
         self.choice.duplicates = duplicates;
     }
 
-    /// From now on keys are copied without their expiry. Fields of hashes keep theirs.
+    /// From now on, keys are copied without their TTL. Fields of hashes keep their TTL.
     pub fn remove_expiry(&mut self) {
         self.remove_expiry = true;
     }
 
-    /// The marks since the last call. Equal keys have equal marks; two different keys collide with
+    /// The hashes of the keys that were copied since the last call. Two different keys collide with
     /// a chance of one in 2^64.
     pub fn take_marks(&mut self) -> Vec<u64> {
         self.marks.as_mut().map_or_default(std::mem::take)
@@ -210,7 +214,8 @@ impl Filter {
                     if wanted == KeyFate::Yes {
                         let share = self.choice.share;
                         let is_placed = share.holds(key.database).is_none();
-                        // The ranges of a ring's sources do not overlap.
+                        // The ranges of a ring's sources do not overlap, so a key that is chosen by
+                        // its token cannot occur twice.
                         let is_unique = is_placed && self.choice.source.is_some();
                         if let Some(marks) = self.marks.as_mut().filter(|_| key.whole && !is_unique)
                         {
@@ -242,7 +247,7 @@ impl Filter {
         Ok(())
     }
 
-    /// Selects the present database in the copy.
+    /// Selects the current database in the copy.
     fn select(&mut self, out: &mut Vec<u8>) {
         let (choice, hint) = (&self.choice, self.hint.take());
         if choice.share.holds(self.database).is_some() {
@@ -254,7 +259,7 @@ impl Filter {
         }
     }
 
-    /// The source ended; another one begins, which owned `source`.
+    /// Ends the current source and begins the next, whose token range was `source`.
     pub fn next(
         &mut self,
         source: Option<Ownership>,
@@ -270,14 +275,15 @@ impl Filter {
         Ok(())
     }
 
-    /// The last source ended: completes the copy.
+    /// Ends the last source and completes the copy.
     pub fn finish(mut self, out: &mut Vec<u8>) -> Result<Filtered, FilterError> {
         self.end(out)?;
         Ok(self.output.finish(out))
     }
 
     fn end(&mut self, out: &mut Vec<u8>) -> Result<(), FilterError> {
-        // Formats without checksum end with a record that needs no further byte.
+        // In formats without a checksum, the end is reported only by one more call, which needs no
+        // input.
         self.push(&[], out)?;
         self.reader.finish()?;
         self.output.sources += 1;
@@ -286,7 +292,8 @@ impl Filter {
     }
 }
 
-/// Removes the expiry, which stores write first, from an entry. Returns whether it had one.
+/// Removes the expiry time, which stores write first, from an entry. Returns whether the entry had
+/// an expiry time.
 fn cut_expiry(entry: &mut Vec<u8>) -> bool {
     const MILLISECONDS: u8 = 252;
     const SECONDS: u8 = 253;
@@ -303,7 +310,7 @@ fn cut_expiry(entry: &mut Vec<u8>) -> bool {
 fn route_of(record: RecordKind, first: bool) -> Route {
     match record {
         RecordKind::Entry | RecordKind::Aux => Route::Held,
-        // Every node has the same libraries, and a store refuses one twice.
+        // Every node has the same libraries, and a store refuses a file that has a library twice.
         RecordKind::Function | RecordKind::ModuleAux if first => Route::Copied,
         _ => Route::Dropped,
     }
@@ -320,7 +327,7 @@ impl Filtered {
 }
 
 /// Estimates how many keys of a source are copied, assuming an even spread over the ring. A store
-/// uses it only to preallocate.
+/// uses this hint only to preallocate memory.
 fn scale(hint: (u64, u64), target: &Ownership, source: Option<&Ownership>) -> (u64, u64) {
     let everything = Ownership::everything();
     let source = source.unwrap_or(&everything);
@@ -335,11 +342,11 @@ fn scale(hint: (u64, u64), target: &Ownership, source: Option<&Ownership>) -> (u
 struct RdbWriter {
     version: Option<Version>,
     digest: crc_fast::Digest,
-    /// Sources that ended.
+    /// How many sources have ended.
     sources: u64,
     /// The database that was selected last for this source.
     database: Option<u32>,
-    /// The hints given so far: those of later sources add to them.
+    /// The key counts hinted so far, by database. The hints of later sources add to them.
     hinted: BTreeMap<u32, (u64, u64)>,
     filtered: Filtered,
 }
@@ -362,7 +369,8 @@ impl RdbWriter {
         out.extend_from_slice(bytes);
     }
 
-    /// Writes the header for the first source. Values of the others must be readable under it.
+    /// Writes the header for the first source. For a later source, checks that the header's RDB
+    /// version covers it.
     fn header(&mut self, version: Version, out: &mut Vec<u8>) -> Result<(), FilterError> {
         let Some(first) = self.version else {
             self.version = Some(version);
@@ -376,7 +384,8 @@ impl RdbWriter {
         Err(FilterError::Newer { first, later })
     }
 
-    /// Selects a database, unless it is selected, and says how many keys to expect.
+    /// Selects a database, unless it is already selected, and writes a hint of how many keys
+    /// follow.
     fn select(&mut self, database: u32, hint: Option<(u64, u64)>, out: &mut Vec<u8>) {
         if self.database == Some(database) {
             return;

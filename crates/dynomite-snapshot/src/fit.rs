@@ -6,11 +6,12 @@
 //! | other tokens, or another number of nodes | each node loads the keys that it owns from all snapshots that have some |
 //! | data without tokens: a file of any store | each node loads the keys that it owns |
 //!
-//! Racks do not matter: each holds all the data. The first group also loads every object that may have
-//! keys of other databases than 0.
+//! Racks do not matter: each holds all the data. The first group (the nodes that hold databases 1
+//! to 15) also loads every object that may have keys in those databases.
 //!
-//! A backup is refused if its ring had another hash or hash tag than the ring that it is to fill.
-//! Data fits only its own kind of store, and other tokens need [`Ability::Resharding`].
+//! A backup is refused if its ring had a different hash function or hash tag than the target ring.
+//! Data fits only its own kind of store, and a restore onto other tokens needs
+//! [`Ability::Resharding`].
 
 mod misfit;
 
@@ -34,14 +35,15 @@ const FULL: u64 = 8;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TargetRing {
     pub store_kind: StoreKind,
-    /// Tokens of each of its racks.
+    /// The tokens, which are the same in each rack.
     pub tokens: Vec<Token>,
     /// `None` if clients have only database 0.
     pub first_group: Option<FirstGroup>,
     pub placement: Placement,
-    /// Whether it places the keys of a backup without a hash tag again, by its own tag.
+    /// Whether the ring accepts a backup that had no hash tag, and re-shards its keys by the ring's
+    /// own tag.
     pub takes_untagged: bool,
-    /// The newest format that its stores read; `None` if no store is running.
+    /// The newest RDB version that the ring's stores can read; `None` if no store is running.
     pub reads: Option<Version>,
     /// The releases of its stores, for messages.
     pub stores: BTreeSet<Release>,
@@ -49,8 +51,8 @@ pub struct TargetRing {
     pub only: BTreeSet<Token>,
     /// Memory of one store.
     pub memory: Room,
-    /// Room on the disk of one node beside the live data. A node without a volume has a part of its
-    /// limit of `ephemeral-storage`.
+    /// The free disk space of one node, apart from its live data. A node without a volume gets a
+    /// part of its `ephemeral-storage` limit.
     pub disk: Room,
     pub key_ids: BTreeSet<String>,
 }
@@ -58,9 +60,9 @@ pub struct TargetRing {
 /// The group that holds databases 1 to 15.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FirstGroup {
-    /// Its range ends at this token.
+    /// The group's range ends at this token.
     At(Token),
-    /// It has this id, and no range at present.
+    /// The group has this id, and currently no token range.
     WithoutRange(Token),
 }
 
@@ -86,16 +88,17 @@ impl TargetRing {
 pub enum Room {
     Bytes(u64),
     Unlimited,
-    /// Unknown, with the reason. Counts as no room.
+    /// The capacity is unknown, for this reason. No restore is planned then.
     Unknown(String),
 }
 
 /// The data that each node loads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoadPlan {
-    /// By ascending token. Nodes of one token in all racks load the same.
+    /// Sorted by token. The nodes of one token load the same data in all racks.
     pub nodes: Vec<PlannedLoad>,
-    /// Keys that are loaded into a database that no client can select, as far as a manifest tells.
+    /// The number of keys that are loaded into a database that no client can select, as far as the
+    /// manifest shows.
     pub unreachable: u64,
     /// Whether the keys may have been placed without the hash tag that the ring has.
     pub adds_hash_tag: bool,
@@ -104,24 +107,25 @@ pub struct LoadPlan {
 /// The data that the nodes of one token load.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlannedLoad {
-    /// The end of their range, or their group's id with [`DatabaseShare::Others`].
+    /// The token that ends their range. With [`DatabaseShare::Others`], it is their group's id
+    /// instead.
     pub token: Token,
     pub databases: DatabaseShare,
     /// Objects to read, in this order.
     pub parts: Vec<Part>,
-    /// The range to keep; `None` if there is one object, and no key's token matters.
+    /// The token range to keep; `None` if there is one object, and its keys need no filtering.
     pub keep: Option<Ownership>,
     /// Bytes that are read from the bucket.
     pub download: u64,
     /// About how many bytes are loaded.
     pub raw: u64,
-    /// About how many bytes of memory that takes.
+    /// About how many bytes of memory the loaded data uses.
     pub memory: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Part {
-    /// Its name, as the source of the data calls it.
+    /// The object's name, as the manifest or the list of files gives it.
     pub object: String,
     /// The range that its source node owned; `None` if it is not from a ring.
     pub owned: Option<Ownership>,
@@ -161,7 +165,8 @@ pub fn check_kind(data: StoreKind, ring: StoreKind) -> Result<(), Misfit> {
         .ok_or(Misfit::Kind { data, ring })
 }
 
-/// Checks that a store reads the files in a tar stream. An RDB is judged by its format instead.
+/// Checks that a store can read the files in a tar stream. For an RDB, the format version is
+/// checked instead.
 pub fn check_release(snapshot: &Snapshot, store: Release) -> Result<(), Misfit> {
     let writer = Release::new(Some(Vendor::Kvrocks), &snapshot.source.store_version);
     if snapshot.tar.is_none() || store.reads(writer).is_ok() {
@@ -233,9 +238,10 @@ impl<'a> Material<'a> {
             stored: snapshot.stored.bytes,
             raw: snapshot.raw.bytes,
             memory: match snapshot.tar {
-                // The files stay on the volume.
+                // The files stay on the volume, and are not loaded into memory.
                 Some(_) => 0,
-                // Data takes more room in memory than in the file, never less by much.
+                // Without a reported value, use the file's size. Data usually needs more memory
+                // than that, and never much less.
                 None => snapshot.memory_bytes.unwrap_or(snapshot.raw.bytes),
             },
             writer: Some(&snapshot.source.store_version),
@@ -316,7 +322,8 @@ fn plan(
     })
 }
 
-/// The room may be exceeded by 1/`beyond`; 0 allows no excess.
+/// The obstacle, if `needed` exceeds the capacity `room` by more than 1/`beyond` of it. A `beyond`
+/// of 0 allows no excess.
 fn lack_of(
     what: &'static str,
     room: &Room,
@@ -339,7 +346,8 @@ fn lack_of(
     }
 }
 
-/// Returns whether the keys must be placed again, by a hash tag that the backup's ring lacked.
+/// Checks the hash function and the hash tag. Returns whether the keys must be re-sharded, because
+/// the backup's ring had no hash tag.
 fn check_hash_and_tag(
     manifest: &Manifest,
     target_ring: &TargetRing,
@@ -392,10 +400,12 @@ fn load(
         })
         .collect();
     if parts.is_empty() {
-        // A first group without a range must still lose its keys, and get the functions.
+        // A first group without a range still loads one object, so that its old keys are replaced
+        // and it gets the function libraries.
         parts.extend(materials.iter().min_by_key(|part| part.stored));
     }
-    // The copy has the header and the functions of its first part.
+    // The copy gets its header and its functions from the first part, so the newest RDB version
+    // comes first.
     parts.sort_by_key(|part| (std::cmp::Reverse(part.rdb), !is_in_range(part), part.token));
     for part in &parts {
         if let Some((reads, rdb)) = target_ring.reads.zip(part.rdb)

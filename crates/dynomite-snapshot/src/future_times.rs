@@ -5,7 +5,8 @@ use jiff::{SignedDuration, Timestamp};
 /// How far the clocks of two healthy machines may differ.
 const TOLERANCE: SignedDuration = SignedDuration::from_mins(5);
 
-/// Whether a recorded time cannot be true. A wait that counted from such a time might last for years.
+/// Whether a recorded time is too far in the future to be true. A wait that counted from such a
+/// time might last for years.
 pub fn is_ahead(recorded: Timestamp, now: Timestamp) -> bool {
     recorded.duration_since(now) > TOLERANCE
 }

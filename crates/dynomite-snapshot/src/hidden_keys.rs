@@ -1,8 +1,11 @@
-//! Takes the keys that no client sees out of a snapshot while it streams, so that no backup has them.
-//! These are a follower's applied position, the ledger and the overlays of local writes and, in a rescaled ring,
-//! the keys of other groups and of moves.
+//! Removes the keys that no client sees from a snapshot as it streams, so that no backup has them.
 //!
-//! Databases get the clients' numbers. All other bytes stay as they are, except for the checksum.
+//! These *hidden keys* are the engine's own records: a follower's applied log position, and the
+//! ledger and the overlays that track local writes. In a rescaled ring they also include keys that
+//! belong to other tokens, and the engine's records of key moves.
+//!
+//! Databases are renumbered to the numbers that clients see. All other bytes stay as they are,
+//! except for the checksum.
 
 use dynomite_protocol::applied_position::AppliedPosition;
 use dynomite_protocol::database::StoreDatabase;
@@ -17,14 +20,14 @@ use crate::limits::MAX_HELD;
 use crate::rdb::{Checksum, RdbError, RdbEvent, RdbKey, Reader, RecordKind, crc64};
 use crate::token_ranges::Ownership;
 
-/// More bytes than any applied position has.
+/// An upper bound on the size of the applied position's value.
 const MAX_POSITION: usize = 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RemoverError {
     #[error(transparent)]
     Rdb(#[from] RdbError),
-    /// No store would load the copy.
+    /// The copy may have a key twice, and no store would load it.
     #[error(
         "database {0} may have a key twice, because the leader has not yet moved the keys of an \
          earlier release: back up again when the ring is Ready"
@@ -43,7 +46,7 @@ enum Fate {
 
 /// Copies an RDB without its hidden keys.
 pub struct HiddenKeyRemover {
-    /// The keys of the node's group, in a rescaled ring.
+    /// In a rescaled ring, how keys are hashed, and the token range that this node owns.
     range: Option<(Placement, Ownership)>,
     has_home: bool,
     is_first_group: bool,
@@ -51,7 +54,7 @@ pub struct HiddenKeyRemover {
     reader: Reader,
     digest: crc_fast::Digest,
     database: StoreDatabase,
-    /// The fate of the present record, and its bytes while that is unknown.
+    /// Whether the current record is kept. Its bytes are buffered in `held` while that is unknown.
     fate: Fate,
     held: Vec<u8>,
     /// The value of the applied position, as the RDB has it.
@@ -59,7 +62,8 @@ pub struct HiddenKeyRemover {
 }
 
 impl HiddenKeyRemover {
-    /// Only a ring with a home has overlays. In other rings, their database may hold imported keys.
+    /// Only a ring with a home datacenter has overlays of local writes. In other rings, the
+    /// overlays' database may hold imported keys, which are kept.
     pub fn new(
         range: Option<(Placement, Ownership)>,
         has_home: bool,
@@ -79,7 +83,7 @@ impl HiddenKeyRemover {
         }
     }
 
-    /// The applied position that was removed, once it has passed.
+    /// The applied position that was removed, once it has been read.
     pub fn applied_position(&self) -> Option<AppliedPosition> {
         let mut value = ValueReader::new(&self.applied_position, MAX_POSITION);
         AppliedPosition::parse(&value.text()?).filter(|_| value.at_end())
@@ -89,8 +93,8 @@ impl HiddenKeyRemover {
         self.has_home && self.database == StoreDatabase::OVERLAYS
     }
 
-    /// Takes the next bytes, and replaces `out` by the next bytes of the copy. The copy of an RDB that is
-    /// cut short has no end either.
+    /// Takes the next bytes, and replaces the content of `out` with the next bytes of the copy. If
+    /// the RDB is truncated, the copy is truncated too.
     pub fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) -> Result<(), RemoverError> {
         out.clear();
         loop {
@@ -157,7 +161,7 @@ impl HiddenKeyRemover {
                 Some(event) => {
                     if let RdbEvent::Database(database) = event {
                         self.database = StoreDatabase(database);
-                        // Only the record's opcode stays.
+                        // Keep the record's opcode, and replace the database number.
                         self.held.truncate(1);
                         length(&mut self.held, self.numbers.of(database).into());
                     }
@@ -188,7 +192,8 @@ fn write_first_group_field(out: &mut Vec<u8>) {
     }
 }
 
-/// A key whose name is too long to find its owner stays.
+/// Whether a key is left out of the backup. A key whose name is too long to compute its owner is
+/// kept.
 fn is_hidden(key: &RdbKey, range: Option<&(Placement, Ownership)>) -> bool {
     match (StoreDatabase(key.database), range) {
         (StoreDatabase::RECORDS, _) => is_engine_key(&key.name),

@@ -6,9 +6,10 @@
 //!                                                                              └ token ─┘ └ attempt
 //! ```
 //!
-//! Two backups never share a directory: the UID tells rings of one name apart, and the suffix,
-//! which the caller takes at random, tells backups of one second apart. Within a backup, each
-//! attempt at a token has its own object, so that a late part of a given-up upload harms nothing.
+//! Two backups never share a directory. The UID distinguishes rings with the same name. The suffix,
+//! which the caller chooses at random, distinguishes backups that start in the same second. Within
+//! a backup, each attempt to upload a token has its own object, so that a late part of an aborted
+//! upload does no harm.
 
 use std::fmt;
 
@@ -18,7 +19,7 @@ use jiff::tz::TimeZone;
 
 use crate::contents::SnapshotFormat;
 
-/// Names and UIDs are at most as long as Kubernetes lets them be.
+/// The longest name or UID that Kubernetes allows.
 const MAX_NAME: usize = 253;
 
 /// The format of a start time; it sorts as text in time order.
@@ -35,7 +36,7 @@ pub enum LayoutError {
          and `_`, not only dots"
     )]
     Name { what: &'static str, text: String },
-    /// Stores read such prefixes differently.
+    /// A prefix that different object stores would interpret differently.
     #[error(
         "prefix `{0}` cannot begin an object's key: use names with `/` between, as in `team/backups`"
     )]
@@ -89,19 +90,19 @@ pub enum BackupObject {
 pub enum Found {
     Ours(Directory, BackupObject),
     Manager(ManagerFile),
-    /// Any other object; it is left alone.
+    /// Any other object. It is never touched.
     Foreign,
 }
 
-/// A file of Dynomite-manager, `BASE/DATACENTER/RACK/TOKEN/MILLISECONDS`: an RDB or an append-only
-/// file, as its first bytes tell. A node writes at most one file a day, named by the preceding
-/// midnight.
+/// A backup file of Dynomite-manager, `BASE/DATACENTER/RACK/TOKEN/MILLISECONDS`. Its first bytes
+/// show whether it is an RDB or an append-only file. A node writes at most one file a day, named
+/// after the preceding midnight.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ManagerFile {
     pub datacenter: String,
     pub rack: String,
     pub token: Token,
-    /// The midnight.
+    /// The midnight that the file is named after.
     pub day: Timestamp,
 }
 
@@ -118,7 +119,7 @@ fn name(what: &'static str, text: &str) -> Result<String, LayoutError> {
 }
 
 impl Place {
-    /// The place of a ring under a prefix, which may be empty.
+    /// The location of a ring's backups under a prefix, which may be empty.
     pub fn new(
         prefix: &str,
         namespace: &str,
@@ -166,7 +167,8 @@ impl fmt::Display for Place {
 }
 
 impl BackupId {
-    /// A backup that began at `started`, of which whole seconds count; `suffix` is random.
+    /// The ID of a backup that began at `started`, truncated to whole seconds. `suffix` must be
+    /// random.
     pub fn new(started: Timestamp, suffix: u64, backup: &str) -> Result<Self, LayoutError> {
         let started = Timestamp::from_second(started.as_second())
             .ok()
@@ -184,7 +186,7 @@ impl BackupId {
         self.started
     }
 
-    /// The name that a person or the schedule gave it.
+    /// The name that an administrator or the schedule gave the backup.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -196,7 +198,7 @@ impl BackupId {
         let started = started.to_zoned(TimeZone::UTC).ok()?.timestamp();
         let suffix = u64::from_str_radix(suffix, 16).ok()?;
         let id = Self::new(started, suffix, name).ok()?;
-        // One backup has one text, so that equal backups have equal keys.
+        // Accept only the canonical spelling, so that equal backups have equal keys.
         (id.to_string() == text).then_some(id)
     }
 }
@@ -263,7 +265,8 @@ impl fmt::Display for Directory {
     }
 }
 
-/// The `N` in `CLUSTER.base.HASH-N`, which names a backup that the operator takes only for the archive.
+/// The `N` in `CLUSTER.base.HASH-N`. That is the name of a base backup, which the operator takes
+/// only for the point-in-time archive.
 pub fn base_number(cluster: &str, name: &str) -> Option<u32> {
     let (hash, number) = name
         .strip_prefix(cluster)?
@@ -273,7 +276,7 @@ pub fn base_number(cluster: &str, name: &str) -> Option<u32> {
 }
 
 impl Directory {
-    /// Whether the operator has taken this backup only for the archive.
+    /// Whether the operator has taken this backup only as a base for the point-in-time archive.
     pub(crate) fn is_automatic(&self) -> bool {
         base_number(&self.place.cluster, &self.id.name).is_some()
     }
@@ -283,7 +286,7 @@ impl Directory {
     }
 }
 
-/// Parses `key`, under the prefix that the bucket's user gave.
+/// Parses an object's `key`, under the `prefix` that the user has configured.
 pub fn find(prefix: &str, key: &str) -> Found {
     let prefix = prefix.trim_matches('/');
     let rest = if prefix.is_empty() {
@@ -460,7 +463,7 @@ mod tests {
         fn different_backups_never_share_a_key(
             one in some_directory(),
             other in some_directory(),
-            // Most of them differ in one thing only: in its second, by chance, in its name, or in
+            // Most pairs differ in only one part: the start time, the random suffix, the name, or
             // the ring.
             alike in prop::option::weighted(0.8, 0_usize..4),
         ) {

@@ -17,16 +17,16 @@
 //! | `transfer`, `envelope` | Compression and encryption, to an object and back. |
 //! | `manifest`, `layout` | The manifest of a backup, and the keys of its objects. |
 //! | `commands` | A snapshot as Redis commands. |
-//! | `hidden_keys` | Leaves the engine's own keys, and what a move has left behind, out of a snapshot. |
+//! | `hidden_keys` | Removes the engine's own keys, and the leftovers of a rescale, from a snapshot. |
 //! | `filter`, `token_ranges` | Re-shards a snapshot. |
-//! | `databases` | The numbers of databases in a backup, and the group that gets them back. |
+//! | `databases` | The numbers of databases in a backup, and the nodes that they are restored to. |
 //! | `tar_stream` | The files of a disk store as one stream. |
 //! | `contents` | The two formats of a snapshot. |
 //! | `rdb` | Reads and verifies an RDB stream. |
 //! | `sha256`, `future_times`, `limits` | Digests, recorded times that lie in the future, and memory limits. |
 //!
-//! Everything takes bytes in whatever pieces they come and holds a bounded part of them. Times,
-//! random suffixes, keys and salts are arguments.
+//! Everything accepts its input in chunks of any size, and buffers only a bounded part of it.
+//! Times, random suffixes, keys and salts are arguments.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]

@@ -1,13 +1,14 @@
-//! Chooses the backup files of Dynomite-manager that make up one state of the old ring.
+//! Chooses a consistent set of backup files from Netflix's Dynomite-manager, one for each token of
+//! the old ring.
 //!
 //! ```text
-//! BASE/DATACENTER/RACK/TOKEN/MILLISECONDS     one a day for each node, of the midnight before
+//! BASE/DATACENTER/RACK/TOKEN/MILLISECONDS     one file a day for each node, named after the preceding midnight
 //!
-//! wanted: a day, or the newest ──▶ for each token of the old ring one file, of any of its racks
+//! wanted: a day, or the newest ──▶ one file for each token of the old ring, from any of its racks
 //! ```
 //!
-//! Nothing in the bucket says which tokens the old ring had. So every token with a file counts,
-//! unless the restore names the tokens. Omitting a token loses data, and including a token that the
+//! Nothing in the bucket records which tokens the old ring had. So every token with a file counts,
+//! unless the restore lists the tokens. Omitting a token loses data, and including a token that the
 //! ring dropped long ago brings back obsolete data.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,11 +20,11 @@ use jiff::tz::TimeZone;
 
 use crate::layout::{Found, ManagerFile, find};
 
-/// How far apart the newest files of different tokens may be: one day, and what an hour of
-/// daylight saving adds.
+/// How far apart the newest files of different tokens may be: one day, plus an hour for daylight
+/// saving time.
 const APART: SignedDuration = SignedDuration::from_hours(25);
 
-/// How many tokens a message names.
+/// The most tokens that a message lists.
 const NAMED: usize = 5;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -31,14 +32,14 @@ pub struct Wanted {
     pub datacenter: String,
     /// The rack; any rack if absent.
     pub rack: Option<String>,
-    /// The day; the newest of each token when absent.
+    /// The day. If absent, the newest file of each token is used.
     pub day: Option<Date>,
     /// The tokens of the old ring; if empty, all tokens that have files.
     pub tokens: BTreeSet<Token>,
 }
 
 impl Wanted {
-    /// The prefix under which the wanted files lie.
+    /// The prefix of the wanted files.
     pub(crate) fn under(&self, base: &str) -> String {
         let rack = self.rack.as_ref().map(|rack| format!("{rack}/"));
         format!("{base}/{}/{}", self.datacenter, rack.unwrap_or_default())
@@ -51,7 +52,8 @@ pub struct Chosen {
     pub file: ManagerFile,
 }
 
-/// Why no set of files can be chosen. The messages name the fields of a restore's `from.manager`.
+/// Why no set of files can be chosen. The messages refer to the fields of a restore's
+/// `from.manager`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoFiles {
     #[error(
@@ -80,8 +82,8 @@ pub fn day(file: &ManagerFile) -> Date {
     noon.to_zoned(TimeZone::UTC).date()
 }
 
-/// One file of each token, by ascending token. Among equally new files, the first rack wins: every
-/// rack holds all the data.
+/// Chooses one file for each token, sorted by token. Among equally new files, the first rack wins:
+/// every rack holds all the data.
 pub fn choose<'k>(
     base: &str,
     keys: impl IntoIterator<Item = &'k str>,

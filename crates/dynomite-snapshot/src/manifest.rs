@@ -1,8 +1,8 @@
 //! The manifest: the contents of a backup. It is written last, so its presence marks the backup as
 //! complete.
 //!
-//! It is JSON in one canonical form. Reading is strict, because a restore acts by it: an unknown
-//! field, a token twice or a digest of the wrong length makes the manifest unusable.
+//! It is JSON in one canonical form. Parsing is strict, because a restore relies on it: an unknown
+//! field, a duplicate token or a digest of the wrong length makes the manifest unusable.
 
 mod validation;
 
@@ -22,7 +22,7 @@ use crate::rdb::{Checksum, Counts, Version};
 
 pub use validation::Flaw;
 
-/// The newest format that is read.
+/// The newest manifest format that this release can read.
 pub const FORMAT_VERSION: u32 = 3;
 /// The first format with [`Snapshot::log`] and [`Backup::time`].
 const FORMAT_WITH_LOG: u32 = 3;
@@ -49,7 +49,8 @@ pub struct Backup {
     /// When its last snapshot was complete.
     pub finished_at: Timestamp,
     pub operator_version: String,
-    /// Present in a backup that was derived from the archived log: the moment whose data it has.
+    /// Present in a backup that was derived from the archived log: the point in time that its data
+    /// represents.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<Timestamp>,
 }
@@ -65,7 +66,7 @@ pub struct RingShape {
     pub datacenter: String,
     /// Racks; each holds all the data.
     pub racks: Vec<String>,
-    /// Nodes of each rack, so also tokens.
+    /// The number of nodes in each rack, which is also the number of tokens.
     pub nodes_per_rack: u32,
     /// Tokens of each rack, ascending.
     #[serde(with = "as_numbers")]
@@ -83,29 +84,29 @@ pub struct RingShape {
 pub struct Snapshot {
     #[serde(with = "as_number")]
     pub token: Token,
-    /// Its object, beside the manifest.
+    /// The name of its object, which is in the same directory as the manifest.
     pub object: String,
-    /// The object: after compression and encryption.
+    /// The size and digest of the object, after compression and encryption.
     pub stored: Extent,
-    /// The RDB or the tar stream.
+    /// The size and digest of the RDB or the tar stream itself.
     pub raw: Extent,
     /// Whether the store had written a checksum of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checksum: Option<Checksum>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rdb: Option<Version>,
-    /// Present in place of `rdb` and `checksum`.
+    /// Present for a tar stream, instead of `rdb` and `checksum`.
     #[serde(rename = "archive", default, skip_serializing_if = "Option::is_none")]
     pub tar: Option<TarFacts>,
     /// Keys by database. The keys in a tar stream are not counted.
     pub keys: BTreeMap<u32, Counts>,
-    /// Libraries of functions.
+    /// The number of function libraries.
     pub functions: u64,
     /// Bytes of memory that the store reported for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
     pub source: SourceNode,
-    /// Where the archived log continues it.
+    /// The position from which the archived log continues this snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<LogPosition>,
     pub compression: Compression,
@@ -117,16 +118,16 @@ pub struct Snapshot {
     pub finished_at: Timestamp,
 }
 
-/// The exact place of a snapshot in its group's log.
+/// The exact position of a snapshot in the log of its group (the replicas of its token).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LogPosition {
-    /// After a change of size, it may differ from the snapshot's token.
+    /// The group's id. After a rescale, it may differ from the snapshot's token.
     #[serde(with = "as_number")]
     pub group: Token,
     /// The last entry that the snapshot has. That entry is committed.
     pub cursor: Cursor,
-    /// The stamp of that entry, or of the next entry with a stamp.
+    /// The timestamp of that entry, or of the next entry that has a timestamp.
     pub time: Timestamp,
 }
 
@@ -135,11 +136,11 @@ pub struct LogPosition {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct TarFacts {
     pub store_kind: StoreKind,
-    /// Whether the store surely had no keys.
+    /// Whether the store is known to have had no keys.
     pub empty: bool,
 }
 
-/// The node that gave a snapshot, and the state of its data.
+/// The node that a snapshot was taken from, and the state of its data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct SourceNode {
@@ -149,8 +150,9 @@ pub struct SourceNode {
     /// Replication offset at which the snapshot was taken.
     pub offset: u64,
     pub store_version: String,
-    /// Why it may lack writes that were acknowledged before the snapshot began, in words; absent
-    /// when it had what a majority of the replicas had.
+    /// A human-readable explanation of why the snapshot may be missing writes that were
+    /// acknowledged before it began. Absent if the node had all writes that a majority of the
+    /// replicas had.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub doubt: Option<String>,
 }
@@ -191,7 +193,7 @@ pub enum ManifestError {
     /// A field that is missing, unknown, or of the wrong type.
     #[error("{field}: {why}: {DAMAGED}")]
     Field {
-        /// Where, as in `snapshots[0].raw.sha256`.
+        /// The field's path, such as `snapshots[0].raw.sha256`.
         field: String,
         why: String,
     },
@@ -211,7 +213,8 @@ pub(crate) struct VersionOnly {
 }
 
 impl Manifest {
-    /// The oldest format that can describe this backup, so that earlier releases read what they can.
+    /// The oldest format that can describe this backup. Using it lets older releases read as many
+    /// backups as possible.
     pub fn version_for(backup: &Backup, snapshots: &[Snapshot]) -> u32 {
         if backup.time.is_some() || snapshots.iter().any(|it| it.log.is_some()) {
             return FORMAT_WITH_LOG;
@@ -220,7 +223,8 @@ impl Manifest {
         format.unwrap_or(SnapshotFormat::Rdb).manifest_version()
     }
 
-    /// Whether it has the data of an earlier moment. It then never counts as a recent backup.
+    /// Whether the backup was rebuilt from the archived log, for an earlier point in time. It then
+    /// never counts as a recent backup.
     pub fn is_derived(&self) -> bool {
         self.backup.time.is_some()
     }
@@ -246,7 +250,7 @@ impl Manifest {
         }
     }
 
-    /// Writes it in its canonical form: equal manifests have equal bytes. Refuses what
+    /// Writes the manifest in its canonical form: equal manifests have equal bytes. Refuses what
     /// [`read`](Self::read) would refuse, so that a Completed backup is always readable.
     pub fn write(&self) -> Result<Vec<u8>, ManifestError> {
         let flaws = validation::flaws(self);
@@ -277,7 +281,7 @@ impl Manifest {
             .then(|| counts.total())
     }
 
-    /// Whether it brings back any data.
+    /// Whether the backup contains any keys.
     pub fn has_keys(&self) -> bool {
         self.snapshots.iter().any(|snapshot| match snapshot.tar {
             Some(tar) => !tar.empty,

@@ -1,6 +1,8 @@
-//! The task that deletes `orphaned_objects`, `needless_segments`, and the backups that `policy` lets go.
+//! The task that deletes `orphaned_objects`, `needless_segments`, and the backups that `policy`
+//! expires.
 //!
-//! Manifests decide, read again from the bucket: a backup goes only after a newer good backup was seen.
+//! Decisions rest on manifests that are read again from the bucket. A backup is deleted only after
+//! a newer good backup was seen.
 
 mod needless_segments;
 mod orphaned_objects;
@@ -24,17 +26,18 @@ pub use policy::{Policy, RetentionDecision};
 /// How many of the newest and of the oldest manifests one round reads. Later rounds reach the others.
 const NEWEST: usize = 50;
 const OLDEST: usize = 100;
-/// The most pages of a listing, of a thousand objects each.
+/// The most pages that a listing reads. A page has a thousand objects.
 const PAGES: usize = 1000;
 
 /// The input of retention for one ring in one store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetentionOrder {
-    /// Where the backups of the ring lie.
+    /// The location of the ring's backups.
     pub ring: Place,
-    /// Without a policy and a log only orphaned objects go.
+    /// The retention policy. If this and `log` are both absent, only orphaned objects are deleted.
     pub policy: Option<Policy>,
-    /// Without it, an archived log stays as it is, and protects no backup.
+    /// The retention of the archived log. If absent, the log is not trimmed, and no backup is kept
+    /// for it.
     pub log: Option<LogRetention>,
     /// The time from which ages count.
     pub now: Timestamp,
@@ -42,11 +45,13 @@ pub struct RetentionOrder {
     pub in_use: BTreeSet<Directory>,
     /// Backups that are being taken.
     pub running: BTreeSet<Directory>,
-    /// Backups that failed their verification. They neither count nor go.
+    /// Backups that failed their verification. They do not count towards the policy, and are not
+    /// deleted.
     pub refuted: BTreeSet<Directory>,
-    /// Backups to report as gone if they have no manifest: an earlier run may have been cut off.
+    /// Backups to report as deleted if they have no manifest. An earlier run may have deleted them,
+    /// and been interrupted before it reported that.
     pub recorded: BTreeSet<Directory>,
-    /// Whether the nodes know [`BucketAction::Expire`], which reports locks.
+    /// Whether the nodes support [`BucketAction::Expire`], which reports locked objects.
     pub can_expire: bool,
 }
 
@@ -54,7 +59,7 @@ pub struct RetentionOrder {
 pub struct RetentionReport {
     /// The backups that no longer exist.
     pub gone: BTreeSet<Directory>,
-    /// The newest backup and its fault, if that fault keeps all older backups.
+    /// The newest backup and its fault, if that fault blocks the deletion of all older backups.
     pub waits_for: Option<(Directory, String)>,
     /// The keys that the bucket refuses to delete.
     pub locked: BTreeSet<String>,
@@ -87,7 +92,8 @@ pub(crate) async fn retain(
             .chain(&log.replayed)
             .cloned(),
     );
-    // Backups go before their segments, so that no search chooses a base whose log is being deleted.
+    // Delete backups before their segments, so that no restore chooses a base whose log is being
+    // deleted.
     let mut report = retain_backups(bucket, &order, &survey.manifests).await?;
     if report.waits_for.is_none() {
         log.trim(bucket, &survey, &order, &mut report).await?;
@@ -95,14 +101,15 @@ pub(crate) async fn retain(
     Ok(report)
 }
 
-/// `known` has the manifests that this run has already read.
+/// Deletes expired backups and orphaned objects. `known` has the manifests that this run has
+/// already read.
 async fn retain_backups(
     bucket: &mut impl TaskBucket,
     order: &RetentionOrder,
     known: &BTreeMap<Directory, Manifest>,
 ) -> Result<RetentionReport, TaskError> {
     let mut report = RetentionReport::default();
-    // Each round adds to `gone`, or is the last.
+    // The loop ends, because each round either adds to `gone` or is the last.
     let catalog = loop {
         let catalog = read_catalog(bucket, order, known).await?;
         let (policy, log) = (order.policy.unwrap_or_default(), order.log.as_ref());
@@ -119,7 +126,8 @@ async fn retain_backups(
         entries.retain(|entry| {
             expired.contains(&entry.directory) && !report.gone.contains(&entry.directory)
         });
-        // Manifests go first, so that no half backup is taken for whole. A locked backup stays whole.
+        // Delete manifests first, so that a half-deleted backup never looks complete. A backup
+        // whose manifest is locked stays intact.
         let manifest = |entry: &&CatalogEntry| entry.directory.key(BackupObject::Manifest);
         let manifests: Vec<String> = entries.iter().map(manifest).collect();
         expire(bucket, order, &manifests, &mut report).await?;
@@ -153,7 +161,8 @@ async fn retain_backups(
     Ok(report)
 }
 
-/// If no backup can go, only directories that may hold orphans are read.
+/// Reads the catalog. If no backup can be deleted, only directories that may hold orphaned objects
+/// are read.
 async fn read_catalog(
     bucket: &mut impl TaskBucket,
     order: &RetentionOrder,

@@ -12,13 +12,14 @@ use crate::sha256::Sha256;
 
 const BLOCK: usize = 512;
 
-/// The usual limit of the logs in a checkpoint. A store flushes longer logs into tables first.
+/// The usual limit on the size of the write-ahead logs in a checkpoint. A store first flushes
+/// larger logs into tables.
 const LOGS: u64 = 128 << 20;
 
-/// Follows the last file.
+/// The end marker that follows the last file.
 pub const END: &[u8] = &[0; 2 * BLOCK];
 
-/// The file that names a database's manifest. Without it, `RocksDB` creates an empty database.
+/// The file that points to a database's manifest. Without it, `RocksDB` creates an empty database.
 pub const CURRENT: &str = "CURRENT";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -71,8 +72,9 @@ pub fn padding(bytes: u64) -> &'static [u8] {
     &END[..usize::try_from(length).unwrap_or_default()]
 }
 
-/// The room on a volume that a tar stream of this size needs until a store has opened it. The store
-/// shares the unpacked tables. It needs a copy of the logs, and writes them into new tables.
+/// The disk space that a tar stream of this size needs until a store has opened it. The store
+/// shares the unpacked tables without copying them. But it needs a copy of the write-ahead logs,
+/// and writes those into new tables.
 pub fn room_to_load(bytes: u64) -> u64 {
     bytes.saturating_add(2 * bytes.min(LOGS))
 }
@@ -85,7 +87,7 @@ pub enum TarEvent<'a> {
     Content(&'a [u8]),
 }
 
-/// Reads a tar stream in whatever pieces it comes.
+/// Reads a tar stream in chunks of any size.
 #[derive(Debug, Default)]
 pub struct TarReader {
     block: Vec<u8>,
@@ -162,7 +164,7 @@ fn take<'a>(input: &mut &'a [u8], most: usize) -> &'a [u8] {
     taken
 }
 
-/// Checks and digests a tar stream while it passes.
+/// Checks a tar stream and computes its digest, as it streams.
 #[derive(Default)]
 pub(crate) struct TarVerifier {
     reader: TarReader,

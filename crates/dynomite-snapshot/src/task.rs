@@ -1,8 +1,8 @@
 //! Bucket tasks: the procedures that list, read, decide and delete in a bucket.
 //!
-//! The planner orders a task, the operator runs it through a node, and a later pass sees the
-//! result. A task keeps no progress outside of the bucket: after it was cut off, it begins again. Only the names
-//! of an archive's segments are cached.
+//! The planner orders a task, the operator runs it through a node's sidecar, and a later reconcile
+//! pass sees the result. A task keeps no progress outside the bucket, so an interrupted task starts
+//! again. Only the names of an archive's segments are cached.
 
 mod search;
 
@@ -22,27 +22,27 @@ pub use search::{BackupChoice, BackupSearch, Choice};
 /// A job in a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BucketTask {
-    /// Send one request. Gives [`TaskOutput::Answer`].
+    /// Send one request. Returns [`TaskOutput::Answer`].
     Request(BucketAction),
-    /// Delete the objects of a backup, its manifest first. Gives [`TaskOutput::Removed`].
+    /// Delete the objects of a backup, its manifest first. Returns [`TaskOutput::Removed`].
     Remove {
         directory: String,
         keep: Vec<String>,
     },
-    /// List the backups with a manifest `under` a part of the store's `prefix`. Gives
-    /// [`TaskOutput::Backups`].
+    /// List the backups with a manifest under the path `under`, which is within the store's
+    /// `prefix`. Returns [`TaskOutput::Backups`].
     ListBackups { prefix: String, under: String },
-    /// Find the backup for a restore. Gives [`TaskOutput::Chosen`].
+    /// Find the backup for a restore. Returns [`TaskOutput::Chosen`].
     Search(BackupSearch),
-    /// Find the backup and the log for a time. Gives [`TaskOutput::Moment`].
+    /// Find the backup and the log for a point-in-time restore. Returns [`TaskOutput::Moment`].
     SearchTime(TimeSearch),
-    /// List the times that can be restored. Gives [`TaskOutput::Windows`].
+    /// List the periods that can be restored. Returns [`TaskOutput::Windows`].
     Windows(WindowsOrder),
-    /// Read the heads of the RDB files with these keys. Gives [`TaskOutput::Files`].
+    /// Read the headers of the RDB files with these keys. Returns [`TaskOutput::Files`].
     InspectFiles(Vec<String>),
-    /// Choose files of Dynomite-manager, and read their heads. Gives [`TaskOutput::Files`].
+    /// Choose files of Dynomite-manager, and read their headers. Returns [`TaskOutput::Files`].
     FindManagerFiles { base: String, wanted: Wanted },
-    /// Delete expired backups and orphaned objects. Gives [`TaskOutput::Retained`].
+    /// Delete expired backups and orphaned objects. Returns [`TaskOutput::Retained`].
     Retain(Box<RetentionOrder>),
 }
 
@@ -55,13 +55,13 @@ pub enum TaskOutput {
     Backups(Vec<Directory>),
     Chosen(Box<Choice>),
     Moment(Box<Result<Moment, TimeRefusal>>),
-    /// Oldest first.
+    /// The restorable periods, oldest first.
     Windows(Vec<Window>),
     Files(Vec<FileHead>),
     Retained(RetentionReport),
 }
 
-/// An RDB file without a manifest, as its head describes it.
+/// An RDB file without a manifest, as its header describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileHead {
     pub key: String,
@@ -111,7 +111,8 @@ impl BucketTask {
     }
 }
 
-/// The manifest goes first, so that a half-deleted backup is never taken for whole.
+/// Deletes a backup. The manifest is deleted first, so that a half-deleted backup never looks
+/// complete.
 async fn remove(
     bucket: &mut impl TaskBucket,
     directory: &str,

@@ -2,11 +2,11 @@
 
 use dynomite_protocol::token::Token;
 
-/// The tokens of one node: in a rack, a key belongs to the node with the smallest token that is not
-/// below the key's; above the largest token the ring wraps around.
+/// The token range that one node owns. In a rack, a key belongs to the node with the smallest token
+/// that is not below the key's token. Above the largest token, the ring wraps around.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ownership {
-    /// First and last token of each range. The owner of the smallest token has two.
+    /// The first and last token of each range. The node with the smallest token has two ranges.
     ranges: Vec<(u32, u32)>,
 }
 
@@ -35,7 +35,7 @@ impl Ownership {
         self.ranges.iter().any(within)
     }
 
-    /// How many tokens both own.
+    /// How many token values the two ranges have in common.
     pub fn shared(&self, other: &Self) -> u64 {
         let mut shared = 0;
         for (first, last) in &self.ranges {

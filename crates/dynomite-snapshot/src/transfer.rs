@@ -15,7 +15,7 @@ pub enum TransferError {
     Rdb(#[from] rdb::RdbError),
     #[error(transparent)]
     Tar(#[from] TarError),
-    /// The object cannot be made or unpacked.
+    /// The object cannot be packed or unpacked.
     #[error(transparent)]
     Envelope(#[from] envelope::EnvelopeError),
     #[error("the object is encrypted with key `{0}`, which is not at hand")]
@@ -67,21 +67,22 @@ impl ContentVerifier {
 }
 
 impl Manifest {
-    /// The [`context`] of one of its objects.
+    /// The encryption [`context`] of one of the backup's objects.
     pub fn context(&self, snapshot: &Snapshot) -> Vec<u8> {
         context(&self.ring.uid, &self.backup.id, snapshot.token)
     }
 }
 
-/// From the store to the object.
+/// Verifies a snapshot from a store, and packs it into an object.
 pub struct SnapshotEncoder {
     verifier: ContentVerifier,
-    /// `None` if the object is the plain snapshot; one digest then serves both.
+    /// `None` if the object is the plain snapshot. The snapshot's digest is then also the object's
+    /// digest.
     pack: Option<Pack>,
 }
 
 impl SnapshotEncoder {
-    /// Begins; keys that expire up to `now` are counted as expired.
+    /// Starts encoding. Keys that expire by `now` are counted as expired.
     pub fn new(
         format: SnapshotFormat,
         compression: Compression,
@@ -130,18 +131,19 @@ impl SnapshotEncoder {
     }
 }
 
-/// From the object to the store.
+/// Unpacks an object into the snapshot for a store, and verifies it against the manifest.
 pub struct SnapshotDecoder {
     snapshot: Snapshot,
     /// `None` if the object is the plain snapshot.
     unpack: Option<Unpack>,
     verifier: Option<ContentVerifier>,
-    /// Bytes of the object that were taken.
+    /// How many bytes of the object were consumed.
     taken: u64,
 }
 
 impl SnapshotDecoder {
-    /// Begins with the object of `snapshot`; `key` is the one that it names, if it is encrypted.
+    /// Starts decoding the object of `snapshot`. If the object is encrypted, `key` must be the key
+    /// whose id the snapshot records.
     pub fn new(
         manifest: &Manifest,
         snapshot: &Snapshot,
@@ -270,7 +272,7 @@ mod tests {
         EncryptionKey::new([3; 32])
     }
 
-    /// An object of a real file, and a manifest of it.
+    /// Builds an object from a real RDB file, and a manifest for it.
     fn upload(compression: Compression, encrypted: bool) -> (Manifest, Vec<u8>) {
         let mut manifest = manifest(&[5]);
         let (key, context) = (key(), manifest.context(&manifest.snapshots[0]));
@@ -360,7 +362,8 @@ mod tests {
     #[test]
     fn a_valid_object_with_other_content_is_refused() {
         let (manifest, _) = upload(Compression::None, false);
-        // The same length, whole, and with a right checksum of its own.
+        // Another file of the same length, which is valid by itself: its checksum is zeroed, which
+        // means "not written".
         let mut other = REDIS_7.to_vec();
         let end = other.len() - 8;
         other[end..].fill(0);

@@ -1,9 +1,9 @@
-//! Snapshots of real stores, re-sharded or written as commands, and taken by them again: key by key
-//! the same.
+//! Snapshots of real stores are re-sharded or converted to commands, loaded again, and compared key
+//! by key.
 //!
-//! Runs with every store that `DYNOMITE_STORES` names (paths with colons between), or else with the
-//! `redis-server` and `valkey-server` found by `PATH`. Machines without any say so and check
-//! nothing: the files in `fixtures/` are checked everywhere.
+//! Runs with every store that `DYNOMITE_STORES` lists (paths separated by colons), or else with the
+//! `redis-server` and `valkey-server` on the `PATH`. On a machine without any store, the tests
+//! report that and check nothing. The files in `fixtures/` are checked everywhere.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,7 +21,8 @@ use dynomite_snapshot::rdb::{Checksum, Summary, ValueType, Verifier};
 use dynomite_snapshot::token_ranges::Ownership;
 use jiff::Timestamp;
 
-/// Values of every type, in sizes on both sides of where stores change the encoding.
+/// Creates values of every type, in sizes below and above the thresholds at which stores change the
+/// encoding.
 const FILL: &str = r"
 for i = 1, 400 do
   local n = tostring(i)
@@ -50,7 +51,8 @@ redis.call('SETBIT', 'bitmap', 20000000, 1)
 return redis.call('DBSIZE')
 ";
 
-/// All keys with their types and when they expire, or, before Redis 7, whether.
+/// Lists all keys with their types and expiry times. Before Redis 7, it lists only whether a key
+/// expires.
 const LIST: &str = r"
 local cursor, found = '0', {}
 repeat
@@ -75,7 +77,7 @@ fn start(server: &Path, rdb: Option<&[u8]>) -> (Store, Dir) {
     (Store::start(server, &dir, "store"), dir)
 }
 
-/// Sends a request of any bytes, which must not fail.
+/// Sends a request with binary arguments, and asserts that it succeeds.
 fn ask(client: &mut Connection, words: &[&[u8]]) -> Answer {
     client.send_words(&[words]).unwrap();
     let answer = client.next_answer().unwrap().unwrap();
@@ -103,7 +105,7 @@ fn verify(rdb: &[u8]) -> Summary {
     verifier.finish().expect("a store wrote it")
 }
 
-/// The snapshot as commands; all are of the first database.
+/// The snapshot as commands, all of which are for database 0.
 fn commands(rdb: &[u8]) -> Vec<Request> {
     let mut out = BytesMut::new();
     let mut commands = Commands::new(16 << 20);

@@ -1,4 +1,5 @@
-//! An S3 server in the test's own process, with faults: enough of the protocol for one bucket.
+//! An in-process S3 server with fault injection. It implements enough of the protocol for one
+//! bucket.
 //!
 //! It keeps objects in memory or, for large ones, only their lengths.
 
@@ -21,7 +22,7 @@ use dynomite_api::contract::{BackupPlace, Provider, StoreCredentials};
 use futures::StreamExt as _;
 use tokio::net::TcpListener;
 
-/// The bucket that is there.
+/// The name of the only bucket.
 pub const BUCKET: &str = "backups";
 /// The access key.
 pub const ACCESS_KEY: &str = "canary-access-key";
@@ -33,15 +34,15 @@ pub const SECRET_KEY: &str = "canary-secret-key-5f0e";
 pub enum Fault {
     /// 503 Slow Down.
     Busy,
-    /// The connection is cut while the answer is sent.
+    /// The connection is closed while the response is being sent.
     Cut,
     /// 403 with this code.
     Refused(&'static str),
-    /// It never answers.
+    /// The server never responds.
     Mute,
     /// The stored bytes differ in one byte from the sent bytes.
     Flipped,
-    /// It is done, and the answer is lost.
+    /// The request is carried out, but the response is lost.
     Unheard,
 }
 
@@ -59,18 +60,18 @@ pub enum Act {
     Delete,
 }
 
-/// The server's memory.
+/// The server's state.
 #[derive(Default)]
 pub struct Inside {
     pub objects: BTreeMap<String, Bytes>,
     /// Uploads that are neither completed nor aborted, with their parts.
     pub uploads: BTreeMap<String, BTreeMap<u32, Bytes>>,
-    /// Faults by act, and how often each happens yet.
+    /// The fault for each kind of request, and how many more times it occurs.
     pub faults: BTreeMap<Act, (Fault, usize)>,
     pub acts: Vec<Act>,
     /// Whether only the lengths of parts are kept.
     pub forgetful: bool,
-    /// Whether the server ignores `If-Match`, and the key after which a listing begins.
+    /// Whether the server ignores `If-Match` and the start key of a listing.
     pub careless: bool,
     /// The delay before a part is answered.
     pub delay: Duration,
@@ -87,12 +88,12 @@ pub struct S3 {
 }
 
 impl S3 {
-    /// Starts a server that ends with the test's runtime.
+    /// Starts a server, which stops with the test's runtime.
     pub async fn start() -> Self {
         Self::start_with(|router| router).await
     }
 
-    /// Starts a server behind the caller's layers.
+    /// Starts a server. `wrap` adds the caller's middleware.
     pub async fn start_with(wrap: impl FnOnce(Router) -> Router) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a port");
         let address = listener.local_addr().expect("bound");
@@ -116,12 +117,12 @@ impl S3 {
         self.inside.lock().expect("no test panics while it looks")
     }
 
-    /// The next `times` requests of a kind go wrong.
+    /// Injects `fault` into the next `times` requests of one kind.
     pub fn fails(&self, act: Act, fault: Fault, times: usize) {
         self.inside().faults.insert(act, (fault, times));
     }
 
-    /// The bucket as a place.
+    /// The `BackupPlace` that points to this server's bucket.
     pub fn place(&self) -> BackupPlace {
         BackupPlace {
             store: "main".to_owned(),
@@ -138,7 +139,7 @@ impl S3 {
         }
     }
 
-    /// The uploads that were begun, an hour or so after the beginning of 2026-11-20.
+    /// Lists the incomplete uploads. All report a start time about an hour into 2026-11-20.
     fn begun(&self, query: &BTreeMap<String, String>) -> Response {
         let prefix = query.get("prefix").cloned().unwrap_or_default();
         let mut body = String::from("<?xml version=\"1.0\"?><ListMultipartUploadsResult>");
@@ -189,7 +190,7 @@ fn xml(body: String) -> Response {
     ([(header::CONTENT_TYPE, "application/xml")], body).into_response()
 }
 
-/// The answer under a fault; `None` if the request continues.
+/// The response that a fault causes, or `None` if the request is processed normally.
 async fn spoilt(fault: Option<Fault>) -> Option<Response> {
     match fault? {
         Fault::Busy => Some(failure(503, "SlowDown")),
@@ -303,7 +304,7 @@ async fn object(
         return failure(501, "NotImplemented");
     };
     let fault = server.fault(act);
-    // An answer may be cut in its middle: the object is there, and was partly sent.
+    // `Cut` on a download is injected later, so that part of the object is sent first.
     if !(fault == Some(Fault::Cut) && act == Act::Get)
         && let Some(spoilt) = spoilt(fault).await
     {
@@ -430,7 +431,7 @@ fn give(
         (_, Some(Fault::Cut)) => {
             let half = content.slice(..content.len() / 2);
             let broken = futures::stream::iter([Ok(half), Err(std::io::Error::other("cut"))]);
-            // The sent bytes arrive before the connection breaks.
+            // The delay lets the sent bytes arrive before the connection breaks.
             Body::from_stream(broken.then(|piece| async {
                 tokio::time::sleep(Duration::from_millis(20)).await;
                 piece

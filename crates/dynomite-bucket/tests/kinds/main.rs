@@ -1,4 +1,5 @@
-//! Buckets as people have them. Every address here is a listener of the test.
+//! The kinds of buckets and networks that users have. Every address here is a listener that the
+//! test starts.
 
 #[path = "../fake/mod.rs"]
 mod fake;
@@ -29,7 +30,7 @@ enum Cloud {
 
 const CLOUDS: [Cloud; 3] = [Cloud::Amazon, Cloud::Google, Cloud::Azure];
 
-/// A store as a person declares it.
+/// A backup store as a user configures it.
 struct Store {
     place: BackupPlace,
     secret: StoreCredentials,

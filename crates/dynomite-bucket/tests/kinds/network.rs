@@ -1,4 +1,4 @@
-//! The way to a bucket: certificates, proxies and metadata services.
+//! The network path to a bucket: certificates, proxies and metadata services.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::fake::{Act, Fault, S3};
 use crate::service::{Habit, start};
 use crate::{CLOUDS, Cloud, Store, assert_fails};
 
-/// With characters that mean something in a URL.
+/// A password with characters that are reserved in URLs.
 const PASSWORD: &str = "canary p@ss:/%41#";
 
 async fn listen<F>(serve: impl Fn(TcpStream) -> F + Send + 'static) -> SocketAddr
@@ -39,7 +39,8 @@ where
     address
 }
 
-/// TLS in front of a server, with a self-signed certificate that is marked as an authority.
+/// Starts a TLS terminator in front of a server, with a self-signed certificate that is marked as a
+/// CA.
 async fn tls(server: &S3, name: &str, last_year: i32) -> (SocketAddr, String) {
     let mut wanted = CertificateParams::new([name.to_owned()]).expect("a name");
     wanted.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -66,7 +67,7 @@ async fn tls(server: &S3, name: &str, last_year: i32) -> (SocketAddr, String) {
     (listen(serve).await, certificate.pem())
 }
 
-/// A proxy that leads to `target`, whatever it is asked for.
+/// A proxy that connects to `target`, whichever host is requested.
 async fn proxy(target: SocketAddr, wants_login: bool) -> SocketAddr {
     listen(move |mut near| async move {
         let mut head = String::new();
@@ -91,7 +92,7 @@ async fn proxy(target: SocketAddr, wants_login: bool) -> SocketAddr {
     .await
 }
 
-/// A port that is ours and refuses connections, as long as the socket lives.
+/// Reserves a port that refuses connections until the socket is dropped.
 fn closed() -> (TcpSocket, SocketAddr) {
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
@@ -227,7 +228,7 @@ async fn no_error_has_a_secret_of_the_endpoint() {
     }
 }
 
-/// A store without keys, with the metadata service at this address.
+/// A backup store without access keys, whose metadata service is at `address`.
 fn by_metadata(cloud: Cloud, server: &S3, address: SocketAddr) -> Store {
     let mut store = Store::of(cloud, server);
     store.secret.entries.clear();

@@ -1,4 +1,4 @@
-//! The habits of real services, as a layer in front of the test's S3 server.
+//! The quirks of real services, as middleware in front of the test's S3 server.
 
 use axum::body::to_bytes;
 use axum::extract::Request;
@@ -22,19 +22,20 @@ pub(crate) const DENIED: Refusal = (403, "AccessDenied", "Access Denied");
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Habit {
     Plain,
-    /// Wants a signed `Content-MD5` on every write, and refuses before it reads the body.
+    /// Requires a signed `Content-MD5` on every write, and rejects a write without it before
+    /// reading the body.
     WantsChecksums,
     /// Refuses to write or delete keys that contain `held`.
     Locks(Refusal),
     /// Keeps deleted objects as versions.
     Versions,
-    /// Wants all parts but the last to have one size.
+    /// Requires all parts except the last to have the same size.
     EqualParts,
     /// Answers 403 for a missing object.
     HidesMissing {
         lists: bool,
     },
-    /// Is in `eu-central-1`, and answers other requests with this status.
+    /// Is in `eu-central-1`, and answers requests for other regions with this status.
     InEurope(u16),
     /// Refuses every request.
     Refuses(Refusal),
@@ -64,7 +65,8 @@ fn header(request: &Request, name: &str) -> String {
 
 async fn serve(habit: Habit, parts: Parts, mut request: Request, next: Next) -> Response {
     let signature = header(&request, "authorization");
-    // Lets the clients of Google and Azure in: they read and write small objects as S3 does.
+    // Authorises the Google and Azure clients too. They read and write small objects with the same
+    // requests as S3 clients.
     let key = ACCESS_KEY.parse().expect("a header");
     request.headers_mut().insert("authorization", key);
     let (method, uri) = (request.method().clone(), request.uri().to_string());
@@ -106,12 +108,12 @@ async fn serve(habit: Habit, parts: Parts, mut request: Request, next: Next) -> 
             let status = StatusCode::from_u16(status).expect("a status");
             (status, [("x-amz-bucket-region", "eu-central-1")]).into_response()
         }
-        // Google names a generation even where it keeps no old ones.
+        // Google reports an object generation even if the bucket keeps no old versions.
         _ => ([("x-goog-generation", "7")], next.run(request).await).into_response(),
     }
 }
 
-/// Notes the size of a part; says whether the request completes an upload of unequal parts.
+/// Records the size of a part. Returns whether the request completes an upload with unequal parts.
 fn completes_unequal(parts: &Parts, request: &Request) -> bool {
     let mut parts = parts.lock().expect("no test panics with it");
     let mut query = request.uri().query().unwrap_or_default().split('&');

@@ -1,11 +1,11 @@
-//! Listings that cross a page.
+//! Listings that span more than one page.
 
 use bytes::Bytes;
 use dynomite_api::contract::PAGE_OBJECTS;
 use dynomite_bucket::Bucket;
 use futures::{StreamExt as _, stream};
 
-/// Writes more objects than a service lists at once, and finds each of them once.
+/// Writes more objects than fit on one page, and checks that each is listed exactly once.
 pub async fn lists_beyond_a_page(bucket: &Bucket) {
     let keys: Vec<_> = (0..1010).map(|it| format!("paged/{it:04}")).collect();
     let put = async |key: &String| {

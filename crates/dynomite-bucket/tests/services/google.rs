@@ -1,7 +1,9 @@
-//! Google's protocol, in two halves: no available emulator speaks all of it.
+//! Tests Google's protocol against two emulators, because no available emulator implements all of
+//! it.
 //!
-//! fake-gcs-server gives, lists and deletes objects as Google does, and takes none the way our
-//! client sends them. moto takes them, in parts too: Google's XML API is a dialect of S3's.
+//! fake-gcs-server serves, lists and deletes objects as Google does, but rejects our client's
+//! uploads. moto accepts those uploads, including multipart uploads, because Google's XML API is a
+//! dialect of S3's.
 
 use bytes::Bytes;
 use dynomite_api::contract::Provider;

@@ -1,4 +1,4 @@
-//! A role that is taken with a pod's token, without any key: moto, behind an STS that trusts.
+//! Assumes an IAM role with a pod's service account token, without any access key.
 //!
 //! moto issues credentials to any caller for any role, and remembers the account of each. So a test
 //! STS in front of it checks what a cloud checks: it accepts one role and one token.
@@ -33,7 +33,7 @@ const STRANGER: &str = "arn:aws:iam::444455556666:role/backups";
 /// A role that does not trust the token.
 const REFUSES: &str = "arn:aws:iam::111122223333:role/refuses";
 
-/// The address of moto, and the authority of its certificate.
+/// The address of moto, and the CA of its certificate.
 pub(crate) fn moto() -> Option<(String, String)> {
     let endpoint = service("MOTO")?;
     let authority = std::fs::read_to_string(service("MOTO_CA")?).expect("a file");
@@ -42,7 +42,7 @@ pub(crate) fn moto() -> Option<(String, String)> {
 
 /// A client that trusts moto's certificate.
 pub(crate) fn client(authority: &str) -> Client {
-    // Another test may have chosen already.
+    // Another test may have installed the crypto provider already.
     let _ = dynomite_tls::provider().install_default();
     let certificate = Certificate::from_pem(authority.as_bytes()).expect("a certificate");
     let client = Client::builder().tls_certs_only([certificate]);
@@ -56,7 +56,7 @@ struct Sts {
     client: Client,
     /// The only token that has not expired.
     fresh: Arc<Mutex<String>>,
-    /// The tokens that it was shown.
+    /// The tokens that clients have presented.
     seen: Arc<Mutex<Vec<String>>>,
 }
 
@@ -103,7 +103,7 @@ async fn assume(
     let answer = sts.credentials(query).await;
     let (begin, rest) = answer.split_once("<Expiration>").expect("when they expire");
     let (_, end) = rest.split_once("</Expiration>").expect("when they expire");
-    // Expire at once, so that every request fetches new credentials.
+    // Make the credentials expire at once, so that every request fetches new credentials.
     format!("{begin}<Expiration>{}</Expiration>{end}", Timestamp::now()).into_response()
 }
 
@@ -116,7 +116,7 @@ fn failure(status: StatusCode, code: &str, why: &str, query: &str) -> Response {
     (status, body).into_response()
 }
 
-/// Identities are asked for over TLS only.
+/// A TLS listener, because the client requests credentials only over TLS.
 struct Tls(TcpListener, TlsAcceptor);
 
 impl axum::serve::Listener for Tls {
@@ -137,7 +137,7 @@ impl axum::serve::Listener for Tls {
     }
 }
 
-/// Starts the STS. Returns its address and the authority of its certificate.
+/// Starts the STS. Returns its address and the CA of its certificate.
 async fn start(sts: Sts) -> (String, String) {
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("is made");
     let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).expect("a key");
@@ -167,7 +167,7 @@ fn token(number: usize) -> String {
     )
 }
 
-/// The bucket, made by its owner.
+/// Creates the bucket with its owner's role.
 async fn make_bucket(sts: &Sts) {
     let query = format!(
         "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn={ROLE}\
@@ -187,10 +187,10 @@ async fn make_bucket(sts: &Sts) {
     assert_eq!(made.expect("moto answers").status(), 200);
 }
 
-/// A place that only the identity can open.
+/// A backup location that can be opened only with the pod's identity.
 struct Place {
     moto: String,
-    /// The authorities of both certificates.
+    /// The CAs of both certificates, moto's and the STS's.
     trusted: StoreCredentials,
     sts: String,
     file: String,
@@ -213,7 +213,7 @@ impl Place {
         opened.expect("opens")
     }
 
-    /// The same where no webhook gives the pod an environment, and the place names the role.
+    /// Opens the bucket with a role from the spec, as in a cluster without an identity webhook.
     fn open_by_spec(&self, role: &str) -> Bucket {
         let mut provider = s3(&self.moto);
         if let Provider::S3 { identity, .. } = &mut provider {
@@ -235,7 +235,7 @@ impl Place {
     }
 }
 
-/// A refusal that says what to do, and shows no token.
+/// Checks that access is refused with a message that says what to do, and contains no token.
 async fn refusal(bucket: &Bucket, reason: FailureReason, words: &[&str]) {
     let error = bucket.list("ring", None, 1).await.expect_err("is refused");
     let text = format!("{error} {error:?} {bucket:?}");
@@ -310,9 +310,9 @@ async fn a_role_is_taken_with_the_token_that_lies_there_now() {
     refusal(&nobody.open(ROLE), FailureReason::Unavailable, &words).await;
 }
 
-/// A second S3 service. Orphaned uploads are listed by a signed URL, and moto does not read its
-/// signer. So this test uses keys, which moto assigns to its own account. moto reports the same
-/// start time for all uploads.
+/// Tests against moto as a second S3 service. Orphaned uploads are listed through a signed URL, and
+/// moto does not read from that URL who signed it. So this test uses access keys, which moto
+/// assigns to its default account. moto reports the same start time for all uploads.
 #[tokio::test]
 async fn moto_keeps_what_it_is_given_by_keys() {
     let Some((moto, authority)) = moto() else {

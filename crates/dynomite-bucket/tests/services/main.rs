@@ -1,6 +1,7 @@
-//! Real services and their emulators: each stores objects, and explains its refusals.
+//! Tests against real services and their emulators: objects are stored, and errors are explained.
 //!
-//! `cargo xtask test services` starts them and says where they listen.
+//! `cargo xtask test services` starts the services and passes their addresses in environment
+//! variables.
 
 mod google;
 mod identity;
@@ -20,12 +21,12 @@ use reqwest::{Client, Method};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-/// The bucket that each test makes.
+/// The bucket that each test creates.
 const BUCKET: &str = "backups";
 /// The access key of the S3 server that xtask starts.
 const ACCESS_KEY: &str = "AKIDEXAMPLE";
 const SECRET_KEY: &str = "canary-secret-of-services";
-/// The account that Azurite has, and its key, which its documentation tells everybody.
+/// Azurite's built-in account. Its key is published in Azurite's documentation.
 const AZURITE_ACCOUNT: &str = "devstoreaccount1";
 const AZURITE_KEY: &str =
     "Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw==";
@@ -81,7 +82,7 @@ async fn ask(
     answer.status().as_u16()
 }
 
-/// Large and small objects, listings, deletions, and an upload that is given up.
+/// Checks large and small objects, listings, deletions, and an aborted upload.
 async fn keeps_what_it_is_given(bucket: &Bucket) {
     let content: Bytes = (0_u32..3 << 20).flat_map(u32::to_le_bytes).collect();
     let mut upload = bucket.upload("ring/large.rdb", 0).await.expect("begins");
@@ -124,7 +125,7 @@ async fn keeps_what_it_is_given(bucket: &Bucket) {
     assert_eq!(keys().await, "");
 }
 
-/// An upload of a process that was killed is found and ended.
+/// Checks that the upload of a killed process is found and aborted.
 async fn ends_what_was_left(bucket: &Bucket) {
     for key in ["ring/left.rdb", "other/left.rdb"] {
         let mut upload = bucket.upload(key, 0).await.expect("begins");
@@ -132,7 +133,7 @@ async fn ends_what_was_left(bucket: &Bucket) {
         std::mem::forget(upload);
     }
     let now = Timestamp::now();
-    // Clocks of services differ by less.
+    // The clock of a service is off by less than an hour.
     let hour = jiff::SignedDuration::from_hours(1);
     let begun_now = |key: &str, begun: Option<Timestamp>| {
         assert_eq!(key, "ring/left.rdb", "only of that prefix");
@@ -196,7 +197,8 @@ async fn seaweedfs() {
     );
 }
 
-/// A proxy that cuts the first connections after so many bytes in either direction.
+/// A proxy that breaks each of the first `cuts` connections after `after` bytes in either
+/// direction.
 async fn bad_network(service: &str, cuts: usize, after: usize) -> String {
     let upstream = service.trim_start_matches("http://").to_owned();
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a port");
@@ -240,7 +242,8 @@ async fn pass(
     }
 }
 
-/// A real server over a network that cuts at every part, on the way up and on the way down.
+/// Checks uploads to and downloads from a real server over a network that keeps breaking
+/// connections.
 async fn survives_cuts(endpoint: &str) {
     let keys = secret(&[
         ("AWS_ACCESS_KEY_ID", ACCESS_KEY),

@@ -40,7 +40,7 @@ fn add(facts: &mut BucketFacts, directory: &Directory) {
     facts.manifests.insert(directory.clone(), asked);
 }
 
-/// Puts an upload that ended before its manifest.
+/// Adds an upload that failed before its manifest was written.
 fn add_failed(facts: &mut BucketFacts, directory: &Directory) {
     facts.listing.push(ObjectFacts {
         key: format!("{directory}1-0.rdb"),
@@ -132,7 +132,7 @@ fn retention_keeps_what_any_rule_wants() {
     assert_eq!(deleted(None, Some(3)), 2);
     assert_eq!(deleted(Some(1), Some(3)), 2);
     assert_eq!(deleted(Some(4), Some(3)), 1);
-    // The last one stays whatever the rules say.
+    // The newest backup is kept, whatever the rules say.
     assert_eq!(deleted(Some(0), Some(0)), 4);
     let oldest_first = catalog.retention("u", keep(3), None, now);
     assert_eq!(
@@ -187,7 +187,7 @@ fn unread_backups_count_towards_the_retention_count() {
     for directory in &directories {
         add(&mut facts, directory);
     }
-    // The backups between the three oldest and the two newest.
+    // The manifests between the three oldest and the two newest backups are not read.
     for directory in &directories[3..8] {
         facts.manifests.remove(directory);
     }
@@ -261,12 +261,12 @@ fn orphans_are_old_and_proven_to_belong_to_no_backup() {
     let late = BEGIN + 25 * HOUR;
     assert_eq!(orphans(&failed, late).len(), 1);
     assert_eq!(orphans(&failed, BEGIN + 24 * HOUR).len(), 0);
-    // A clock that went back.
+    // The clock has gone back.
     assert_eq!(orphans(&failed, BEGIN - HOUR).len(), 0);
     let mut running = failed.clone();
     running.running.insert(directory.clone());
     assert_eq!(orphans(&running, late).len(), 0);
-    // The listing shows no manifest, and nobody asked for it.
+    // The listing shows no manifest, and the manifest was not requested by its key.
     let mut stale = failed.clone();
     stale.manifests.clear();
     assert_eq!(orphans(&stale, late).len(), 0);
@@ -282,7 +282,7 @@ fn orphans_are_old_and_proven_to_belong_to_no_backup() {
         modified: at(late - HOUR),
     });
     assert_eq!(orphans(&young, late).len(), 0);
-    // An attempt that was given up, beside the one in the manifest.
+    // The object of an abandoned attempt, next to the object that the manifest lists.
     let mut attempts = BucketFacts::default();
     add(&mut attempts, &directory);
     let given_up = format!("{directory}1-1.rdb.zst.enc");
@@ -292,7 +292,7 @@ fn orphans_are_old_and_proven_to_belong_to_no_backup() {
         modified: at(BEGIN),
     });
     assert_eq!(orphans(&attempts, late), [given_up]);
-    // The writer may not have seen its own manifest yet.
+    // The operator that takes the backup may not have seen its own manifest yet.
     attempts.running.insert(directory);
     assert_eq!(orphans(&attempts, late).len(), 0);
 }
@@ -329,7 +329,8 @@ enum Kind {
     Truncated,
 }
 
-/// A bucket with backups of two rings in all states, and the number of the ring, hour and state.
+/// A bucket with backups of two rings. Each entry gives whether the backup is of the second ring,
+/// its hour, and its state.
 fn bucket(backups: &[(bool, i64, Kind)]) -> (BucketFacts, Vec<(Directory, Kind)>) {
     let mut facts = BucketFacts::default();
     let mut all = Vec::new();

@@ -1,4 +1,4 @@
-//! Takes chosen keys out of a snapshot, each as the payload of one `RESTORE`.
+//! Extracts chosen keys from a snapshot, each as the payload of one `RESTORE`.
 
 use std::ops::Range;
 
@@ -6,12 +6,12 @@ use super::value::{self, Value};
 use super::{format_of, seal};
 use crate::rdb::{RdbError, RdbEvent, RdbKey, Reader, crc64};
 
-/// The format and the checksum at the end of a payload.
+/// The length of the RDB version and the checksum at the end of a payload.
 const TRAILER: usize = 10;
 
 pub struct DumpedKey {
     pub key: RdbKey,
-    /// `None` if the value or the name is too large to hold.
+    /// `None` if the value or the name is too large to keep in memory.
     pub payload: Option<Vec<u8>>,
     /// The offset after the value.
     end: u64,
@@ -19,13 +19,13 @@ pub struct DumpedKey {
 }
 
 impl DumpedKey {
-    /// The length of the payload, held or not.
+    /// The length of the payload, even if it was too large to keep in memory.
     pub fn bytes(&self) -> u64 {
         1 + (self.end - self.key.value) + TRAILER as u64
     }
 
-    /// The command that creates the value, and its arguments after the key. `None` for a value that only a store
-    /// reads, or that needs more than `limit` bytes.
+    /// The command that creates the value, and its arguments after the key. `None` for a value that
+    /// only a store can decode, or that needs more than `limit` bytes.
     pub fn command(&self, limit: usize) -> Option<(&'static [u8], Vec<Vec<u8>>)> {
         let payload = self.payload.as_ref()?;
         let bytes = payload.get(1..payload.len() - TRAILER)?;
@@ -36,8 +36,9 @@ impl DumpedKey {
     }
 }
 
-/// The payload of a value that is too large to hold, from a second reading of its snapshot. The payload is the
-/// key's encoding, all [parts](Self::part), and the [trailer](Self::trailer).
+/// Streams the payload of a value that is too large to keep in memory, from a second pass over its
+/// snapshot. The payload is the key's type byte, all [parts](Self::part), and the
+/// [trailer](Self::trailer).
 pub struct LargeDump {
     rest: Range<u64>,
     format: u16,
@@ -55,7 +56,7 @@ impl LargeDump {
         }
     }
 
-    /// The value's bytes in the piece that begins at this offset of the snapshot.
+    /// The bytes of the value within `piece`, which begins at `offset` in the snapshot.
     pub fn part<'a>(&mut self, offset: u64, piece: &'a [u8]) -> &'a [u8] {
         let index = |at: u64| {
             usize::try_from(at.saturating_sub(offset)).map_or(piece.len(), |it| it.min(piece.len()))
@@ -66,7 +67,7 @@ impl LargeDump {
         part
     }
 
-    /// `None` while parts are missing.
+    /// The RDB version and the checksum that end the payload; `None` while parts are missing.
     pub fn trailer(&self) -> Option<Vec<u8>> {
         self.rest.is_empty().then(|| {
             let (mut digest, format) = (self.digest, self.format.to_le_bytes());
@@ -83,7 +84,8 @@ pub struct KeyDumps {
 }
 
 impl KeyDumps {
-    /// Holds keys of up to `limit` bytes as stored in the file, and nothing of the keys that are not chosen.
+    /// Buffers chosen keys of up to `limit` bytes as stored in the file. Other keys are not
+    /// buffered.
     pub fn new(limit: usize) -> Self {
         Self {
             reader: Reader::new(),
@@ -92,7 +94,8 @@ impl KeyDumps {
         }
     }
 
-    /// Consumes `bytes` up to the end of the next chosen key. `None` asks for further bytes.
+    /// Consumes `bytes` up to the end of the next chosen key. `None` means that more input is
+    /// needed.
     pub fn read(
         &mut self,
         bytes: &mut &[u8],

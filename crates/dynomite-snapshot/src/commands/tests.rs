@@ -35,7 +35,7 @@ fn commands_in(rdb: &[u8], piece: usize, limit: usize) -> Result<Vec<Vec<Bytes>>
     Ok(all)
 }
 
-/// Arguments behind the key, of all commands that name it, by command.
+/// The arguments after the key in all commands for that key, grouped by command.
 fn of_key(all: &[Vec<Bytes>], key: &str) -> BTreeMap<String, Vec<String>> {
     let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for command in all.iter().filter(|command| command[1] == key.as_bytes()) {

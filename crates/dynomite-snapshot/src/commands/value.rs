@@ -19,7 +19,7 @@ pub(super) fn text(bytes: &[u8], limit: usize) -> Option<Vec<u8>> {
     ValueReader::new(bytes, limit).text()
 }
 
-/// Decodes a whole value of this type byte, of at most `limit` bytes.
+/// Decodes a complete value with the type byte `encoding`, if it has at most `limit` bytes.
 pub(super) fn decode(encoding: u8, bytes: &[u8], limit: usize) -> Option<Value> {
     let mut bytes = ValueReader::new(bytes, limit);
     if encoding == 0 {
@@ -39,7 +39,7 @@ pub(super) fn decode(encoding: u8, bytes: &[u8], limit: usize) -> Option<Value> 
         Some(())
     })?;
     if verb == b"ZADD" {
-        // A file has the member first, the command its score.
+        // An RDB has the member first, but `ZADD` has the score first.
         all.as_chunks_mut::<2>()
             .0
             .iter_mut()

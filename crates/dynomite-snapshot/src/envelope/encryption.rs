@@ -17,23 +17,23 @@ use super::{EnvelopeError, Secret};
 
 pub const SALT: usize = 32;
 
-/// "Encrypted snapshot, construction 1".
+/// The magic bytes, which stand for "encrypted snapshot, construction 1".
 const MAGIC: [u8; 8] = *b"DYNSNAP\x01";
 
-/// Bytes of a piece before it is sealed.
+/// The size of a piece before encryption.
 const PIECE: usize = 64 << 10;
 
-/// Bytes by which a sealed piece is longer.
+/// The size of the authentication tag that encryption adds to a piece.
 const TAG: usize = MAX_TAG_LEN;
 
-/// Bytes before the first piece, and with each.
+/// The bytes that encryption adds: before the first piece, and to each piece.
 pub const OVERHEAD: (usize, usize) = (MAGIC.len() + SALT, TAG);
 
 #[derive(Clone)]
 pub struct EncryptionKey([u8; 32]);
 
 impl EncryptionKey {
-    /// A key; it should come from a source of randomness, not from a person.
+    /// Creates a key. The bytes should be random, not a password.
     pub fn new(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
@@ -155,7 +155,7 @@ impl Open {
                 Some(_) => PIECE + TAG,
             };
             if self.held.len() == full {
-                // More follows, so it is not the last.
+                // More bytes follow, so this is not the last piece.
                 self.open(false, out)?;
             }
             let (fitting, rest) = bytes.split_at(bytes.len().min(full - self.held.len()));

@@ -24,12 +24,13 @@ pub(super) struct KeyChoice {
     pub(super) share: DatabaseShare,
     pub(super) source: Option<Ownership>,
     pub(super) source_was_first_group: bool,
-    /// The occurrences that are yet to come; 0 once the key is copied.
+    /// For each duplicate key, how many occurrences are yet to come; 0 once the key is copied.
     pub(super) duplicates: Duplicates,
 }
 
 impl KeyChoice {
-    /// Whether the choice needs the whole name of each key. A copy that only renumbers does not.
+    /// Whether the choice needs the full name of each key. A copy that only renumbers databases
+    /// does not.
     pub(super) fn needs_names(&self, database: u32) -> bool {
         let keeps_all = || self.source.is_none() && self.target == Ownership::everything();
         self.share == DatabaseShare::ByToken || self.share.holds(database).is_none() && !keeps_all()
@@ -43,7 +44,7 @@ impl KeyChoice {
         }
     }
 
-    /// Whether this source gives the key, if several sources have it.
+    /// Whether the key is taken from this source, if several sources have it.
     fn wins(&mut self, key: &RdbKey) -> bool {
         if self.duplicates.is_empty() {
             return true;
@@ -58,7 +59,8 @@ impl KeyChoice {
 
     fn by_token(&self, key: &RdbKey) -> KeyFate {
         let token = self.placement.token(&key.name);
-        // A file from a node's volume may have the keys of moves.
+        // A file from a node's volume may have the engine's internal keys of a rescale. They are
+        // never copied.
         if key.name.starts_with(MOVE_KEY_PREFIX) || !self.target.owns(token) {
             return KeyFate::No;
         }
@@ -71,7 +73,8 @@ impl KeyChoice {
         } else if self.untagged || source.shared(&self.target) > 0 {
             KeyFate::Stray
         } else {
-            // The source is read only for its other databases, so its placement is not judged.
+            // This source is read only for its databases other than 0, so its keys here do not
+            // count as strays.
             KeyFate::No
         }
     }

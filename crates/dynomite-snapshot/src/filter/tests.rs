@@ -48,7 +48,7 @@ fn summary(bytes: &[u8]) -> Summary {
     verifier.finish().expect("whole")
 }
 
-/// Each key by database and name, with the bytes that it takes.
+/// The bytes of each entry in the file, by database and key name.
 fn entries(bytes: &[u8]) -> BTreeMap<(u32, Vec<u8>), Vec<u8>> {
     let mut reader = Reader::new();
     let mut at = 0;
@@ -111,7 +111,7 @@ fn two_nodes_become_three() {
 
 #[test]
 fn keys_that_a_source_did_not_own_come_from_their_owner_only() {
-    // Both sources hold everything, each owns a half.
+    // Both sources hold all keys, but each owns only half of them.
     let two = ring(2);
     let sources: Vec<(&[u8], Option<Ownership>)> = two
         .iter()
@@ -185,7 +185,7 @@ fn the_replication_fields_of_the_source_are_left_out() {
         summary(&copied).aux,
         BTreeMap::from([("some".to_owned(), "b".to_owned())])
     );
-    // Of all keys all are expected; of half the ring, half.
+    // The size hint is unchanged for the whole ring, and halved for half of the ring.
     assert!(copied.windows(5).any(|at| at == b"\xfe\x00\xfb\x28\x14"));
     let key = Placement::default().token(b"k");
     let half = Ownership::new(&[Token(key.0.wrapping_add(1 << 31))], key);
@@ -292,7 +292,7 @@ fn the_first_group_gets_the_other_databases_of_recorded_files_whatever_their_tok
     let tokens = ring(3);
     let range = |place: usize| Ownership::new(&tokens, tokens[place]);
     for bytes in [REDIS_6, REDIS_7, VALKEY_9] {
-        // An earlier release has spread all databases by token.
+        // An older release has sharded all databases by token.
         let parts = [0, 1, 2].map(|it| copy(&[(bytes, None)], range(it), 5000));
         for (place, share) in [
             (0, DatabaseShare::All),

@@ -19,12 +19,12 @@ pub enum Misfit {
     },
     /// Keys would have to move between tokens. These are the tokens of the data.
     Resharding(Vec<Token>, MissingAbility),
-    /// A tar stream comes from a later release than a store of the ring.
+    /// A tar stream was written by a newer release than a store of the ring.
     Release {
         writer: Release,
         store: Release,
     },
-    /// Data and ring place keys differently, so clients would not find them.
+    /// The data and the ring shard keys differently, so clients would not find the keys.
     Placement {
         data: String,
         ring: String,
@@ -34,14 +34,14 @@ pub enum Misfit {
         rdb: Version,
         /// The newest format that the stores read.
         reads: Version,
-        /// The version of the store that wrote the object, if a manifest names it.
+        /// The version of the store that wrote the object, if a manifest records it.
         writer: Option<String>,
         stores: BTreeSet<Release>,
     },
-    /// Files must be merged, but no format among them covers all others.
+    /// Files must be merged, but none of their RDB versions can express all the others.
     Mixed {
         newest: Version,
-        /// A format that the newest does not cover.
+        /// An RDB version that `newest` cannot express.
         other: Version,
     },
     Token(Token),
@@ -57,7 +57,8 @@ pub enum Misfit {
         needed: u64,
         has: u64,
     },
-    /// Follows the first group's lack of room, if the data has other databases than 0.
+    /// Accompanies a `Room` obstacle of the first group, if the data has keys in databases other
+    /// than 0.
     FirstGroupFull(Token),
     Unknown {
         /// Memory or disk.

@@ -58,15 +58,15 @@ fn one_node_loads_alone() {
 
 #[test]
 fn another_number_of_nodes_shares_the_snapshots() {
-    // Owned by 0: all above HALF; by HALF: 1 to HALF. A third node at a quarter takes half of
-    // the latter.
+    // Token 0 owns everything above HALF, and token HALF owns 1 to HALF. A third node at a quarter
+    // takes over half of the second range.
     let plan = fits(&manifest(&[0, HALF]), &target_ring(&[0, HALF / 2, HALF])).expect("fits");
     assert_eq!(objects(&plan.nodes[0]), ["0-0.rdb.zst.enc"]);
     assert_eq!(objects(&plan.nodes[1]), ["2147483648-0.rdb.zst.enc"]);
     assert_eq!(plan.nodes[1].raw, 500_000);
     assert_eq!(plan.nodes[2].memory, 1_000_000);
     assert!(plan.nodes.iter().all(|node| node.keep.is_some()));
-    // Fewer nodes: all snapshots for the one.
+    // With fewer nodes, the only node loads all snapshots.
     let plan = fits(&manifest(&[0, HALF]), &target_ring(&[77])).expect("fits");
     assert_eq!(objects(&plan.nodes[0]).len(), 2);
     assert_eq!(plan.nodes[0].memory, 4_000_000);
@@ -165,7 +165,7 @@ fn snapshots_of_different_stores_can_be_loaded_but_not_put_together() {
     );
     manifest.snapshots[1].rdb = Some(Version::Redis(11));
     let plan = fits(&manifest, &target_ring).expect("fits");
-    // The newest first, because its header covers the rest.
+    // The newest RDB version comes first, because its header covers the other versions.
     assert_eq!(objects(&plan.nodes[0])[0], "0-0.rdb.zst.enc");
 }
 
@@ -186,7 +186,6 @@ fn file_of_any_store_is_shared_out() {
         assert_eq!((node.parts[0].owned.clone(), node.raw), (None, 500));
         assert!(node.keep.is_some());
     }
-    // Even one node filters it: its keys may lie in any order, but none is anybody else's.
     // The files of several stores, each of which has keys of every token.
     let plan = fits_files(&[file(None), file(None)], &target_ring(&[0, HALF])).expect("fits");
     assert!(

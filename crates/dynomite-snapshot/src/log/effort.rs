@@ -1,12 +1,14 @@
 //! How hard the segments of a busy ring are compressed.
 //!
-//! Compression is most of the archive's work, and an archive that falls behind gets a gap. Values that
-//! are compressed or encrypted already repay little of that work.
+//! Compression is most of the archive's work, and an archive that falls behind gets a gap. Values
+//! that are already compressed or encrypted gain little from that work.
 
-/// A smaller segment shows that the uploads keep up easily.
+/// The segment size from which a ring counts as busy. A smaller segment shows that the uploads keep
+/// up easily.
 const BUSY_BYTES: usize = 2 << 20;
 
-/// After so many light segments, one shows again how well the values compress.
+/// After this many lightly compressed segments, one segment is compressed normally, to check again
+/// how well the values compress.
 const LIGHT_SEGMENTS: u8 = 31;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -15,7 +17,7 @@ pub struct Effort {
 }
 
 impl Effort {
-    /// Whether the next segment, with so many bytes of effects, is compressed only lightly.
+    /// Whether the next segment, with `raw` uncompressed bytes, is compressed only lightly.
     pub fn is_light(self, raw: usize) -> bool {
         raw >= BUSY_BYTES && self.light_segments_left > 0
     }

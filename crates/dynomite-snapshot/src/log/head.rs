@@ -12,21 +12,24 @@ use crate::rdb::crc64_of;
 
 const FORMAT_VERSION: u32 = 1;
 
-/// How far a stamp may lie before an earlier stamp. The clocks of two leaders always differ a little.
+/// How far an entry's timestamp may go back before that breaks the chain. The clocks of two leaders
+/// always differ a little.
 const FALL_MAX: SignedDuration = SignedDuration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Head {
-    /// The [`Stamp::layout`] of all its entries.
+    /// The [`Stamp::layout`] of all entries in the chain, which changes when keys move between
+    /// nodes.
     pub layout: u64,
-    /// The chain has the entries after this entry.
+    /// The chain starts just after this entry.
     pub first: Cursor,
     /// When the chain began.
     pub from: Timestamp,
     /// The end of the last segment.
     pub sealed: Cursor,
-    /// The entries after `sealed` and up to here are empty, and have the term of `sealed`.
+    /// The last entry of the chain. The entries after `sealed` and up to this entry are empty, and
+    /// have the term of `sealed`.
     pub last: Cursor,
     /// The chain has all writes up to and including this time.
     pub until: Timestamp,
@@ -107,7 +110,8 @@ impl Head {
         format!("{:016x}", crc64_of(text.as_bytes()))
     }
 
-    /// Whether the entry is in the chain, as far as the head can tell. A [`Walk`](super::Walk) checks it exactly.
+    /// Whether the entry is in the chain, as far as the head shows. A [`Walk`](super::Walk) checks
+    /// this exactly.
     pub fn contains(&self, cursor: Cursor) -> bool {
         lies_between(self.first, cursor, self.sealed) || self.ends_with(cursor)
     }
@@ -117,15 +121,16 @@ impl Head {
         cursor.entry.term == self.last.entry.term && lies_between(self.sealed, cursor, self.last)
     }
 
-    /// Adds the entry after `last`, and says whether the entry needs a segment. If it does, the head may be
-    /// stored only after [`seal`](Self::seal) and the segment's upload.
+    /// Adds the entry after `last`, and returns whether the entry needs a segment. If it does, the
+    /// head may be stored only after [`seal`](Self::seal) and the segment's upload.
     pub fn extend(&mut self, entry: &ArchivedEntry) -> Result<bool, ChainBreak> {
         let previous = self.last.entry;
         if entry.id.number <= previous.number || !may_follow(previous.term, entry.id.term) {
             return Err(ChainBreak::Fork);
         }
         if let Some(stamp) = entry.stamp {
-            // The next entry may still get the same stamp.
+            // The next entry may still get the same timestamp, so the chain is complete only up to
+            // one tick earlier.
             let until = earlier(time_of(stamp.unix_millis), TICK);
             if stamp.layout != self.layout {
                 return Err(ChainBreak::Layout);
@@ -141,7 +146,8 @@ impl Head {
         Ok(needs_record(previous.term, entry))
     }
 
-    /// Names the segment for all entries after `sealed`, and moves `sealed` to its end.
+    /// Returns the name of the segment for all entries after `sealed`, and advances `sealed` to
+    /// that segment's end.
     pub fn seal(&mut self, suffix: u64, compressed: bool, encrypted: bool) -> SegmentName {
         SegmentName {
             after: std::mem::replace(&mut self.sealed, self.last),
@@ -154,12 +160,14 @@ impl Head {
     }
 }
 
-/// Segments keep the first entry of each term, so that the term of every omitted entry is known.
+/// Whether a segment must store the entry. Empty entries are omitted, except for the first of each
+/// term, so that the term of every omitted entry is known.
 pub(super) fn needs_record(previous: Term, entry: &ArchivedEntry) -> bool {
     !entry.effects.is_empty() || entry.repairs.is_some() || entry.id.term != previous
 }
 
-/// Terms without an election have no order, and may stand anywhere in a log.
+/// Whether the term `later` may follow `earlier` in a log. Terms that no election created are
+/// unordered, and may appear anywhere.
 fn may_follow(earlier: Term, later: Term) -> bool {
     earlier <= later || !later.is_elected()
 }

@@ -1,4 +1,10 @@
-//! The archive of a ring's log, from which the data of any moment can be rebuilt.
+//! The archive of a ring's log, from which the data of any moment can be rebuilt (point-in-time
+//! recovery).
+//!
+//! A *group* is the replicas of one token. Its log entries are stored in objects called *segments*.
+//! A *chain* is an unbroken series of segments, and its *head* is a small object that records how
+//! far the chain reaches. A *base* is a backup that the chains of all groups continue, and a
+//! *window* is a period in which every moment can be restored.
 //!
 //! ```text
 //!  first                                 sealed         last
@@ -11,14 +17,14 @@
 //! |---|---|
 //! | `names` | the keys of heads and segments |
 //! | `head` | how far a chain reaches, and what breaks it |
-//! | `segment` | entries as an object, and back |
+//! | `segment` | encodes log entries as an object, and decodes them |
 //! | `effort` | how hard segments are compressed |
 //! | `walk` | the segments and entries that continue a snapshot |
 //! | `segment_index` | what earlier surveys have listed |
 //! | `survey` | the chains in a bucket, and the backups that they continue |
 //! | `windows` | the tasks that list the restorable times, and find a time |
 //! | `retention` | what the retained period needs |
-//! | `sample` | made-up chains for tests |
+//! | `sample` | synthetic chains for tests |
 
 mod effort;
 mod head;
@@ -43,7 +49,7 @@ pub use survey::Base;
 pub use walk::{Step, Walk, WalkError};
 pub use windows::{Moment, TimeRefusal, TimeSearch, Window, WindowsOrder};
 
-/// The resolution of stamps.
+/// The resolution of the log's timestamps.
 const TICK: SignedDuration = SignedDuration::from_millis(1);
 
 fn time_of(unix_millis: u64) -> Timestamp {

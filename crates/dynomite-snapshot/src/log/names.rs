@@ -5,7 +5,7 @@
 //! PREFIX/NAMESPACE/CLUSTER_log/UID/segments/GROUP/CHAIN/LAST-AFTER-UNTIL-SUFFIX.log.zst.enc
 //! ```
 //!
-//! No cluster has `_` in its name, so listings of a cluster's backups never meet these objects.
+//! No cluster has `_` in its name, so listings of a cluster's backups never include these objects.
 
 use std::fmt;
 
@@ -16,10 +16,12 @@ use jiff::Timestamp;
 use super::head::lies_between;
 use crate::layout::{Place, strip};
 
-/// The first 20 bits of a suffix whose next 28 bits come from a base.
+/// The first 20 bits of a chain's suffix, if the next 28 bits identify the data that the chain
+/// continues (see [`ChainName::on_base`]).
 const BASE_TAG: u64 = 0xba5e0;
 
-/// Tells the chains of a group apart. A later chain has a greater name, also as text.
+/// Distinguishes the chains of a group. A later chain has a greater name, also when compared as
+/// text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChainName {
     serial: u32,
@@ -42,7 +44,7 @@ pub struct SegmentName {
     pub last: Cursor,
     /// With this segment, the chain has all writes up to and including this time.
     pub until: Timestamp,
-    /// Random, so that two uploaders never write one object.
+    /// Random, so that two uploaders never write the same object.
     pub suffix: u64,
     pub compressed: bool,
     pub encrypted: bool,
@@ -56,13 +58,15 @@ impl ChainName {
         }
     }
 
-    /// The same for a log that continues the data with this [base](dynomite_protocol::order::OrderPosition::base).
-    /// The suffix has the base, because earlier releases would refuse a further field in the head.
+    /// Like [`after`](Self::after), for a log that continues the data with this
+    /// [base](dynomite_protocol::order::OrderPosition::base). The base is encoded in the suffix,
+    /// because older releases would reject an additional field in the head.
     pub fn on_base(previous: Option<Self>, base: u64, random: u16) -> Self {
         Self::after(previous, Self::base_mark(base) | u64::from(random))
     }
 
-    /// Whether the chain may continue the data with this base. Names of earlier releases fit all data.
+    /// Whether the chain may continue the data with this base. Names from older releases encode no
+    /// base, and fit any data.
     pub fn fits(self, base: u64) -> bool {
         self.suffix >> 44 != BASE_TAG || (self.suffix ^ Self::base_mark(base)) >> 16 == 0
     }
@@ -98,7 +102,7 @@ impl Chain {
         Self::parse(prefix, key.strip_suffix(".json")?).filter(|it| it.head_key() == key)
     }
 
-    /// The same in a store with any prefix.
+    /// Like [`of_head`](Self::of_head), for a store with any prefix.
     pub fn of_any_head(key: &str) -> Option<Self> {
         const PARTS_AFTER_PREFIX: usize = 6;
         let prefix = key
@@ -142,7 +146,8 @@ impl Chain {
         format!("{}{name}", self.segments())
     }
 
-    /// What an object of this chain is bound to: its key without the prefix, so that an archive can be moved.
+    /// The text that ties an object's checksums and encryption to its location. It is the object's
+    /// key without the prefix, so that an archive can be moved.
     pub(super) fn binding(&self, key: &str) -> String {
         key[self.place.prefix().len()..]
             .trim_start_matches('/')
@@ -166,7 +171,7 @@ impl SegmentName {
         (name.to_string() == text).then_some(name)
     }
 
-    /// Whether the segment has the entry after `cursor`, as far as its name can tell.
+    /// Whether the segment has the entry after `cursor`, as far as its name shows.
     pub(super) fn continues(&self, cursor: Cursor) -> bool {
         cursor != self.last && lies_between(self.after, cursor, self.last)
     }

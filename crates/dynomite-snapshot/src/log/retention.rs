@@ -1,4 +1,4 @@
-//! Which backups the retained period needs.
+//! Which base backups are needed to restore any moment of the retention period.
 
 use std::collections::BTreeSet;
 
@@ -8,20 +8,21 @@ use super::survey::Survey;
 use super::{Base, earlier};
 use crate::layout::Directory;
 
-/// Up to so many bases stay within a period, whatever the policy says. The log shrinks only when a base
-/// passes the period's start, which never happens if the policy deletes all bases earlier.
+/// Up to this many base backups are kept within the period, whatever the retention policy says. The
+/// log can be trimmed only when a base becomes older than the period. That would never happen if
+/// the policy deleted all bases sooner.
 const BASES_PER_PERIOD: i32 = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogRetention {
     /// How far back a restore can go.
     pub period: SignedDuration,
-    /// The bases of running replays. They stay, with their log.
+    /// The base backups of running point-in-time restores. They are kept, with their log.
     pub replayed: BTreeSet<Directory>,
 }
 
 impl LogRetention {
-    /// The bases that stay, with the log after them.
+    /// The base backups that are kept, together with the log after them.
     pub(crate) fn needed<'a>(&self, survey: &'a Survey, now: Timestamp) -> Vec<&'a Base> {
         let start = earlier(now, self.period);
         let mut needed: Vec<&Base> = Vec::new();

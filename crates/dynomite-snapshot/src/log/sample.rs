@@ -1,4 +1,4 @@
-//! Made-up chains, for the tests of all crates that read an archive.
+//! Synthetic chains, for the tests of all crates that read an archive.
 
 use dynomite_protocol::archive::ArchivedEntry;
 use dynomite_protocol::cursor::Cursor;
@@ -24,7 +24,7 @@ pub fn position(group: Token, number: u64, time: Timestamp) -> LogPosition {
     }
 }
 
-/// Extends the head by the entries, and gives the key and the bytes of their segment.
+/// Extends the head by the entries, and returns the key and the bytes of their segment.
 pub fn segment(
     chain: &Chain,
     head: &mut Head,

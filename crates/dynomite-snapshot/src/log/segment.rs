@@ -1,4 +1,4 @@
-//! Entries as an object, and back, as a stream.
+//! Encodes log entries as a segment object, and decodes them, as a stream.
 //!
 //! ```text
 //! object:  "DYNLOG" 0 1   length:2  header (JSON)  crc:8   envelope( record*  end )
@@ -43,18 +43,19 @@ const END: u8 = 16;
 pub struct SegmentHeader {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_id: Option<String>,
-    /// The release of the uploader's store. An older store may not know all commands.
+    /// The release of the uploader's store. An older store may not know all commands in the
+    /// segment.
     pub store: String,
 }
 
-/// An entry, or a part of a large entry. Its checksum was right.
+/// An entry, or a part of a large entry. Its checksum has been verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
     pub id: EntryId,
     pub time: Option<Timestamp>,
     /// See [`ArchivedEntry::repairs`].
     pub repairs: Option<u64>,
-    /// With `more`, the effects may end within a command.
+    /// The entry's replicated commands. If `more` is set, they may end in the middle of a command.
     pub effects: Bytes,
     /// Whether the next piece belongs to the same entry.
     pub more: bool,
@@ -94,7 +95,8 @@ pub struct SegmentDecoder {
     binding: String,
     crc: Digest,
     opened: Option<(SegmentHeader, Unpack)>,
-    /// The header while it is incomplete. Afterwards unpacked records, from `taken` on.
+    /// The header, while it is incomplete. After that, the unpacked records, which are unread from
+    /// `taken` on.
     held: Vec<u8>,
     taken: usize,
     term: Term,
@@ -129,7 +131,8 @@ fn strip_checksum<'a>(crc: &mut Digest, bytes: &'a [u8]) -> Result<&'a [u8], Seg
 }
 
 impl SegmentEncoder {
-    /// `key` has the key's id, the key, and a random salt.
+    /// Starts a segment. For an encrypted segment, `key` holds the key's id, the key, and a random
+    /// salt.
     pub fn new(
         chain: &Chain,
         name: &SegmentName,
@@ -168,8 +171,8 @@ impl SegmentEncoder {
         Ok(self.pack.compress_lightly()?)
     }
 
-    /// Takes an entry, and appends the finished part of the object to `out`. With `more`, the next call has
-    /// further effects of the same entry.
+    /// Takes an entry, and appends the finished part of the object to `out`. With `more`, the next
+    /// call continues the commands of the same entry.
     pub fn push(
         &mut self,
         entry: &ArchivedEntry,
@@ -260,12 +263,13 @@ impl SegmentDecoder {
         }
     }
 
-    /// It is known before the first piece.
+    /// The segment's header, which is available before the first piece is returned.
     pub fn header(&self) -> Option<&SegmentHeader> {
         self.opened.as_ref().map(|(header, _)| header)
     }
 
-    /// Consumes `input` up to the next piece. `None` asks for more input. `keys` finds a key by its id.
+    /// Consumes `input` up to the next piece. `None` means that more input is needed. `keys` looks
+    /// up an encryption key by its id.
     pub fn next(
         &mut self,
         input: &mut &[u8],
@@ -286,7 +290,8 @@ impl SegmentDecoder {
         }
     }
 
-    /// After the last byte: gives the remaining pieces. Only its `None` proves that the segment is whole.
+    /// Call this after the last byte, to get the remaining pieces. Only its result `None` proves
+    /// that the segment is complete.
     pub fn finish(&mut self) -> Result<Option<Piece>, SegmentError> {
         let mut is_unpacked = false;
         loop {

@@ -1,11 +1,12 @@
-//! What surveys have listed of each chain, so that the next survey lists only what is new.
+//! A cache of each chain's segment listing, so that the next survey (a scan of the archive) lists
+//! only what is new.
 //!
 //! ```text
 //!  ├─ oldest page ─┼─── known ───┼─ checked again ─┼─── known ───┼─ new ─┤ head
 //! ```
 //!
-//! A segment can vanish after it was listed. So each survey also lists the oldest page, where a bucket's rules
-//! delete first, and a few other pages in turn.
+//! A segment can vanish after it was listed. So each survey also lists the oldest page, where a
+//! bucket's lifecycle rules delete first, and a few other pages in rotation.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,10 +22,11 @@ use crate::manifest::LogPosition;
 
 /// Pages of a chain that each survey lists again.
 const CHECKED_PAGES: usize = 2;
-/// Pages of a chain that a search lists after its newest base. The replay finds any later hole.
+/// The pages of a chain that a search for a restore time lists after the newest base backup. The
+/// replay detects any later hole.
 const SEARCHED_PAGES: usize = 4;
 
-/// The indexes of one bucket. Losing them costs one whole listing. Clones share them.
+/// The cached listings of one bucket. Losing them costs one full listing. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct SegmentIndexes(Arc<Mutex<BTreeMap<Chain, SegmentIndex>>>);
 
@@ -37,7 +39,7 @@ impl SegmentIndexes {
         self.lock().get(chain).cloned().unwrap_or_default()
     }
 
-    /// Forgets the chains of a ring that are gone.
+    /// Forgets those chains of a ring that have no segments left.
     pub(super) fn retain(&self, ring: &Place, has_segments: impl Fn(&Chain) -> bool) {
         self.lock()
             .retain(|chain, _| chain.place != *ring || has_segments(chain));
@@ -46,13 +48,13 @@ impl SegmentIndexes {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct SegmentIndex {
-    /// In the order of their keys.
+    /// The known runs of segments, in the order of their keys.
     runs: Vec<Run>,
     /// The key after which the next check begins.
     checked: Option<String>,
 }
 
-/// Segments without a hole, named as if they were one.
+/// Consecutive segments without a hole, described as if they were one segment.
 #[derive(Clone, Debug)]
 struct Run {
     name: SegmentName,
@@ -62,7 +64,8 @@ struct Run {
 }
 
 impl Run {
-    /// Keeps the part after a cursor, as if all entries had one size.
+    /// Trims the run to the part after `cursor`. Its size is estimated as if all entries were
+    /// equally large.
     fn begin_after(&mut self, cursor: Cursor) {
         let length = |from: Cursor| u128::from(self.name.last.entry.number.0 - from.entry.number.0);
         let bytes = u128::from(self.bytes) * length(cursor) / length(self.name.after).max(1);
@@ -76,7 +79,8 @@ impl Run {
 }
 
 impl SegmentIndex {
-    /// Replaces what is known of the keys in a page. No run may span the key `after`.
+    /// Replaces the cached runs with one listed page, within that page's key range. No run may span
+    /// the key `after`.
     pub(super) fn note_page(
         &mut self,
         chain: &Chain,
@@ -122,7 +126,8 @@ impl SegmentIndex {
         Ok(objects.last().filter(|_| more).map(|it| it.key.clone()))
     }
 
-    /// Lists all that is new after the oldest page, which ends with the key `oldest`.
+    /// Lists all new segments after the oldest page, which ends with the key `oldest`, and checks a
+    /// few known pages again.
     pub(super) async fn renew(
         &mut self,
         bucket: &mut impl TaskBucket,
@@ -150,7 +155,7 @@ impl SegmentIndex {
         let is_whole = end.is_some_and(|it| Some(it.name.last) == head.map(|it| it.sealed));
         let mut after = oldest.and(end.map(|it| &it.key).max(oldest)).cloned();
         loop {
-            // A survey that is cut off goes on from here.
+            // Save the progress, so that an interrupted survey continues from here.
             known.lock().insert(chain.clone(), self.clone());
             if is_whole || after.is_none() {
                 return Ok(());
@@ -166,7 +171,8 @@ impl SegmentIndex {
         hole.map(|(one, _)| one.key.clone())
     }
 
-    /// Trusts the head for all that is unknown, except for the first pages after a base.
+    /// Lists only the first pages after a base backup. For the rest of the chain, it assumes that
+    /// the head is right and no segment is missing.
     pub(super) async fn sample(
         &mut self,
         bucket: &mut impl TaskBucket,
@@ -212,7 +218,7 @@ impl SegmentIndex {
         Ok(())
     }
 
-    /// The runs after a cursor, as a listing would give them if each were one segment.
+    /// The runs after a cursor, as a bucket listing would return them if each run were one segment.
     pub(super) fn listing(&self, chain: &Chain, start: Cursor) -> Vec<ObjectFacts> {
         let later = self
             .runs

@@ -1,4 +1,5 @@
-//! Finds a ring's chains in a bucket, and the backups that they continue. It reads no segment.
+//! A *survey* finds a ring's chains in a bucket, and the backups that they continue. It reads no
+//! segment.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,10 +17,11 @@ use crate::catalog::lacks;
 use crate::layout::{Directory, Place};
 use crate::manifest::{LogPosition, Manifest};
 
-/// The survey ends after so many backups in a row that are older than the log, and are no bases.
+/// The survey stops after this many backups in a row that are older than the log and are not usable
+/// as bases.
 const MISSES_MAX: usize = 50;
 
-/// A backup that the log continues for all tokens.
+/// A base backup: a backup that the archived log continues for all tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Base {
     pub directory: Directory,
@@ -44,7 +46,8 @@ pub(crate) struct Survey {
     pub(super) bases: Vec<Base>,
     /// All manifests that were read.
     pub(crate) manifests: BTreeMap<Directory, Manifest>,
-    /// The newest sound backup that is not derived. It need not be a base.
+    /// The newest intact backup that was taken from the ring, not derived from the log. It need not
+    /// be a base.
     pub(crate) newest: Option<Directory>,
 }
 
@@ -55,16 +58,16 @@ pub(crate) struct ChainFacts {
     /// When the head was written, by the bucket's clock.
     written_at: Timestamp,
     index: SegmentIndex,
-    /// The last key of the oldest page, while the index may lack later segments.
+    /// The last key of the oldest page, as long as later segments may be missing from the index.
     listed_until: Option<String>,
 }
 
 /// How much of each chain is listed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Depth {
-    /// All that is not known yet.
+    /// Everything that is not cached yet.
     Whole,
-    /// A few pages, because a person waits.
+    /// Only a few pages, because a user is waiting for the result.
     Sample,
 }
 
@@ -109,7 +112,8 @@ impl Survey {
                 Ok(Some(manifest)) => manifest,
                 Ok(None) => continue,
                 Err(error) if error.reason == FAILURE_OBJECT_ARCHIVED => continue,
-                // Not every bucket names cold storage as its reason.
+                // This may be a backup in cold storage, which not every bucket reports as such.
+                // Skip it if it is not needed.
                 Err(error) if !error.is_transient() && survey.can_spare(&directory, log_start) => {
                     continue;
                 }
@@ -136,7 +140,8 @@ impl Survey {
         Ok(survey)
     }
 
-    /// Whether a backup is older than all chains, or than a base at the start of the retained log.
+    /// Whether a backup is not needed: it is older than all chains, or a newer base already covers
+    /// the start of the retained log.
     fn can_spare(&self, directory: &Directory, log_start: Timestamp) -> bool {
         let is_later = |head: Head| head.from > directory.id.started();
         self.bases.iter().any(|it| it.from <= log_start)
@@ -166,7 +171,7 @@ impl Survey {
         Ok(())
     }
 
-    /// Lists the oldest page of each chain, also of a chain that has lost its head.
+    /// Lists the oldest page of segments of each chain, including chains whose head is missing.
     async fn find_segments(
         &mut self,
         bucket: &mut impl TaskBucket,
@@ -206,8 +211,9 @@ impl Survey {
         }
     }
 
-    /// The time by which a chain with a successor had ended. A leader whose clock ran ahead has left later
-    /// times in it, and a replay up to those times would lack the successor's writes.
+    /// The latest time at which a chain can have ended, if it has a successor. A leader whose clock
+    /// ran ahead may have left later timestamps in the chain. A replay up to those times would miss
+    /// the successor's writes.
     fn latest_end(&self, group: Token, name: ChainName) -> Option<Timestamp> {
         let mut chains = self
             .chains
@@ -313,8 +319,8 @@ impl ChainFacts {
     }
 }
 
-/// A listing does not show which objects can be read. Rules for cold storage often spare small objects, so the
-/// largest is tried. The node stops the download at once.
+/// Whether a backup is in cold storage, which a listing does not show. Lifecycle rules often exempt
+/// small objects, so this tries to read the largest object. The node aborts the download at once.
 async fn is_cold(
     bucket: &mut impl TaskBucket,
     directory: &Directory,

@@ -17,7 +17,8 @@ use jiff::Timestamp;
 use super::{Chain, Head, Piece, SegmentName, TICK, earlier};
 use crate::manifest::LogPosition;
 
-/// Among so many segments the next segment is chosen. Twice as many are listed, to see where each leads.
+/// The next segment is chosen among this many candidates. Twice as many are listed, to see how far
+/// each candidate leads.
 const CHOICES: usize = 64;
 
 /// What the caller of a [`Walk`] does next.
@@ -62,7 +63,7 @@ pub enum WalkError {
 }
 
 impl WalkError {
-    /// One word, for a status.
+    /// A `CamelCase` reason, for a status.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Missing { .. } | Self::Ends { .. } => FAILURE_NO_SUCH_OBJECT,
@@ -72,18 +73,19 @@ impl WalkError {
     }
 }
 
-/// A walk along one chain. It holds about one page of names.
+/// A walk along one chain, from a snapshot to a target time. It keeps about one page of segment
+/// names in memory.
 pub struct Walk {
     chain: Chain,
     head: Option<Head>,
     from: Timestamp,
     time: Option<Timestamp>,
     cursor: Cursor,
-    /// How many pieces of the entry after `cursor` were admitted.
+    /// How many pieces of the entry after `cursor` were admitted for replay.
     admitted: usize,
     until: Timestamp,
     ahead: VecDeque<Listed>,
-    /// The key after which the listing goes on, unless the listing has ended.
+    /// The key after which the listing continues; `None` once the listing is complete.
     next_page: Option<String>,
     reading: Option<Reading>,
     /// The end of the last rejected segment, and its fault.
@@ -100,9 +102,10 @@ struct Listed {
 
 struct Reading {
     name: SegmentName,
-    /// The term that this segment gives to the cursor's number.
+    /// The term of the cursor's entry, according to this segment.
     term: Term,
-    /// How many pieces of the entry after the cursor an interrupted reading has admitted.
+    /// How many pieces of the entry after the cursor to skip, because an interrupted download has
+    /// already admitted them.
     repeated: usize,
     has_passed_time: bool,
 }
@@ -132,12 +135,13 @@ impl Walk {
         }
     }
 
-    /// The walk has met all writes up to and including this time.
+    /// The walk has covered all writes up to and including this time.
     pub fn until(&self) -> Timestamp {
         self.until
     }
 
-    /// After an interrupted download, it asks for the rest again. No piece is admitted twice.
+    /// What the caller does next. After an interrupted download, this returns the same segment
+    /// again. No piece is admitted twice.
     pub fn step(&mut self) -> Result<Step, WalkError> {
         if self.time.is_some_and(|time| time < self.from) {
             return Err(WalkError::TooEarly(self.from));
@@ -185,7 +189,7 @@ impl Walk {
         Step::Read { name, bytes }
     }
 
-    /// The verdict when no segment continues the cursor.
+    /// The result when no segment continues from the cursor.
     fn end(&self) -> Result<Step, WalkError> {
         let (under, after, until) = (self.chain.segments(), self.cursor, self.until);
         let is_ahead =
@@ -225,7 +229,8 @@ impl Walk {
         }
     }
 
-    /// Whether the piece is replayed. A replay takes all entries before the first entry after its time.
+    /// Whether the piece is replayed. A replay stops at the first entry that is later than its
+    /// target time.
     pub fn admit(&mut self, piece: &Piece) -> Result<bool, WalkError> {
         let is_known = piece.id.number <= self.cursor.entry.number;
         if !is_known {
@@ -250,14 +255,14 @@ impl Walk {
         Ok(true)
     }
 
-    /// The segment was whole.
+    /// Call this when the segment was read completely and was intact.
     pub fn finish_segment(&mut self) -> Result<(), WalkError> {
         self.check_term()?;
         self.skip_segment();
         Ok(())
     }
 
-    /// Goes on after the segment, and trusts its name.
+    /// Continues after the segment without reading it, and trusts the range in its name.
     pub(super) fn skip_segment(&mut self) {
         let Some(reading) = self.reading.take() else {
             return;
@@ -272,13 +277,15 @@ impl Walk {
         }
     }
 
-    /// The segment is damaged or gone. The next step looks for another segment with its entries.
+    /// Call this when the segment is damaged or missing. The next step looks for another segment
+    /// with its entries.
     pub fn reject_segment(&mut self, why: &str) -> Result<(), WalkError> {
         let Some(Reading { name, .. }) = self.reading.take() else {
             return Ok(());
         };
         let fault = self.fault(&name, why);
-        // Replicas shift expiry times, so the halves of two copies of an entry may not fit.
+        // Half of an entry was replayed, and another replica's copy cannot complete it. Replicas
+        // shift expiry times, so two copies of an entry may differ.
         if self.admitted > 0 {
             return Err(fault);
         }

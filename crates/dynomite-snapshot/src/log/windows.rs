@@ -13,8 +13,8 @@ use crate::bucket::{
 use crate::layout::Place;
 use crate::manifest::{Manifest, Snapshot};
 
-/// How far a chain or a backup may be ahead of the newest window in a healthy archive. It is a little more
-/// than the longest pause between two writes of a head.
+/// How far a chain or a backup may be ahead of the newest window in a healthy archive. It is a
+/// little more than the longest interval between two writes of a head.
 const LAG_MAX: SignedDuration = SignedDuration::from_mins(6);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub struct WindowsOrder {
     pub ring: Place,
     /// The directories of backups that are known to be damaged.
     pub damaged: BTreeSet<String>,
-    /// Another value makes the task run again.
+    /// A counter. Changing it makes the task run again.
     pub round: i64,
 }
 
@@ -31,11 +31,12 @@ pub struct WindowsOrder {
 pub struct Window {
     pub from: Timestamp,
     pub until: Timestamp,
-    /// The newest base that reaches its end.
+    /// The newest base backup from which the window's end can be restored.
     pub base: Base,
 }
 
-/// Chooses among rings like [`BackupSearch`](crate::task::BackupSearch), which explains the common fields.
+/// A search for the base backup and the chains of one moment. It chooses among rings like
+/// [`BackupSearch`](crate::task::BackupSearch), which explains the common fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TimeSearch {
     pub prefix: String,
@@ -64,7 +65,7 @@ pub enum TimeRefusal {
          sourceCluster and spec.backup.log, or restore a whole backup"
     )]
     NoWindow,
-    /// The archive may still reach the time.
+    /// The time is after the archive's end, but the archive may still reach it.
     #[error("the archive does not reach that time: the nearest possible time is {until}")]
     Later { until: Timestamp },
     #[error("the archive does not have that time, because it was not archived, or a part of the log is gone: {}", nearest([*before, *after]))]
@@ -131,7 +132,8 @@ impl TimeSearch {
 }
 
 impl Survey {
-    /// The base that was taken last. After a clock was set back, it need not have the highest times.
+    /// The base backup that was taken last. If a clock was set back, it need not have the latest
+    /// log timestamps.
     pub(super) fn newest_base(&self) -> Option<&Base> {
         self.bases.iter().max_by_key(|it| it.directory.id.started())
     }
@@ -168,7 +170,8 @@ impl Survey {
         })
     }
 
-    /// Whether the ring has lived on after the base's window: in a new chain, or without a working archive.
+    /// Whether the ring kept running after the base's window ended, either with a new chain or
+    /// without a working archive.
     fn goes_on_after(&self, base: &Base) -> bool {
         let is_far = |time: Timestamp| time.duration_since(base.until) > LAG_MAX;
         if matches!(&self.newest, Some(it) if is_far(it.id.started())) {

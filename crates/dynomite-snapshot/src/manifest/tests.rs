@@ -252,7 +252,7 @@ fn every_missing_and_every_unknown_field_is_refused() {
         for (name, value) in fields {
             let path = format!("{path}/{name}");
             let optional = ["memoryBytes", "hashTag", "encryption"].contains(&name.as_str());
-            // Maps of counts have no field that must be there.
+            // The maps of key counts have no required fields.
             let counted = path.contains("/keys/");
             let mut without = whole.clone();
             let (parent, _) = path.rsplit_once('/').expect("a parent");

@@ -10,7 +10,7 @@ use crate::layout::{BackupId, BackupObject};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {why}")]
 pub struct Flaw {
-    /// Where, as in `snapshots[0].object`.
+    /// The field's path, such as `snapshots[0].object`.
     pub field: String,
     pub why: String,
 }

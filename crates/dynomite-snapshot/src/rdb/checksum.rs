@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::RdbFault;
 
-/// Begins the checksum at the end of a file (the "Jones" polynomial).
+/// Starts the CRC-64 that ends an RDB file (the "Jones" polynomial).
 pub(crate) fn crc64() -> Digest {
     Digest::new(CrcAlgorithm::Crc64Redis)
 }
@@ -14,9 +14,9 @@ pub(crate) fn crc64() -> Digest {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Checksum {
-    /// It was written and fits.
+    /// The checksum is present and matches.
     Right,
-    /// The store does not write it (`rdbchecksum no`), or the format is older than it.
+    /// The store writes no checksum (`rdbchecksum no`), or the RDB version predates checksums.
     NotWritten,
 }
 

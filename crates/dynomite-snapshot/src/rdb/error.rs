@@ -6,7 +6,7 @@ use dynomite_protocol::rdb::packed::UnknownEncoding;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("RDB is broken at byte {at}: {fault}")]
 pub struct RdbError {
-    /// How many bytes before it were in order.
+    /// The offset of the fault. All bytes before it were valid.
     pub at: u64,
     pub fault: RdbFault,
 }
@@ -15,7 +15,7 @@ pub struct RdbError {
 pub enum RdbFault {
     #[error("it does not begin with REDIS or VALKEY and a version: it is no RDB")]
     Version,
-    /// A store wrote it that is newer than all known releases.
+    /// The file has a newer RDB version than any that this release knows.
     #[error(
         "its format {0} is newer than this release of the operator: upgrade the operator, or use \
          a store that docs/reference/compatibility.md lists"
@@ -29,7 +29,7 @@ pub enum RdbFault {
     Checksum { stored: u64, computed: u64 },
     #[error("{0} is no type or opcode that is known here")]
     Opcode(u8),
-    /// Expiry, idle time or frequency, but no key behind it.
+    /// An expiry time, idle time or access frequency that no key follows.
     #[error("an expiry without a key")]
     NoKey,
     #[error("a length cannot begin with byte {0}")]

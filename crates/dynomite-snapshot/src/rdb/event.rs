@@ -4,7 +4,7 @@ use super::{Checksum, ValueType, Version};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordKind {
-    /// A field about the file.
+    /// An auxiliary field, which holds metadata about the file.
     Aux,
     Function,
     /// A module's data outside of keys.
@@ -27,9 +27,9 @@ pub struct RdbKey {
     pub kind: ValueType,
     /// How the value is written: the type byte.
     pub encoding: u8,
-    /// The name, unpacked.
+    /// The name, decompressed.
     pub name: Vec<u8>,
-    /// Whether `name` is all of it: see [`MAX_KEY`](crate::limits::MAX_KEY).
+    /// Whether `name` is complete, and not truncated at [`MAX_KEY`](crate::limits::MAX_KEY).
     pub whole: bool,
     /// When it expires, in milliseconds since 1970.
     pub expiry: Option<i64>,
@@ -47,21 +47,21 @@ pub enum RdbEvent<'a> {
     Began(RecordKind),
     /// An auxiliary field ended.
     Aux {
-        /// Name, cut at its limit.
+        /// The name, truncated at its size limit.
         name: &'a [u8],
-        /// Value, cut at its limit.
+        /// The value, truncated at its size limit.
         value: &'a [u8],
     },
     /// The keys that follow are in this database.
     Database(u32),
-    /// About as many keys follow.
+    /// A hint of about how many keys follow.
     Resize {
         keys: u64,
         expiring: u64,
     },
-    /// All of a key but its value was read.
+    /// A key was read up to the start of its value.
     Key(&'a RdbKey),
-    /// A value ended, and with it a key.
+    /// A key's value was read, which completes the key.
     KeyEnded(&'a RdbKey),
     Ended(RecordKind),
     /// The RDB ended. No byte may follow.

@@ -13,7 +13,7 @@ pub enum ValueType {
     String,
     List,
     Set,
-    /// A sorted set, geographic ones included.
+    /// A sorted set, including geospatial indexes.
     SortedSet,
     Hash,
     Stream,
@@ -27,25 +27,25 @@ pub enum ValueType {
 pub(super) enum Item {
     /// A string, and what to do with it.
     Text(Use),
-    /// A length or number that is of no interest.
+    /// A length or number that is skipped.
     Length,
     /// A number that the current record needs.
     Number,
     /// Bytes of a fixed length.
     Bytes(usize),
-    /// The time at which the key expires: bytes of milliseconds (8) or seconds (4).
+    /// The time at which the key expires, in 8 bytes (milliseconds) or 4 bytes (seconds).
     Expiry(usize),
     /// A score as text.
     Score,
-    /// A length, and that many times the items.
+    /// A count, followed by that many repetitions of the items.
     Many(&'static [Item]),
-    /// A length, the first items once, and that many times the second items.
+    /// A count, the first items once, and then that many repetitions of the second items.
     ManyAfter(&'static [Item], &'static [Item]),
-    /// A tag, and the items at that index.
+    /// A tag, which is an index into the alternatives, followed by the items of that alternative.
     OneOf(&'static [&'static [Item]]),
     /// A node of a list: one large element, or a listpack.
     Node,
-    /// A number that names a module's type.
+    /// A number that identifies a module's type.
     ModuleId,
     /// Parts of a module's value up to its end mark.
     Module,
@@ -59,7 +59,8 @@ pub(super) enum Use {
     Name,
     /// It is the name or value of an auxiliary field.
     Aux,
-    /// It is part of a module's data outside of keys, and may name the type that an index reads.
+    /// It is part of a module's data outside of keys. In the definition of a search index, it may
+    /// give the type of the indexed values.
     Definition,
     /// It is 16 bytes: the first id of a part of a stream.
     StreamId,
@@ -81,9 +82,9 @@ pub(super) const MODULE_AUX: &[Item] = &[ModuleId, Length, Length, Module];
 pub(super) const SELECT: &[Item] = &[Number];
 pub(super) const RESIZE: &[Item] = &[Number, Number];
 pub(super) const SLOT: &[Item] = &[Length, Length, Length];
-/// The name of a job, and ranges of slots.
+/// Valkey's slot import: the name of the job, and its ranges of slots.
 pub(super) const SLOT_IMPORT: &[Item] = &[SKIP, Many(&[Length, Length])];
-/// Values that modules attach to the next key, each after its class.
+/// Metadata that modules attach to the next key. Each value follows the ID of its class.
 pub(super) const KEY_METADATA: &[Item] = &[Many(&[Bytes(4), Module])];
 pub(super) const EXPIRY_SECONDS: &[Item] = &[Expiry(4)];
 pub(super) const EXPIRY: &[Item] = &[Expiry(8)];
@@ -96,7 +97,7 @@ pub(super) const MODULE_FLOAT: &[Item] = &[Bytes(4)];
 pub(super) const MODULE_DOUBLE: &[Item] = &[Bytes(8)];
 pub(super) const MODULE_STRING: &[Item] = &[SKIP];
 pub(super) const MODULE_AUX_STRING: &[Item] = &[Text(Use::Definition)];
-/// The string with which an index is defined `ON JSON`.
+/// The string that marks a search index as defined `ON JSON`.
 pub(super) const ON_JSON: &[u8] = b"JSON\0";
 
 const fn packed(form: PackedForm, multiple: u64) -> Item {
@@ -111,8 +112,8 @@ const LISTPACK_OF_PAIRS: Item = packed(PackedForm::Listpack, 2);
 const LISTPACK: Item = packed(PackedForm::Listpack, 1);
 const LISTPACK_OF_THREES: Item = packed(PackedForm::Listpack, 3);
 
-/// Of a group or consumer: entries that were delivered and not acknowledged. A consumer's are
-/// references to the group's.
+/// The pending entries of a consumer group: delivered, but not acknowledged. A consumer's own
+/// pending entries are references to those of its group.
 const PENDING: Item = Many(&[Bytes(16), Bytes(8), Length]);
 const OWN_PENDING: Item = Many(&[Bytes(16)]);
 const PARTS: Item = Many(&[Text(Use::StreamId), LISTPACK]);
@@ -126,8 +127,8 @@ const STREAM_1: &[Item] = &[
     Length,
     Many(&[SKIP, Length, Length, PENDING, CONSUMERS]),
 ];
-/// Adds the first id, the greatest deleted one and the count of all that were ever added; to a
-/// group the count of what it has read.
+/// Stream format 2 adds the first ID, the greatest deleted ID, and the count of all entries ever
+/// added. Each group gains the count of entries that it has read.
 const STREAM_2: &[Item] = &[
     PARTS,
     Length,
@@ -140,7 +141,7 @@ const STREAM_2: &[Item] = &[
     Length,
     Many(&[SKIP, Length, Length, Length, PENDING, CONSUMERS]),
 ];
-/// Adds to a consumer when it was last active.
+/// Stream format 3 adds the time at which each consumer was last active.
 const STREAM_3: &[Item] = &[
     PARTS,
     Length,
@@ -154,10 +155,11 @@ const STREAM_3: &[Item] = &[
     Many(&[SKIP, Length, Length, Length, PENDING, ACTIVE_CONSUMERS]),
 ];
 
-/// Idempotent producers, each with its message ids and the entries that they became.
+/// Idempotent producers, each with its message IDs and the stream entries that those messages
+/// created.
 const PRODUCERS: Item = Many(&[SKIP, Many(&[SKIP, Length, Length])]);
 
-/// Adds the producers, with two limits before and two counters after them.
+/// Stream format 4 adds the producers, with two limits before them and two counters after them.
 const fn stream_with_producers(group: &'static [Item]) -> [Item; 15] {
     [
         PARTS,
@@ -180,7 +182,7 @@ const fn stream_with_producers(group: &'static [Item]) -> [Item; 15] {
 
 const STREAM_4: &[Item] =
     &stream_with_producers(&[SKIP, Length, Length, Length, PENDING, ACTIVE_CONSUMERS]);
-/// Adds to a group the entries that `XNACK` has released.
+/// Stream format 5 adds to each group the entries that `XNACK` has released.
 const STREAM_5: &[Item] = &stream_with_producers(&[
     SKIP,
     Length,
@@ -224,8 +226,8 @@ pub(super) fn value(version: Version, code: u8) -> Option<(ValueType, &'static [
         21 => (ValueType::Stream, STREAM_3),
         // Valkey: field, value, and the field's expiry or -1.
         22 if valkey => (ValueType::Hash, &[Many(&[SKIP, SKIP, Bytes(8)])]),
-        // Redis: each field begins with its expiry relative to the least one, which comes first;
-        // release candidates had absolute ones instead.
+        // Redis: each field begins with its expiry time, relative to the smallest expiry time,
+        // which precedes the fields. Release candidates wrote absolute times instead.
         22 => (ValueType::Hash, &[Many(&[Length, SKIP, SKIP])]),
         23 if !valkey => (ValueType::Hash, &[LISTPACK_OF_THREES]),
         24 if !valkey => (ValueType::Hash, &[Bytes(8), Many(&[Length, SKIP, SKIP])]),

@@ -1,11 +1,13 @@
-//! RDB: the file a store saves and the stream it sends to a replica, read in pieces.
+//! A streaming parser for RDB, the format in which a store saves its data and sends it to a
+//! replica.
 //!
 //! ```text
 //! REDIS0010  aux*  function*  ( select resize? ( expiry? idle? freq? meta? type key value )* )*  EOF crc64
 //! ```
 //!
-//! [`Reader`] follows the format and says where each record begins and ends; [`Verifier`] counts
-//! and digests what passes. Neither holds a value, and neither allocates by a declared length.
+//! [`Reader`] parses the format and reports where each record begins and ends. [`Verifier`] counts
+//! the keys and computes a digest. Neither buffers a value, and neither allocates memory based on a
+//! declared length.
 
 mod checksum;
 mod error;

@@ -1,4 +1,5 @@
-//! Values packed into one string (listpack, ziplist, intset, zipmap), checked while they pass.
+//! Validates values that are packed into one string (listpack, ziplist, intset, zipmap) as they
+//! stream.
 //!
 //! A store trusts these values when it loads them, so a broken value may crash the store on the
 //! first command that touches it, long after the restore.
@@ -20,25 +21,25 @@ pub(super) enum PackedForm {
     /// Before Redis 7.
     Ziplist,
     Intset,
-    /// Hashes before Redis 2.6. Only its end mark is looked at.
+    /// Hashes before Redis 2.6. Only the end marker is checked.
     Zipmap,
 }
 
-/// The count in a header when the real count does not fit.
+/// The count that a header holds when the real count is too large for it.
 const UNCOUNTED: u64 = 0xffff;
 
-/// The mark behind the last element.
+/// The end marker after the last element.
 const END: u8 = 0xff;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum PackedState {
     Header,
-    /// Where an element begins, up to its payload.
+    /// The header of an element, up to its payload.
     Head,
     Payload {
         left: u64,
     },
-    /// Behind an element of a listpack: its length.
+    /// The length that follows an element of a listpack.
     Length,
     Ended,
 }
@@ -47,7 +48,7 @@ enum PackedState {
 #[derive(Debug, Clone)]
 pub(super) struct Packed {
     form: PackedForm,
-    /// The elements must be a multiple of this.
+    /// The number of elements must be a multiple of this.
     multiple: u64,
     /// Length of the whole string.
     size: u64,

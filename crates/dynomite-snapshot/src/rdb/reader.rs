@@ -1,4 +1,4 @@
-//! Follows an RDB byte by byte and says where its records begin and end.
+//! Parses an RDB incrementally, and reports where its records begin and end.
 //!
 //! ```text
 //!          header          opcode: aux, select ...      items read
@@ -8,8 +8,8 @@
 //!                     └── EOF ──▶ Checksum ──▶ Ended
 //! ```
 //!
-//! The grammar defines the items of a record. A stack of a few frames remembers the position in it
-//! when the input ends.
+//! The grammar defines the items of a record. A stack of a few frames remembers the position in the
+//! grammar when a chunk of input ends.
 
 use std::collections::BTreeSet;
 
@@ -20,10 +20,10 @@ use super::{Checksum, RdbError, RdbFault, ValueType, Version, crc64};
 use crate::limits::MAX_AUX_FIELDS;
 use dynomite_protocol::store::DataType;
 
-/// Longest primitive: the text of a score.
+/// The size of the scratch buffer. It fits the longest primitive, which is the text of a score.
 const SCRATCH: usize = 256;
 
-/// Follows one RDB. After an error it must not be used any more.
+/// Parses one RDB. After an error it must not be used any more.
 pub struct Reader {
     at: u64,
     version: Option<Version>,
@@ -35,7 +35,7 @@ pub struct Reader {
     text: Option<Text>,
     prelude: Prelude,
     record: RecordKind,
-    /// Expiry, idle time or frequency came, its key not yet.
+    /// Whether an expiry time, idle time or frequency was read, and its key has not been read yet.
     prefixed: bool,
     database: u32,
     key: RdbKey,
@@ -44,7 +44,7 @@ pub struct Reader {
     numbers: [u64; 2],
     module_ids: BTreeSet<u64>,
     has_index_on_json: bool,
-    /// How many of `fields` or `numbers` are there.
+    /// How many of `fields` or `numbers` are filled.
     parts: usize,
 }
 
@@ -63,11 +63,11 @@ enum ReaderState {
 struct Frame {
     items: &'static [Item],
     at: usize,
-    /// How many times the items still come, this time included.
+    /// How many repetitions of the items remain, including the current repetition.
     left: u64,
 }
 
-/// An [`RdbEvent`] before it borrows.
+/// An [`RdbEvent`] without its borrowed data.
 enum Signal {
     Header(Version),
     Began,
@@ -82,7 +82,7 @@ enum Prelude {
     /// Nothing read yet: a length or a special form follows.
     Form,
     Compressed,
-    /// Its compressed length.
+    /// The compressed length was read, and the uncompressed length follows.
     Length(u64),
 }
 
@@ -139,7 +139,7 @@ impl Reader {
         self.version
     }
 
-    /// The names of the modules' types that a store needs for what was read so far.
+    /// The names of the module types that a store needs in order to load what was read so far.
     pub fn module_types(&self) -> BTreeSet<String> {
         let ids = self.module_ids.iter().copied();
         let mut names: BTreeSet<_> = ids.map(DataType::name_in).collect();
@@ -149,8 +149,8 @@ impl Reader {
         names
     }
 
-    /// Reads up to the next event and says how many bytes of `input` that took. Without an event
-    /// all of it was read.
+    /// Reads up to the next event, and returns how many bytes of `input` were consumed. If there is
+    /// no event, all of `input` was consumed.
     pub fn read(&mut self, input: &[u8]) -> Result<(usize, Option<RdbEvent<'_>>), RdbError> {
         let (taken, signal) = self.step(input)?;
         if !self.is_past_end() || matches!(signal, Some(Signal::Began)) {
@@ -190,7 +190,7 @@ impl Reader {
         matches!(self.state, ReaderState::Checksum | ReaderState::Ended)
     }
 
-    /// Reads up to the next event, and digests nothing.
+    /// Reads up to the next event, without updating the checksum.
     fn step(&mut self, input: &[u8]) -> Result<(usize, Option<Signal>), RdbError> {
         let mut rest = input;
         let result = self.advance(&mut rest);
@@ -207,7 +207,7 @@ impl Reader {
         Ok((taken, signal))
     }
 
-    /// After the last byte: an error unless the RDB is whole.
+    /// Call this after the last byte. Fails if the RDB is incomplete.
     pub fn finish(&self) -> Result<(), RdbError> {
         if self.state == ReaderState::Ended {
             return Ok(());
@@ -431,9 +431,9 @@ impl Reader {
         Ok(true)
     }
 
-    /// Goes on after the number with which an item begins.
+    /// Continues an item after the number with which it begins.
     fn counted(&mut self, item: Item, number: u64) -> Result<(), RdbFault> {
-        // The parts of a module's value go on until their end mark.
+        // The parts of a module's value continue until their end marker.
         let goes_on = matches!(item, Item::Module) && number != 0;
         if !goes_on {
             self.done();
@@ -485,7 +485,8 @@ impl Reader {
         Ok(())
     }
 
-    /// A score as text: its length, or one of three values without text.
+    /// Reads a score as text. Its first byte is the text's length, or stands for NaN or an
+    /// infinity.
     fn score(&mut self, input: &mut &[u8]) -> Result<bool, RdbFault> {
         if !self.gather(input, 1) {
             return Ok(false);
@@ -532,8 +533,8 @@ impl Reader {
         Ok(true)
     }
 
-    /// Reads what stands before the bytes of a string. Strings written as numbers are kept as the
-    /// digits that they stand for.
+    /// Reads the length prefix of a string. A string that is encoded as an integer is kept as its
+    /// decimal digits.
     fn begin_text(&mut self, purpose: Use, input: &mut &[u8]) -> Result<Option<Text>, RdbFault> {
         loop {
             match self.prelude {
@@ -597,7 +598,7 @@ impl Reader {
         }
     }
 
-    /// A length where no special form may stand.
+    /// Reads a length at a position where no special string encoding is allowed.
     fn number(&mut self, input: &mut &[u8]) -> Result<Option<u64>, RdbFault> {
         match self.peek_length(input)? {
             None => Ok(None),
@@ -609,7 +610,8 @@ impl Reader {
         }
     }
 
-    /// A length; it stays in the scratch because a special form goes on behind it.
+    /// Reads a length, and leaves it in the scratch buffer, because the bytes of a special encoding
+    /// follow it there.
     fn peek_length(&mut self, input: &mut &[u8]) -> Result<Option<Length>, RdbFault> {
         if !self.gather(input, 1) {
             return Ok(None);
@@ -634,7 +636,7 @@ impl Reader {
         }))
     }
 
-    /// Fills the scratch up to `length` bytes; `false` when the input does not suffice.
+    /// Fills the scratch buffer up to `length` bytes. Returns `false` if the input runs out first.
     fn gather(&mut self, input: &mut &[u8], length: usize) -> bool {
         let missing = length.saturating_sub(self.filled);
         let (piece, rest) = input.split_at(missing.min(input.len()));

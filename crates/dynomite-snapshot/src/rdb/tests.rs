@@ -30,7 +30,7 @@ fn verify(bytes: &[u8]) -> Result<Summary, RdbError> {
     verify_pieces([bytes])
 }
 
-/// Header, the bytes of records, end, checksum.
+/// Builds a file from a header and the bytes of its records, and adds the end and the checksum.
 fn file(header: &str, records: &[u8]) -> Vec<u8> {
     let mut bytes = [header.as_bytes(), records, &[255]].concat();
     let checksum = crc64_of(&bytes);
@@ -145,7 +145,8 @@ fn keys_come_with_name_expiry_and_place() {
 fn every_split_gives_the_same() {
     for bytes in REAL {
         let whole = verify(bytes).expect("a real file");
-        // Pieces of one byte split everywhere at once; the others leave longer stretches between.
+        // Chunks of one byte test every split point at once. Larger chunks also test longer runs
+        // between the splits.
         for piece in 1..40 {
             let found = verify_pieces(bytes.chunks(piece));
             assert_eq!(found.as_ref(), Ok(&whole), "{piece}");
@@ -160,7 +161,7 @@ fn every_split_gives_the_same() {
 #[test]
 fn every_truncation_and_every_changed_byte_is_refused() {
     for bytes in REAL {
-        // One reader sees every truncation on its way.
+        // A single reader, fed byte by byte, passes through every possible truncation.
         let mut reader = Reader::new();
         for at in 0..bytes.len() {
             let fault = reader.finish().expect_err("no end").fault;
@@ -185,7 +186,7 @@ fn missing_checksum_is_said() {
     bytes[end..].fill(0);
     let checksum = verify(&bytes).map(|summary| summary.checksum);
     assert_eq!(checksum, Ok(Checksum::NotWritten));
-    // Formats before the fifth have none at all.
+    // RDB versions before 5 have no checksum at all.
     let old = b"REDIS0004\xfe\x00\x00\x01a\x01b\xff";
     let summary = verify(old).expect("in order");
     assert_eq!(summary.checksum, Checksum::NotWritten);
@@ -243,7 +244,7 @@ fn expiry_belongs_to_a_key() {
     assert_eq!((keys[0].0.begin, keys[0].1), (9, 9 + entry.len() as u64));
 }
 
-/// Values that the fixtures do not have, by type byte, key `k`.
+/// Values that the fixtures do not have. Each record is a type byte, the key `k`, and the value.
 #[test]
 fn old_and_rare_encodings_are_read() {
     for (records, kind) in [
@@ -264,15 +265,15 @@ fn old_and_rare_encodings_are_read() {
 #[test]
 fn structure_is_checked_where_no_checksum_is() {
     for (records, fault) in [
-        // A score that is no number.
+        // A score that is not a number.
         (b"\x03\x01k\x01\x01a\x03abc".as_slice(), RdbFault::Score),
-        // A list node that is neither.
+        // A list node that is neither plain nor packed.
         (b"\x12\x01k\x01\x03\x01a", RdbFault::Node(3)),
         (b"\x00\x01k\xc4", RdbFault::Encoding(4)),
         (b"\x00\x82", RdbFault::Length(0x82)),
-        // A packed value of a few bytes.
+        // A packed value that is too short.
         (b"\x10\x01k\x03abc", RdbFault::Packed("no end")),
-        // An id of a stream that is no id.
+        // A stream ID of the wrong length.
         (b"\x15\x01k\x01\x01a", RdbFault::Number(1)),
         (b"\x07\x01k\x01\x09", RdbFault::Module(9)),
     ] {
@@ -283,8 +284,8 @@ fn structure_is_checked_where_no_checksum_is() {
 
 #[test]
 fn declared_lengths_take_no_memory() {
-    // A string, a list and a key of length 2^60: the bytes present pass, then the file is
-    // truncated.
+    // A string, a list and a key that declare a length of 2^60. The bytes that are present are
+    // consumed, and then the file counts as truncated.
     for records in [
         b"\x00\x01k\x81\x10\x00\x00\x00\x00\x00\x00\x00abc".as_slice(),
         b"\x01\x01k\x81\x10\x00\x00\x00\x00\x00\x00\x00\x01a",
@@ -334,7 +335,8 @@ proptest! {
             let at = at.index(end);
             bytes[at] = value;
         }
-        // Of two faults close together, the pieces decide which is found first.
+        // If two faults are close together, the chunk size decides which is found first. So the
+        // errors are not compared.
         let whole = verify(&bytes).map_err(|_| ());
         let pieces = verify_pieces(bytes.chunks(piece)).map_err(|_| ());
         prop_assert_eq!(whole, pieces);

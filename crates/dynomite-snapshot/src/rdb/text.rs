@@ -1,4 +1,4 @@
-//! One string while it passes: plain, compressed or written as a number.
+//! Reads one string as it streams: plain, compressed or encoded as an integer.
 
 use dynomite_protocol::rdb::lzf::{Lzf, PIECE};
 
@@ -19,7 +19,7 @@ enum Sink {
     Packed(Packed),
 }
 
-/// How the bytes of a string come.
+/// How a string is encoded in the input.
 #[derive(Debug)]
 enum TextSource {
     Plain { left: u64 },
@@ -33,7 +33,7 @@ pub(super) struct Text {
 }
 
 impl Text {
-    /// A string that stands there as it is.
+    /// An uncompressed string.
     pub(super) fn plain(length: u64, purpose: Use) -> Result<Self, RdbFault> {
         Ok(Self {
             source: TextSource::Plain { left: length },
@@ -113,7 +113,7 @@ impl Sink {
     }
 }
 
-/// Takes up to `left` bytes off `input` and counts them.
+/// Takes up to `left` bytes off `input`, and subtracts them from `left`.
 fn split<'a>(input: &mut &'a [u8], left: &mut u64) -> &'a [u8] {
     let length = usize::try_from(*left).map_or(input.len(), |left| left.min(input.len()));
     let (piece, rest) = input.split_at(length);

@@ -1,4 +1,4 @@
-//! Counts and digests an RDB while it passes.
+//! Counts the keys of an RDB and computes its digest, as it streams.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,15 +19,16 @@ pub struct Summary {
     pub checksum: Checksum,
     /// Auxiliary fields, such as `redis-ver`; only the first [`MAX_AUX_FIELDS`].
     pub aux: BTreeMap<String, String>,
-    /// Libraries of functions.
+    /// The number of function libraries.
     pub functions: u64,
-    /// The types that only a store with their module can load; at most [`MAX_AUX_FIELDS`].
+    /// The module types in the file, which a store can load only with their modules; at most
+    /// [`MAX_AUX_FIELDS`].
     pub module_types: BTreeSet<String>,
     /// Keys by database.
     pub databases: BTreeMap<u32, Counts>,
 }
 
-/// Keys of one database, or of several.
+/// The key counts of one database, or of several.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Counts {
@@ -40,7 +41,7 @@ pub struct Counts {
 
 impl Counts {
     pub fn total(&self) -> u64 {
-        // Counts also come from manifests, which may say anything.
+        // Counts also come from manifests, which are untrusted input, so the sum saturates.
         let keys = self.keys.values();
         keys.fold(0, |sum, count| sum.saturating_add(*count))
     }
@@ -81,7 +82,7 @@ impl Summary {
         Counts::sum(self.databases.values())
     }
 
-    /// The version of the store that wrote it, as it says.
+    /// The version of the store that wrote the file, according to its auxiliary fields.
     pub fn store_version(&self) -> Option<&str> {
         let names = ["valkey-ver", "redis-ver"];
         let found = names.iter().find_map(|name| self.aux.get(*name));
@@ -89,7 +90,7 @@ impl Summary {
     }
 }
 
-/// Checks an RDB while it passes, in whatever pieces it comes.
+/// Checks an RDB as it streams, in chunks of any size.
 pub struct Verifier {
     reader: Reader,
     sha256: Sha256,
@@ -132,7 +133,7 @@ impl Tally {
 }
 
 impl Verifier {
-    /// Begins; keys that expire up to `now` are counted as expired.
+    /// Starts a verification. Keys that expire by `now` are counted as expired.
     pub fn new(now: Timestamp) -> Self {
         Self {
             reader: Reader::new(),
@@ -147,12 +148,12 @@ impl Verifier {
         }
     }
 
-    /// How many bytes were taken.
+    /// How many bytes were consumed.
     pub fn bytes(&self) -> u64 {
         self.reader.offset()
     }
 
-    /// Takes the next bytes. After an error it must not be used any more.
+    /// Consumes the next bytes. After an error the verifier must not be used any more.
     pub fn update(&mut self, bytes: &[u8]) -> Result<(), RdbError> {
         self.sha256.update(bytes);
         let found = &mut self.found;
@@ -161,7 +162,8 @@ impl Verifier {
 
     /// After the last byte: the summary, if the RDB was complete.
     pub fn finish(mut self) -> Result<Summary, RdbError> {
-        // Formats without checksum end with a record that needs no further byte.
+        // In formats without a checksum, the end is reported only by one more call, which needs no
+        // input.
         self.update(&[])?;
         self.reader.finish()?;
         let (Some(version), Some(checksum)) = (self.reader.version(), self.found.checksum) else {

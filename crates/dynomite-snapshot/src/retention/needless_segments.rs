@@ -1,4 +1,4 @@
-//! The deletion of the log before the backups that the retained period needs.
+//! Deletes the log segments that precede all base backups which the retention period needs.
 
 use dynomite_protocol::order::LogIndex;
 use jiff::{SignedDuration, Timestamp};
@@ -8,7 +8,7 @@ use crate::bucket::{TaskBucket, TaskError, page};
 use crate::log::survey::Survey;
 use crate::log::{Base, Chain, LogRetention, SegmentName, earlier};
 
-/// How far a snapshot's position may lie before the start of its backup.
+/// How much older than the start of its backup a snapshot's log position may be.
 const POSITION_LAG: SignedDuration = SignedDuration::from_mins(15);
 
 impl LogRetention {
@@ -21,7 +21,8 @@ impl LogRetention {
         report: &mut RetentionReport,
     ) -> Result<(), TaskError> {
         let needed = self.needed(survey, order.now);
-        // The positions of these backups are unknown, or the chains have not reached them yet.
+        // Keep the log since the start of these backups. Their log positions are unknown, or the
+        // chains have not reached them yet.
         let unplaced = order.running.union(&self.replayed).chain(&survey.newest);
         let limit = unplaced
             .filter(|directory| needed.iter().all(|it| it.directory != **directory))
@@ -40,7 +41,8 @@ impl LogRetention {
                 }
                 None => true,
             };
-            // The newest head stays, because uploaders continue it, or name the next chain after it.
+            // The newest head is kept, because uploaders continue its chain, or derive the next
+            // chain's name from it.
             let has_successor = chains.peek().is_some_and(|(it, _)| it.group == chain.group);
             if is_empty
                 && has_successor
@@ -65,7 +67,7 @@ fn first_position(survey: &Survey, bases: &[&Base], chain: &Chain) -> Option<Log
         .min()
 }
 
-/// Deletes a chain's oldest segments, and says whether no segment is left.
+/// Deletes a chain's oldest segments, and returns whether no segment is left.
 async fn delete_while(
     bucket: &mut impl TaskBucket,
     chain: &Chain,

@@ -1,7 +1,8 @@
-//! Which leftovers of failed uploads are deleted, and how far back they are looked for.
+//! Which leftovers of failed uploads are deleted, and how far back the search for them goes.
 //!
-//! Manifests decide, never the order or completeness of a listing: an object is orphaned only after
-//! its manifest was requested by key, and is missing or does not name it.
+//! The decision rests on manifests, never on the order or completeness of a listing. An object is
+//! orphaned only after its manifest was requested by key, and is missing or does not list the
+//! object.
 
 use std::collections::BTreeSet;
 
@@ -12,13 +13,15 @@ use crate::catalog::{BackupState, Catalog, CatalogEntry};
 use crate::layout::{BackupId, BackupObject, Directory};
 use crate::manifest::Manifest;
 
-/// The least age of an orphaned object: an unknown upload may still go on.
+/// The minimum age of an orphaned object. A younger object may belong to a running upload that we
+/// do not know about.
 pub(super) const ORPHAN_GRACE: SignedDuration = SignedDuration::from_hours(24);
 
-/// How far back orphans are looked for without a policy. The full listing would grow for ever.
+/// How far back the search for orphans goes without a retention policy. Backups then accumulate, so
+/// a full listing would grow for ever.
 const ORPHAN_WINDOW: SignedDuration = SignedDuration::from_hours(30 * 24);
 
-/// A key before all backups that began within [`ORPHAN_WINDOW`].
+/// A key that sorts before all backups that began within [`ORPHAN_WINDOW`].
 pub(super) fn window_start(order: &RetentionOrder) -> Option<String> {
     let began = order.now.checked_sub(ORPHAN_WINDOW).ok()?;
     let directory = Directory {

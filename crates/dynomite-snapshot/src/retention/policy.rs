@@ -28,8 +28,9 @@ pub enum RetentionDecision {
 
 impl Catalog {
     /// Decides which backups of a ring may be deleted. Whatever the rules say, it keeps the newest
-    /// good backup, the newest backup with keys, and backups in use. Backups that are not good stay
-    /// for a person to examine. Derived backups, and those taken only for the log, do not use up the count.
+    /// good backup, the newest backup with keys, and backups in use. Backups that are not good are
+    /// kept for an administrator to examine. Backups that were derived from the archived log, or
+    /// taken only as bases for it, do not count towards `policy.count`.
     pub fn retention(
         &self,
         uid: &str,
@@ -37,7 +38,8 @@ impl Catalog {
         log: Option<&LogRetention>,
         now: Timestamp,
     ) -> RetentionDecision {
-        // Backups that are dated in the future would use up the count, and push every new backup out.
+        // Ignore backups that are dated in the future. They would always count as the newest, and
+        // cause every new backup to be deleted.
         let dated = || {
             self.of(uid)
                 .filter(|entry| !is_ahead(entry.directory.id.started(), now))
@@ -55,7 +57,8 @@ impl Catalog {
                 why,
             };
         }
-        // A ring that has lost its data takes good but empty backups.
+        // Keep the newest backup with keys, because a ring that has lost its data takes good but
+        // empty backups.
         let full = dated().find(|entry| entry.has_keys() && !entry.is_derived);
         let (mut newer, mut has_newer, mut expired) = (0, false, Vec::new());
         for entry in dated() {
@@ -72,7 +75,8 @@ impl Catalog {
                 expired.push(entry.directory.clone());
             }
             // With many backups, only the newest and oldest manifests are read. The unread backups
-            // must count too, or a count above the number read would keep everything.
+            // must count too. Otherwise a `count` above the number of manifests read would keep
+            // everything.
             let counts = (good || entry.state == BackupState::Unread) && !entry.is_derived;
             has_newer |= counts;
             newer += usize::from(counts && !is_automatic);
@@ -92,14 +96,14 @@ fn trouble(entry: &CatalogEntry) -> Option<String> {
 }
 
 impl CatalogEntry {
-    /// Whether it brings back any data.
+    /// Whether the backup is good and contains any keys.
     fn has_keys(&self) -> bool {
         self.manifest().is_some_and(Manifest::has_keys)
     }
 }
 
 impl Policy {
-    /// Whether no rule wants to keep a backup that has `newer` good ones before it.
+    /// Whether no rule keeps a backup, given that `newer` good backups are newer than it.
     fn expires(self, newer: usize, entry: &CatalogEntry, now: Timestamp) -> bool {
         let counted = self.count.map(|count| newer < count as usize);
         let young = self.age.map(|age| {

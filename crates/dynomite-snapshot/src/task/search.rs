@@ -1,4 +1,4 @@
-//! Which backup a restore takes when it names an id, a time, or the latest backup.
+//! Which backup a restore uses when it asks for an id, a time, or the latest backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,29 +12,31 @@ use crate::catalog::lacks;
 use crate::layout::{BackupId, Directory};
 use crate::manifest::Manifest;
 
-/// How many backups are tried. A restore of an older backup has to name it.
+/// How many of the newest matching backups are tried. To restore an older backup, you must give its
+/// id.
 const CANDIDATES: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupSearch {
     pub prefix: String,
-    /// The part of the store's `prefix` that is listed.
+    /// The path within the store's `prefix` that is listed.
     pub under: String,
-    /// The UID of the ring that is restored. Its own backups come first.
+    /// The UID of the ring that is restored. Its own backups are preferred.
     pub own_uid: String,
     pub selector: BackupChoice,
     /// The directories of backups that are known to be damaged.
     pub damaged: BTreeSet<String>,
 }
 
-/// How a restore names its backup.
+/// How a restore selects its backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BackupChoice {
     /// By id or by name. This backup is tried even if it is damaged or incomplete.
     Id(String),
-    /// The newest backup that had ended at this time.
+    /// The newest backup that had finished by this time.
     AsOf(Timestamp),
-    /// The newest backup with keys: a ring that has lost its data goes on taking empty backups.
+    /// The newest backup with keys, because a ring that has lost its data keeps taking empty
+    /// backups.
     Latest,
 }
 

@@ -73,7 +73,7 @@ impl MemoryBucket {
                 text.map_or(BucketAnswer::Missing, |text| BucketAnswer::Text { text })
             }
             BucketAction::Delete { keys } => {
-                // One key after the other, as a bucket may do it.
+                // Delete the keys one by one, as a bucket may do.
                 for key in keys {
                     self.objects.remove(&key);
                     let manifest = key.replace(DATA, "manifest.json");
@@ -88,7 +88,8 @@ impl MemoryBucket {
         }
     }
 
-    /// A bucket with one backup for each number of keys, oldest first.
+    /// A bucket with one backup for each entry of `keys`, which is that backup's number of keys.
+    /// The oldest comes first.
     fn with_backups(keys: impl IntoIterator<Item = u64>) -> Self {
         let mut bucket = Self::default();
         for (number, keys) in (0..).zip(keys) {

@@ -107,7 +107,7 @@ fn a_changed_cut_or_moved_segment_fails_and_gives_no_wrong_piece() {
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 0x81;
-            // Some changes of a zstd frame leave its content as it is.
+            // Some changed bytes in a zstd frame do not change its content.
             assert!(
                 fails(&chain(), &name, &changed) || (compressed && key_id.is_none()),
                 "{at}"

@@ -1,4 +1,5 @@
-//! Windows, searches and retention, for a ring with two groups, whose times are hours with a segment each.
+//! Windows, searches and retention, for a ring with two groups. Time is counted in hours, with one
+//! segment per hour.
 
 use std::collections::BTreeSet;
 
@@ -47,7 +48,7 @@ impl Ring {
         ring
     }
 
-    /// New chains begin an hour later.
+    /// Ends the current chains. New chains begin an hour later.
     fn break_chains(&mut self) {
         self.now += 1;
         let name = ChainName::after(self.heads.first().map(|(it, _)| it.name), 0);
@@ -83,7 +84,7 @@ impl Ring {
         }
     }
 
-    /// Goes on to this hour, and stores a backup. The name `derived` gives a derived backup.
+    /// Advances to this hour, and stores a backup. The name `derived` creates a derived backup.
     fn backup(&mut self, hour: u64, name: &str) -> Directory {
         self.write_until(hour);
         let (place, id) = (
@@ -143,7 +144,7 @@ impl Ring {
             .collect()
     }
 
-    /// The base's directory and the time.
+    /// Searches for a restore time. Returns the base backup's directory and the time found.
     fn search(
         &mut self,
         hour: Option<u64>,
@@ -162,7 +163,7 @@ impl Ring {
         }
     }
 
-    /// Retention with a period of 16 hours. A period of 0 stands for a ring without a log.
+    /// Runs retention with a period of 16 hours. A period of 0 stands for a ring without a log.
     fn retain(
         &mut self,
         count: Option<u32>,
@@ -228,7 +229,8 @@ fn windows_end_at_holes_and_a_search_names_the_nearest_times() {
 
 #[test]
 fn listings_grow_with_the_new_segments_and_not_with_the_week() {
-    // A tenth of the segments in pages of a tenth gives the listings of a segment every ten seconds.
+    // The short run has a tenth of the segments, in pages of a tenth of the size. So it needs as
+    // many listings as a segment every ten seconds would.
     let (hourly, page) = if test_tier::is_long() {
         (360, 999)
     } else {
@@ -431,7 +433,8 @@ fn without_a_policy_only_the_log_and_its_own_backups_go() {
     });
     assert_eq!(gone, [derived, automatic[1].clone()].into());
     assert_eq!((ring.hours(), ring.count("/heads/")), (vec![[5, 30]], 2));
-    // A kept backup keeps no log, and the newest window stays at any age.
+    // A backup that is marked to be kept does not keep its log. The newest window is kept at any
+    // age.
     ring.retain(None, |order, _| {
         (order.now, order.in_use) = (at(999), [automatic[0].clone()].into());
     });

@@ -18,7 +18,8 @@ impl Segments {
         key
     }
 
-    /// The replayed effects. The first download of each segment is interrupted after one piece.
+    /// Returns the replayed commands. The first download of each segment is interrupted after one
+    /// piece.
     fn replay(
         &self,
         head: Option<Head>,
@@ -154,7 +155,8 @@ fn a_large_entry_is_resumed_only_from_the_same_segment() {
 proptest! {
     #[test]
     fn a_replay_gives_exactly_the_writes_up_to_its_time_or_fails(
-        // For each entry: the pause before it, whether it writes, a new term, and two uploaders' rounds.
+        // For each entry: the time since the previous entry, whether it writes, whether it starts a
+        // new term, and whether each of two uploaders runs.
         plan in prop::collection::vec((0..3_u64, any::<bool>(), 0..8_u8, [0..3_u8, 0..5_u8]), 2..40),
         (base, time) in any::<(prop::sample::Index, prop::sample::Index)>(),
         faults in prop::collection::vec(any::<(prop::sample::Index, bool)>(), 0..3),
