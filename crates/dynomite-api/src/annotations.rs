@@ -1,4 +1,4 @@
-//! Labels, annotations and fixed names that operator, tools and people share.
+//! Labels, annotations and fixed names that the operator, the tools and administrators share.
 
 /// The field manager of everything the operator applies.
 pub const FIELD_MANAGER: &str = "dynomite-operator";
@@ -18,8 +18,9 @@ pub const LABEL_DATACENTER: &str = "dynomite.io/datacenter";
 
 /// The value of [`LABEL_NAME`].
 pub const APP_NAME: &str = "dynomite";
-/// The value of [`LABEL_NAME`] on pods with a scratch store. Such a pod is no node, and Services
-/// and budgets select by [`APP_NAME`].
+/// The value of [`LABEL_NAME`] on pods with a scratch store, which verify backups and replay logs.
+/// Such a pod is not a node, so it must not match the Services and disruption budgets, which select
+/// by [`APP_NAME`].
 pub const APP_SCRATCH: &str = "dynomite-scratch";
 /// The value of [`LABEL_COMPONENT`] on pods.
 pub const COMPONENT_NODE: &str = "node";
@@ -30,55 +31,61 @@ pub const ANNOTATION_APPLIED_HASH: &str = "dynomite.io/applied-hash";
 pub const ANNOTATION_SETTINGS_HASH: &str = "dynomite.io/settings-hash";
 /// Annotation on a `PersistentVolumeClaim`: the token its data belongs to.
 pub const ANNOTATION_TOKEN: &str = "dynomite.io/token";
-/// Annotation on the claims and `StatefulSet`s of a rescaled ring: the ids of its groups, as JSON.
+/// Annotation on the claims and `StatefulSet`s of a rescaled ring: the ids of its replica groups,
+/// as JSON.
 pub const ANNOTATION_GROUPS: &str = "dynomite.io/groups";
 /// Annotation on a `PersistentVolumeClaim`: the hash tag that its keys were placed with.
 pub const ANNOTATION_HASH_TAG: &str = "dynomite.io/hash-tag";
-/// Annotation on claims, pods and the token record: the ring's kind of store, unless it is `redis`.
+/// Annotation on claims, pods and the token record (the `ConfigMap` with the ring's tokens): the
+/// ring's kind of store, unless it is `redis`.
 pub const ANNOTATION_STORE_KIND: &str = "dynomite.io/store-kind";
 /// Annotation on the token record: when the ring first served, RFC 3339.
 pub const ANNOTATION_SERVED_SINCE: &str = "dynomite.io/served-since";
-/// Annotation on the token record: the id of the group that holds databases 1 to 15.
+/// Annotation on the token record: the id of the replica group that holds databases 1 to 15.
 pub const ANNOTATION_FIRST_GROUP: &str = "dynomite.io/first-group";
-/// Annotation on a pod, set by a person: serve this node's data as it is. The value is the pod's
-/// UID. It is for a token that has no proven node left.
+/// Annotation on a pod, set by an administrator: serve this node's data as it is, although it may
+/// miss writes. The value is the pod's UID. Use it when no replica of a token has data that is
+/// proven complete.
 ///
-/// On a `DynomiteCluster` with `spec.home`, the status gives the value. It lets the home's data
-/// replace the ring's own data, lets a new home begin empty, or gives up the data that the status names.
+/// On a `DynomiteCluster` with `spec.home`, the status tells you which value to set. Depending on
+/// that value, the home datacenter's data replaces the ring's own data, a new home starts without
+/// data, or the data that the status describes is discarded.
 pub const ANNOTATION_ACCEPT_LOSS: &str = "dynomite.io/accept-loss";
-/// Annotation on a `DynomiteCluster`, set by a person: so many of the writes in `status.missedWrites` need
-/// no more attention.
+/// Annotation on a `DynomiteCluster`, set by an administrator: acknowledges this number of the
+/// writes that `status.missedWrites` counts.
 pub const ANNOTATION_ACCEPT_MISSED_WRITES: &str = "dynomite.io/accept-missed-writes";
-/// Annotation on a `DynomiteCluster`, set by a person: with `true`, nothing warns that a failover can lose writes at
-/// `DC_ONE`.
+/// Annotation on a `DynomiteCluster`, set by an administrator: `true` turns off the warning that a
+/// failover can lose writes at `DC_ONE`.
 pub const ANNOTATION_ACCEPT_DC_ONE: &str = "dynomite.io/accept-dc-one";
-/// Annotation on a pod, set by a person: give this node a fresh volume and a new pod. The value is
-/// the pod's UID. With `<uid>,force` it applies even if no other node is known to hold the data.
+/// Annotation on a pod, set by an administrator: give this node a fresh volume and a new pod. The
+/// value is the pod's UID. With `<uid>,force` it applies even if no other node is known to hold the
+/// data.
 pub const ANNOTATION_REPLACE: &str = "dynomite.io/replace";
-/// Annotation on a `DynomiteCluster`, set by a person: take a backup of this name. The operator
-/// removes the annotation once the `DynomiteBackup` exists.
+/// Annotation on a `DynomiteCluster`, set by an administrator: take a backup with this name. The
+/// operator removes the annotation once the `DynomiteBackup` exists.
 pub const ANNOTATION_BACKUP: &str = "dynomite.io/backup";
-/// Annotation on a `DynomiteCluster`, set by a person: start a restore. The value is a
-/// `DynomiteBackup`, the directory of a backup, `latest`, or a time for the newest backup as of
-/// then. The operator removes the annotation once the `DynomiteRestore` exists.
+/// Annotation on a `DynomiteCluster`, set by an administrator: start a restore. The value is the
+/// name of a `DynomiteBackup`, the directory of a backup, `latest`, or a time, which selects the
+/// newest backup as of that time. The operator removes the annotation once the `DynomiteRestore`
+/// exists.
 pub const ANNOTATION_RESTORE: &str = "dynomite.io/restore";
-/// Annotation on a `DynomiteRestore`, set by a person: load the backup again on a token that served
-/// and then lost the restored data. The restore's message gives the value. It names token and
-/// attempt, so it works only once.
+/// Annotation on a `DynomiteRestore`, set by an administrator: load the backup again on a token
+/// that served and then lost the restored data. The restore's message tells you which value to set.
+/// The value contains the token and the attempt, so it works only once.
 pub const ANNOTATION_LOAD_AGAIN: &str = "dynomite.io/load-again";
 /// Annotation on a `DynomiteRestore`, set by the operator: the UID of the object that runs the
-/// restore, and later the outcome too, as in `UID,Completed`. It distinguishes a copy without
-/// status from a new request.
+/// restore, and later the outcome too, as in `UID,Completed`. If a tool recreates the object
+/// without its status, the annotation shows that the copy is not a new request.
 pub const ANNOTATION_BEGUN: &str = "dynomite.io/begun";
-/// Annotation on a `DynomiteCluster`, set by a person: create a `DynomiteBackup` for each stored
-/// backup that has none. The value `rebuild` means the backups of this ring's namespace and name;
-/// `NAMESPACE/CLUSTER` means those of another ring. The operator removes the annotation once the
-/// objects exist.
+/// Annotation on a `DynomiteCluster`, set by an administrator: create a `DynomiteBackup` for each
+/// stored backup that has no such object. The value `rebuild` selects the backups that were taken
+/// under this ring's namespace and name; `NAMESPACE/CLUSTER` selects the backups of another ring.
+/// The operator removes the annotation once the objects exist.
 pub const ANNOTATION_CATALOG: &str = "dynomite.io/catalog";
 /// Label on a `DynomiteBackup` that was created for a backup found in a store: `true`.
 pub const LABEL_FOUND: &str = "dynomite.io/found";
-/// Annotation on a `DynomiteBackup` or `DynomiteRestore` that a person asked for
-/// by one of the old REST calls: the id of the call.
+/// Annotation on a `DynomiteBackup` or `DynomiteRestore` that was requested through
+/// Dynomite-manager's REST API: the id of the call.
 pub const ANNOTATION_CALL: &str = "dynomite.io/call";
 /// Annotation on a scheduled `DynomiteBackup` or `DynomiteRestore`: its scheduled time, RFC 3339.
 pub const ANNOTATION_SCHEDULED_FOR: &str = "dynomite.io/scheduled-for";
@@ -88,63 +95,69 @@ pub const LABEL_SCHEDULE: &str = "dynomite.io/schedule";
 /// Annotation on a `DynomiteBackup` that has ended: its phase. Tools that back up a namespace drop
 /// the status, and this annotation identifies a restored object as ended.
 pub const ANNOTATION_ENDED: &str = "dynomite.io/ended";
-/// Annotation beside [`ANNOTATION_ENDED`]: the key prefix of the backup that the object took.
+/// Annotation that is set together with [`ANNOTATION_ENDED`]: the key prefix under which the
+/// object's backup is stored.
 pub const ANNOTATION_DIRECTORY: &str = "dynomite.io/directory";
 /// Annotation on a `DynomiteCluster` or a pod template: the time of a requested restart.
 pub const ANNOTATION_RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 
-/// Annotation on the pod template: the store's persistence mode. Another mode uses other files, so
-/// the store of a single rack would not read its data.
+/// Annotation on the pod template: the store's persistence mode. Each mode uses different files, so
+/// after a change of mode a store would not load its old data, and a ring with one rack has no
+/// replica to copy it from.
 pub const ANNOTATION_PERSISTENCE: &str = "dynomite.io/persistence";
 /// Annotation on the pod template: a digest of the template without its resources, which can change
 /// in a running pod.
 pub const ANNOTATION_SHAPE: &str = "dynomite.io/shape";
-/// Annotation on a volume claim that the operator has grown: the size it requested. A size that a
-/// person has requested is never reduced.
+/// Annotation on a volume claim that the operator has expanded: the size that the operator
+/// requested. The operator never reduces a size that an administrator has requested.
 pub const ANNOTATION_SIZE: &str = "dynomite.io/size";
 /// Annotation on a pod that was resized in place: a digest of its template's resources at that
-/// time. Any further difference comes from other tools.
+/// time. While the digest matches, any difference between the pod's and the template's resources
+/// comes from other tools.
 pub const ANNOTATION_RESOURCES: &str = "dynomite.io/resources";
 /// Annotation on a pod: when its certificate was last replaced. Any change of a pod makes kubelet
 /// renew its mounted Secrets at once.
 pub const ANNOTATION_CERTIFICATE_ISSUED: &str = "dynomite.io/certificate-issued";
 /// Annotation on a `StatefulSet`: digests of its template's inputs and of the template, as JSON.
 /// They distinguish a change of the spec from an upgrade of the operator. An upgrade restarts no
-/// pod until a person approves.
+/// pod until an administrator approves it.
 pub const ANNOTATION_TEMPLATE: &str = "dynomite.io/template";
 /// Annotation on a `StatefulSet` that the operator has scaled to zero for `spec.hibernated`.
 pub const ANNOTATION_STOPPED: &str = "dynomite.io/stopped";
-/// Annotation on a `DynomiteCluster`, set by a person: until this time, RFC 3339, pods may roll
-/// outside the maintenance windows.
+/// Annotation on a `DynomiteCluster`, set by an administrator: until this time, RFC 3339, pods may
+/// roll outside the maintenance windows.
 pub const ANNOTATION_MAINTENANCE_UNTIL: &str = "dynomite.io/maintenance-until";
-/// Annotation on a `StatefulSet` that lacks pods: the time of the last nudge. A change makes its
-/// controller retry before its backoff ends.
+/// Annotation on a `StatefulSet` with missing pods: a timestamp that the operator updates. Any
+/// change of the object makes the `StatefulSet` controller retry without waiting for its backoff.
 pub const ANNOTATION_TRY_AGAIN: &str = "dynomite.io/try-again";
 
-/// Annotation on a `StatefulSet`: the images its pods got by default when it
-/// was made, as JSON. They stay when the operator is upgraded.
+/// Annotation on a `StatefulSet`: the default images at the time of its creation, as JSON. Its pods
+/// keep these images when the operator is upgraded.
 pub const ANNOTATION_IMAGES: &str = "dynomite.io/images";
-/// Annotation on a `DynomiteCluster`, set by a person: approves rolling sidecars, engines and the
-/// pod template to this operator image. It names the image, so the next upgrade of the operator
-/// needs a new approval.
+/// Annotation on a `DynomiteCluster`, set by an administrator: approves a roll that updates the
+/// sidecars, the engines and the pod template to this operator image. The value is the image, so
+/// the next upgrade of the operator needs a new approval.
 pub const ANNOTATION_UPDATE_IMAGES: &str = "dynomite.io/update-images";
-/// Annotation on a `DynomiteCluster`, set by a person: the `metadata.generation` that may reach the
-/// `StatefulSet`s although its pod is refused or its images cannot be checked.
+/// Annotation on a `DynomiteCluster`, set by an administrator: a `metadata.generation`. The
+/// operator applies that generation of the spec to the `StatefulSet`s even if the dry run of its
+/// pod is rejected or its images cannot be checked.
 pub const ANNOTATION_SKIP_CHECKS: &str = "dynomite.io/skip-checks";
 
-/// Annotation on a `DynomiteCluster`, set by a person: a larger `nodesPerRack`. `status.plan` then says whether the
-/// ring could grow to that size, apart from its links. Nothing changes.
+/// Annotation on a `DynomiteCluster`, set by an administrator: a larger `nodesPerRack`, as a dry
+/// run of a rescale. `status.plan` then reports whether the ring could grow to that size if it were
+/// not linked to other datacenters.
 pub const ANNOTATION_CHECK_SIZE: &str = "dynomite.io/check-size";
 
-/// Annotation on a `DynomiteCluster`, set by a person: the names of racks, with commas between. Their
-/// nodes lead only while no other replica can.
+/// Annotation on a `DynomiteCluster`, set by an administrator: a comma-separated list of racks. A
+/// node of these racks is the leader only while no other replica can be.
 pub const ANNOTATION_NO_LEADERS_IN: &str = "dynomite.io/no-leaders-in";
 
-/// Annotation on a `DynomiteCluster`, set by a person: with `vertical`, `status.selector` covers all
-/// racks. The default is `horizontal`.
+/// Annotation on a `DynomiteCluster`, set by an administrator: the kind of autoscaler that reads
+/// `status.selector`. With `vertical`, the selector covers all racks. The default is `horizontal`.
 pub const ANNOTATION_AUTOSCALER: &str = "dynomite.io/autoscaler";
 
 /// The finalizer that lets the operator remove what a backup has stored.
 pub const BACKUP_FINALIZER: &str = "dynomite.io/backup";
-/// The finalizer that lets the operator deliver local writes and clear volumes before the cluster goes.
+/// The finalizer that lets the operator deliver local writes and clear volumes before the cluster
+/// is deleted.
 pub const FINALIZER: &str = "dynomite.io/cluster";

@@ -1,19 +1,23 @@
-//! The freshest data: which replica of a token has the most writes, when no replica has a proof.
+//! Picks the replica of a token with the freshest data, when no replica can prove that its data is
+//! complete, as after all of them were down.
 //!
 //! ```text
-//! applied positions of a durable ring, in one history   -> the one with the highest rank, or its best follower
-//! a replica was proven after another had ended  -> it has what the other had, or replaced it
-//! all have positions in one order               -> the one with the highest position
-//! positions that cannot be compared             -> the one that took the last write
-//! all have accounts of their writes             -> the one that lacks no write, else the fewest
-//! one has none, as with Netflix's engine        -> the one that took the last write
+//! durable ring, log positions of one history     -> the highest rank, or that leader's best follower
+//! B was proven after A had stopped               -> B, which has A's writes or has superseded them
+//! all have log positions of one history          -> the highest position
+//! log positions that cannot be compared          -> the replica that accepted the last write
+//! all have an account of their numbered writes   -> the replica that misses the fewest writes
+//! a replica has no such account (Netflix engine) -> the replica that accepted the last write
 //! ```
 //!
-//! Files with a flaw, such as a mended hole, give way to other files that seem to have as much.
+//! An *account* is a node's saved record of which writes its files hold. Files are *flawed* if they
+//! may miss writes in the middle, for example after a corrupt file was repaired. Intact files are
+//! preferred to flawed files if they seem to contain as many writes.
 //!
-//! A follower's position is the applied position in its files. Without an applied position, clocks help: a replica that
-//! was killed has more than its account says: the account is written once a second.
-//! Its connections were open until it ended, so it counts as having what they brought until then.
+//! A follower's position is the applied position that is stored in its files. Without an applied
+//! position, timestamps help. The account is saved only once a second, so a replica that was killed
+//! has more writes than its account lists. Its connections were open until it stopped, so it is
+//! assumed to have received every write that was sent on them until then.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,45 +31,48 @@ use crate::contract::{
 
 /// How far the synchronised clocks of two machines may differ.
 const CLOCKS: SignedDuration = SignedDuration::from_secs(1);
-/// Older sidecars record whole minutes. Replicas with times this close count as having ended
-/// together.
+/// Older sidecars record times only to the minute. Replicas whose times are this close count as
+/// having stopped together.
 const MINUTES: SignedDuration = SignedDuration::from_mins(2);
-/// A follower that has crashed may lack writes that it has confirmed on receipt, and its leader's files have
-/// them. So its times count as this much earlier, which covers the age of the leader's last account. A
-/// follower that has outlived its leader by more than half a second mostly shows a later term.
+/// A crashed follower may miss writes that it confirmed on receipt, while its leader's files have
+/// them. So the follower's timestamps count as this much earlier, which is more than the age of the
+/// leader's last saved account. A follower that really outlived its leader by more than half a
+/// second usually still wins, because it has a later term.
 const FOLLOWER_HANDICAP: SignedDuration = SignedDuration::from_secs(2);
 /// Clock differences are corrected in steps of this many seconds.
 const CLOCK_STEP: i64 = 10;
 
-/// The state of the data on a replica's volume. All times are by the clock of the reports' reader.
+/// The state of the data on a replica's volume. All times are converted to the clock of the process
+/// that reads the reports.
 #[derive(Clone, Debug)]
 pub struct Volume<'a> {
     /// The replica's name.
     pub node: &'a str,
-    /// Since when the data had been proven; `None` where nobody noted it.
+    /// Since when the data had been proven; `None` if that was not recorded.
     pub since: Option<Timestamp>,
-    /// When the account was written.
+    /// When the node last saved its account (its record of received writes).
     pub noted: Timestamp,
-    /// Until when the files took writes.
+    /// The time of the last write that the files may contain.
     pub until: Timestamp,
-    /// Whether that is right to the second. Older sidecars write whole minutes.
+    /// Whether `until` is exact to the second. Older sidecars record whole minutes.
     pub exact: bool,
-    /// Whether the node ended in order: then its account has all of its writes.
+    /// Whether the node shut down cleanly. Its account then lists all of its writes.
     pub complete: bool,
-    /// The account of its writes.
+    /// The numbered writes that its account lists.
     pub received: Option<&'a Received>,
-    /// The position in its files.
+    /// The log position that is stored in its files.
     pub applied_position: Option<&'a AppliedPosition>,
-    /// Keys of its store.
+    /// The number of keys in its store.
     pub keys: u64,
-    /// Whether the files may lack writes before their position.
+    /// Whether the files may miss writes from before their log position.
     pub is_flawed: bool,
 }
 
 impl<'a> Volume<'a> {
     /// Reads a report that was fetched at `now`.
     pub fn of(node: &'a str, report: &'a NodeReport, now: Timestamp) -> Option<Self> {
-        // A store that still has a donor may hold half of a copy instead of what its files have.
+        // A store that is still replicating from a donor may hold half of a copy instead of the
+        // data of its files.
         let store = report.store.as_ref();
         let store = store.filter(|store| store.role == StoreRole::Primary)?;
         let lag = clock_lag(report, now);
@@ -73,8 +80,8 @@ impl<'a> Volume<'a> {
         let applied_position = applied_position(report);
         let is_flawed = report.unproven.as_ref().is_some_and(|it| it.is_flawed);
         let Some(account) = account(report) else {
-            // The first release recorded whole minutes only.
-            // A copy may have reached the files before its first account.
+            // There is no account in two cases: the oldest release records only the last minute of
+            // serving, and a copy may have reached the files before its first account was saved.
             let unproven = report
                 .unproven
                 .as_ref()
@@ -118,7 +125,7 @@ impl<'a> Volume<'a> {
         let Some(applied_position) = self.exact_position() else {
             return noted;
         };
-        // Only the account knows what the replica has acknowledged alone.
+        // Only the account records how many writes the replica acknowledged without a majority.
         let same = noted.filter(|it| it.term == applied_position.position.term);
         Some(OrderPosition {
             unconfirmed: same.map_or(0, |it| it.unconfirmed),
@@ -131,7 +138,8 @@ impl<'a> Volume<'a> {
             .filter(|it| it.bound() == Bound::Exact)
     }
 
-    /// One of its times, for the comparison with files that name no position, as those of a leader.
+    /// Adjusts one of this volume's times by [`FOLLOWER_HANDICAP`], for the comparison with files
+    /// that have no log position, such as a leader's.
     fn with_handicap(&self, time: Timestamp) -> Timestamp {
         let is_crashed_follower = self.exact_position().is_some() && !self.complete;
         time.checked_sub(FOLLOWER_HANDICAP)
@@ -154,7 +162,8 @@ impl<'a> Volume<'a> {
                 .is_some_and(AppliedPosition::has_all_confirmed)
     }
 
-    /// Whether both volumes belong to one history of a durable ring, so that their ranks can be compared.
+    /// Whether both volumes have log positions from the same history of a durable ring, so that the
+    /// positions can be compared.
     pub fn is_ranked_with(&self, other: &Self) -> bool {
         let both = self.durable_position().zip(other.durable_position());
         both.is_some_and(|(own, other)| own.position.history == other.position.history)
@@ -177,7 +186,8 @@ fn account(report: &NodeReport) -> Option<&Account> {
     report.unproven.as_ref()?.account.as_ref()
 }
 
-/// Whether a store that is empty now was empty when the node noted its writes last.
+/// Whether a store that is empty now was already empty when the node last recorded its writes, and
+/// so has lost nothing.
 pub fn ended_empty(report: &NodeReport) -> bool {
     applied_position(report).is_some()
         || account(report).is_some_and(|account| account.since.is_some() && account.keys == 0)
@@ -193,8 +203,8 @@ pub fn was_emptied<'a>(
     !has_keys(report) && !ended_empty(report) && replicas.any(has_keys)
 }
 
-/// How far a node's clock is behind that of the reader, who has fetched the report at `now`. The
-/// result is rounded, because messages must not change with each second.
+/// How far a node's clock is behind the clock of the caller, which fetched the report at `now`. The
+/// result is rounded, so that messages which show it do not change every second.
 pub fn clock_lag(report: &NodeReport, now: Timestamp) -> SignedDuration {
     let lag = now.duration_since(report.at).as_secs();
     SignedDuration::from_secs(lag / CLOCK_STEP * CLOCK_STEP)
@@ -212,11 +222,11 @@ pub struct Freshest<'a> {
 /// Why a replica counts as the freshest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Basis {
-    /// It lacks no write that another replica has noted.
+    /// It has every write that another replica has recorded.
     AllWrites,
-    /// Each replica lacks writes, and this replica lacks the fewest, with their number.
+    /// Every replica misses writes, and this replica misses the fewest. The value is their number.
     FewestMissing(u64),
-    /// It took the last write.
+    /// It accepted the last write.
     LastWrite,
 }
 
@@ -228,7 +238,8 @@ pub fn freshest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
         return Some(best);
     };
     let sound: Vec<_> = volumes.iter().filter(|it| !it.is_flawed).cloned().collect();
-    // A majority has every quorum write, unless it was down while the flawed replica went on.
+    // Every quorum write is on some replica of an intact majority, unless that majority was down
+    // while the flawed replica still accepted writes.
     let is_majority = 2 * sound.len() > volumes.len();
     let has_as_much = |own: &Volume<'_>| {
         is_majority && flawed.until.duration_since(own.until) <= FOLLOWER_HANDICAP
@@ -243,7 +254,8 @@ fn has_all_writes_of(own: &Volume<'_>, other: &Volume<'_>) -> bool {
     let is_exact = other.complete || other.exact_position().is_some();
     match in_one_history(&[own, other]).as_deref() {
         Some([(_, at), (_, theirs)]) => {
-            // The first entry of a term has no write.
+            // The first entry of a term contains no write, so a replica that misses only that entry
+            // misses no data.
             let lacks_election = theirs.term > at.term && theirs.last == at.last + 1;
             is_exact && (at.lags(theirs) == 0 || lacks_election)
         }
@@ -268,7 +280,8 @@ fn furthest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
     if let Some(placed) = in_one_history(&current) {
         return highest(&placed);
     }
-    // The coordinators' numbers say nothing about the entries of an order.
+    // Coordinators' write numbers do not cover the entries of a leader's log, so compare them only
+    // if no replica has such entries.
     let is_numbered = |volume: &&Volume<'_>| {
         volume.received.is_some() && volume.position().is_none_or(|at| at.last.0 == 0)
     };
@@ -287,7 +300,7 @@ fn furthest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
     let last = current
         .iter()
         .max_by_key(|volume| (volume.until, volume.exact))?;
-    // Among replicas that ended together, the replica with most keys has lost least.
+    // Among replicas that stopped together, the replica with the most keys has lost least.
     let together = |own: &&&Volume<'a>| {
         let both_exact = own.exact && last.exact;
         own.node == last.node || (!both_exact && last.until.duration_since(own.until) <= MINUTES)
@@ -300,8 +313,9 @@ fn furthest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
     })
 }
 
-/// The best volume of a durable ring. A volume without an applied position holds half of a copy. `None` unless some
-/// volume is whole, because the stores may not have synced yet.
+/// The best volume of a durable ring. A volume without an applied position holds an unfinished
+/// copy, and is skipped. `None` unless some volume has every write that it confirmed, because
+/// otherwise the stores may not have synced to disk yet.
 fn best_ranked<'v, 'a>(volumes: &[&'v Volume<'a>]) -> Option<&'v Volume<'a>> {
     let has_synced = |it: &&&Volume<'_>| {
         it.applied_position
@@ -309,8 +323,9 @@ fn best_ranked<'v, 'a>(volumes: &[&'v Volume<'a>]) -> Option<&'v Volume<'a>> {
     };
     let whole = volumes.iter().find(has_synced)?;
     let is_related = |it: &&Volume<'_>| it.history().is_none() || it.history() == whole.history();
-    // Every acknowledged write is on a follower's disk. If the followers elect one of their own, only the former
-    // leader needs a copy.
+    // Every acknowledged write is on a follower's disk. So prefer a follower to the former leader
+    // if the followers can elect a leader among themselves: then only the former leader needs a
+    // full copy.
     let can_resume = |it: &Volume<'_>| it.has_all_confirmed() && it.exact_position().is_some();
     let has_led = |it: &Volume<'_>| {
         it.applied_position
@@ -324,7 +339,8 @@ fn best_ranked<'v, 'a>(volumes: &[&'v Volume<'a>]) -> Option<&'v Volume<'a>> {
         let at = volume
             .applied_position
             .filter(|_| volume.history().is_some())?;
-        // The others can resume from an exact position.
+        // On a tie, prefer an exact position, because the other replicas can resume from it without
+        // a copy.
         Some((
             (
                 at.rank(),
@@ -376,9 +392,10 @@ fn highest<'a>(placed: &[Placed<'_, 'a>]) -> Option<Freshest<'a>> {
     })
 }
 
-/// Whether `own` has every entry of an elected leader that `other` has noted.
+/// Whether `own` has every entry from an elected leader that `other` has recorded.
 fn has_as_much((own, at): &Placed<'_, '_>, (other, other_at): &Placed<'_, '_>) -> bool {
-    // A replica that leads alone or in an outdated term calls itself in sync too.
+    // `in_sync` alone is not enough: a replica also reports it while it leads without an election,
+    // or in an outdated term.
     let was_fed = at.in_sync && at.term.is_elected() && at.term >= other_at.elected.term;
     (at.elected, at.last) >= (other_at.elected, other_at.last)
         || (was_fed && !own.complete && other.with_handicap(other.noted) <= own.until)
@@ -399,7 +416,8 @@ fn current<'v, 'a>(volumes: &'v [Volume<'a>]) -> Vec<&'v Volume<'a>> {
     volumes.iter().filter(|own| !is_replaced(own)).collect()
 }
 
-/// The other replicas that are not superseded, each with the number of its writes that `own` lacks.
+/// The other replicas that are not superseded, each with the number of its writes that `own` is
+/// missing.
 pub fn missing_from<'a>(own: &Volume<'a>, volumes: &[Volume<'a>]) -> Vec<(&'a str, u64)> {
     let others = current(volumes)
         .into_iter()
@@ -411,19 +429,20 @@ pub fn missing_from<'a>(own: &Volume<'a>, volumes: &[Volume<'a>]) -> Vec<(&'a st
     others.map(|other| (other.node, missing(other))).collect()
 }
 
-/// Whether the data of `other` was proven after `own` had ended. That data was copied from a
-/// serving replica or accepted, so any further writes of `own` were given up.
+/// Whether the data of `other` was proven after `own` had stopped. That data was copied from a
+/// serving replica or explicitly accepted, so any writes that only `own` has were already accepted
+/// as lost.
 fn replaces(other: &Volume<'_>, own: &Volume<'_>) -> bool {
     let unsure = if own.exact { CLOCKS } else { MINUTES };
     let after = |since: Timestamp| since.duration_since(own.until) > unsure;
-    // Positions of one history need no clock.
+    // Log positions of the same history are compared directly, so timestamps do not decide.
     let has_position = own.applied_position.is_some()
         && own.history().is_some()
         && own.history() == other.history();
     other.node != own.node && !has_position && other.since.is_some_and(after)
 }
 
-/// How many writes the others have noted that a replica lacks.
+/// How many of the writes that the other replicas have recorded are missing from `own`.
 fn lacks(own: &Volume<'_>, all: &[&Volume<'_>]) -> u64 {
     let others = || all.iter().filter(|other| other.node != own.node);
     let names: BTreeSet<&String> = others().flat_map(|other| other.sources().keys()).collect();
@@ -448,12 +467,13 @@ fn lacks(own: &Volume<'_>, all: &[&Volume<'_>]) -> u64 {
     count.fold(0, u64::saturating_add)
 }
 
-/// Whether `own` still received this coordinator's writes when `other` wrote its account.
+/// Whether `own` was still receiving this coordinator's writes when `other` saved its account.
 fn went_on(own: &Volume<'_>, held: &Source, other: &Volume<'_>) -> bool {
     !own.complete && held.closed_seconds.is_none() && other.noted <= own.until
 }
 
-/// Whether a replica may have heard a coordinator, and forgotten it since.
+/// Whether `own` may have received this coordinator's writes, and has since dropped the coordinator
+/// from its account because the connection closed long ago.
 fn may_be_forgotten(own: &Volume<'_>, other: &Volume<'_>, source: &Source) -> bool {
     let closed = i64::try_from(source.closed_seconds.unwrap_or(0)).unwrap_or(i64::MAX);
     let later = own.until.duration_since(other.noted).as_secs();
@@ -473,7 +493,8 @@ mod tests {
         Timestamp::from_second(1_000_000 + second).expect("in range")
     }
 
-    /// Numbers up to `last` without those given, of a coordinator that is connected.
+    /// A connected coordinator from which all writes up to `last` were received, except the
+    /// `missing` ranges.
     fn source(last: u64, missing: &[(u64, u64)]) -> Source {
         Source {
             last,
@@ -489,7 +510,7 @@ mod tests {
         named.collect()
     }
 
-    /// A replica that was proven at 0, and ended in order when it had this.
+    /// A replica that was proven at time 0, and shut down cleanly at `until` with these writes.
     fn volume<'a>(node: &'a str, until: i64, received: Option<&'a Received>) -> Volume<'a> {
         Volume {
             node,
@@ -522,10 +543,11 @@ mod tests {
             (&few, &all, ("b", Basis::AllWrites)),
             (&all, &few, ("a", Basis::AllWrites)),
             (&gap, &all, ("b", Basis::AllWrites)),
-            // Neither has all: a lacks four writes, and b two.
+            // Neither replica has all writes: a misses four, and b two.
             (&all, &other, ("b", Basis::FewestMissing(2))),
         ] {
-            // The clock says the opposite, by less than clocks may differ.
+            // Timestamps do not decide here, because they differ by less than the allowed clock
+            // skew.
             let volumes = [volume("a", 100, Some(a)), volume("b", 100, Some(b))];
             assert_eq!(found(&volumes), expected, "{a:?} {b:?}");
             let [a, b] = volumes;
@@ -535,7 +557,8 @@ mod tests {
 
     #[test]
     fn a_replica_that_was_killed_has_more_than_its_account_says() {
-        // The first ended in order at 100. The second noted its writes at 99, and was killed at 102.
+        // The first replica shut down cleanly at 100. The second saved its account at 99, and was
+        // killed at 102.
         let (first, second) = (
             received(&[("x", source(90, &[]))]),
             received(&[("x", source(80, &[]))]),
@@ -548,9 +571,10 @@ mod tests {
         };
         let ended = volume("a", 100, Some(&first));
         assert_eq!(found(&[ended.clone(), killed(102)]).0, "b");
-        // The replica that was killed first lacks the later writes.
+        // If the second replica was killed first, it misses the later writes.
         assert_eq!(found(&[ended.clone(), killed(99)]).0, "a");
-        // A gap stays a gap, however long the replica went on.
+        // Writes that are missing in the middle stay missing, however long the replica kept
+        // running.
         let gap = received(&[("x", source(80, &[(5, 6)]))]);
         let killed = Volume {
             received: Some(&gap),
@@ -561,7 +585,8 @@ mod tests {
 
     #[test]
     fn data_that_was_proven_later_replaces_what_had_ended() {
-        // After all were off the first was accepted, and took three writes by new engines.
+        // After all replicas were down, the first one's data was accepted. It then received three
+        // writes from restarted engines.
         let (new, old) = (
             received(&[("new", source(3, &[]))]),
             received(&[("old", source(999, &[]))]),
@@ -597,11 +622,11 @@ mod tests {
         };
         for (volumes, expected) in [
             ([with("a", 100, true, 9), with("b", 101, true, 5)], "b"),
-            // A whole minute says little: the keys decide.
+            // Times in whole minutes are too coarse, so the number of keys decides.
             ([with("a", 60, false, 9), with("b", 120, false, 5)], "a"),
             ([with("a", 60, false, 9), with("b", 240, false, 5)], "b"),
             ([with("a", 60, false, 9), with("b", 100, true, 5)], "a"),
-            // One account alone compares with nothing.
+            // If only one replica has an account, there is nothing to compare it with.
             (
                 [volume("a", 100, Some(&some)), with("b", 300, true, 5)],
                 "b",
@@ -637,9 +662,10 @@ mod tests {
         let best = placed(1, 2, 50, 0);
         for (other, complete, expected) in [
             (placed(1, 2, 40, 0), true, ("a", Basis::AllWrites)),
-            // Killed later, it got the entries that its account lacks.
+            // A replica that was killed later has received the entries that its account does not
+            // list.
             (placed(1, 2, 40, 0), false, ("b", Basis::AllWrites)),
-            // A deposed leader, and a replica that went on alone.
+            // A deposed leader, and a replica that kept accepting writes without an election.
             (placed(1, 1, 90, 0), false, ("a", Basis::FewestMissing(2))),
             (placed(1, 2, 40, 60), false, ("a", Basis::FewestMissing(2))),
             (placed(7, 1, 3, 0), true, ("b", Basis::LastWrite)),
@@ -748,7 +774,8 @@ mod tests {
     #[test]
     fn flawed_files_serve_only_if_the_others_may_lack_writes() {
         let (own, elected) = (placed(1, 2, 50, 0), placed(1, 3, 51, 0));
-        // The flawed files, how many others are sound, their last entry, and when they ended.
+        // Each case: the flawed replica's position, the number of intact replicas, their last
+        // entry, when they stopped, and the winner.
         for (flawed, sound, last, until, expected) in [
             (&own, 1, 50, 90, "b"),
             (&elected, 1, 50, 90, "b"),
@@ -791,14 +818,14 @@ mod tests {
         }
     }
 
-    /// When and how the replicas of a token end, and how many writes arrive meanwhile.
+    /// When and how the replicas of a token stop, and how many writes arrive meanwhile.
     #[derive(Clone, Debug)]
     struct Life {
-        /// For each replica: after how many seconds it ends, and whether in order.
+        /// For each replica: after how many seconds it stops, and whether it shuts down cleanly.
         ends: [(i64, bool); 3],
         /// Writes in a second.
         writes: u64,
-        /// The tenth of a second in which each writes its account.
+        /// For each replica: the tenth of a second in which it saves its account.
         phase: [i64; 3],
     }
 
@@ -813,7 +840,7 @@ mod tests {
     }
 
     proptest! {
-        /// Every replica that runs gets each write, so the last to end has all of them.
+        /// Every running replica gets each write, so the replica that stops last has all of them.
         #[test]
         fn the_last_to_end_is_found_however_the_others_ended(life in lives()) {
             let tenth = |tenths: i64| Timestamp::from_millisecond(1_000_000_000 + tenths * 100);
@@ -821,7 +848,7 @@ mod tests {
             let given = |tenths: i64| u64::try_from(tenths).unwrap_or(0) * life.writes;
             let noted: Vec<(i64, Received)> = life.ends.iter().zip(life.phase).map(|((end, in_order), phase)| {
                 let end = end * 10;
-                // Killed, it has written its account at some time of the last second.
+                // A replica that is killed saved its account at some time during its last second.
                 let at = if *in_order { end } else { end - phase };
                 (at, received(&[("x", source(given(at), &[]))]))
             }).collect();

@@ -1,4 +1,4 @@
-//! The data formats of this project: the custom resources that people write, and the contract
+//! The data formats of this project: the custom resources that users write, and the contract
 //! between operator and sidecar.
 //!
 //! The files, in reading order:
@@ -6,11 +6,12 @@
 //! - `token`: a position on the ring, and the formula for tokens
 //! - `crd/`: `DynomiteCluster`, `DynomiteBackup` and `DynomiteRestore`, with their validation
 //! - `annotations`: labels, annotations and finalizers
-//! - `settings`: which settings of store and engine people may give
+//! - `settings`: which settings of store and engine users may set
 //! - `contract/`: the desired document and its digest, the report, routes and ports; a node's
-//!   `access` and `write_order`; the `cut` of a warm-up; orders for snapshots, restores and
-//!   comparisons; REST calls; requests to object storage
-//! - `freshness`: ranks the reports of replicas after all were down, for operator and local ring
+//!   `access` and `write_order`; the `cut` (cut-over) of a warm-up; instructions for snapshots,
+//!   restores and comparisons; REST calls; requests to object storage
+//! - `freshness`: picks the replica with the freshest data after all replicas were down, for the
+//!   operator and for `dynomite-local`
 //! - `exposition`: the text format of metrics
 //!
 //! This crate does no IO. The custom resources are behind the feature `crd`, so that the sidecar

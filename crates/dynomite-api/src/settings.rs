@@ -1,5 +1,4 @@
-//! Further settings of store and engine: which ones people may give, and why the others are
-//! refused.
+//! Further settings of store and engine: which ones users may set, and why the others are refused.
 //!
 //! An invalid setting keeps a new pod from starting. So the schema, the operator and the sidecar
 //! all check settings against these tables.
@@ -25,12 +24,12 @@ pub const FEATURE_CLIENT_LIMITS: &str = "ClientLimits";
 /// The longest value of a further setting, bytes.
 pub const VALUE_LIMIT: usize = 1024;
 
-/// Where the store's settings stand in the resource.
+/// The part of the spec that holds the store's settings.
 const STORE: &str = "store";
-/// Where the engine's settings stand in the resource.
+/// The part of the spec that holds the engine's settings.
 const ENGINE: &str = "dynomite";
 
-/// The store's name for when it writes snapshots.
+/// The store setting that says when to write RDB snapshots.
 const SAVE: &str = "save";
 
 /// Settings that take several arguments. Any other value is one argument, blanks included.
@@ -83,8 +82,8 @@ enum Kind {
     TwoCharacters,
 }
 
-/// The engine settings that people may give: the other keys of Netflix's engine, and our own. An
-/// unknown key stops an engine at its start.
+/// The engine settings that users may set: the remaining keys of Netflix's engine, and our own. An
+/// engine refuses to start with an unknown key.
 const ENGINE_FREE: &[(&str, Kind)] = &[
     ("allow_flush", Kind::Switch),
     ("allow_flushdb", Kind::Databases),
@@ -125,25 +124,25 @@ const ENGINE_FREE: &[(&str, Kind)] = &[
 /// Why a setting is invalid, and what to change in the resource.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
-    /// The operator decides it.
+    /// The operator controls this setting.
     #[error("{file} setting {key:?} belongs to the operator: remove it ({instead})")]
     Owned {
-        /// The part of the spec it stands in: `dynomite` or `store`.
+        /// The part of the spec that holds it: `dynomite` or `store`.
         file: &'static str,
         /// The setting.
         key: String,
         /// The reason, or the field to use instead.
         instead: &'static str,
     },
-    /// The program would not start with it.
+    /// The setting is unknown, so the store or the engine would not start with it.
     #[error("{file} setting {key:?} is unknown: remove it or correct its name")]
     Unknown {
-        /// The part of the spec it stands in.
+        /// The part of the spec that holds it.
         file: &'static str,
         /// The setting.
         key: String,
     },
-    /// Only another kind of store has it.
+    /// The setting belongs to another kind of store.
     #[error(
         "store setting {key:?} is for a store of kind {owner}, and this store's kind is {kind}: remove it"
     )]
@@ -155,7 +154,7 @@ pub enum SettingError {
         /// The kind that has the setting.
         owner: StoreKind,
     },
-    /// The list of the store's kind lacks it.
+    /// This kind of store has a list of allowed settings, and the setting is not on it.
     #[error(
         "store setting {key:?} is unknown, or belongs to the operator: remove it (docs/reference/stores.md lists the settings of kind {kind})"
     )]
@@ -168,7 +167,7 @@ pub enum SettingError {
     /// Its value is of the wrong kind. No error repeats a value, which may hold a password.
     #[error("{file} setting {key:?} cannot have this value: give {want}")]
     Value {
-        /// The part of the spec it stands in.
+        /// The part of the spec that holds it.
         file: &'static str,
         /// The setting.
         key: String,
@@ -222,7 +221,7 @@ pub fn store_lines(
     Ok(vec![arguments])
 }
 
-/// Why people may not give this store setting, if that is so. `name` is in lower case.
+/// Why users may not set this store setting, or `None` if they may. `name` is in lower case.
 fn store_owner(name: &str, persistence: Persistence) -> Option<&'static str> {
     if name == SAVE && persistence != Persistence::Rdb {
         return Some("it goes with `persistence: rdb` only");
@@ -306,8 +305,8 @@ pub fn engine_value<'a>(key: &str, text: &'a str) -> Result<EngineValue<'a>, Set
     value.ok_or_else(|| wrong(ENGINE, key, want))
 }
 
-/// A setting's name for a message. People paste whole lines, such as `requirepass PASSWORD`, so the
-/// name ends with its first word.
+/// A setting's name, safe to show in a message. Users paste whole lines, such as `requirepass
+/// PASSWORD`, so only the first word is kept.
 pub fn shown_name(name: &str) -> String {
     let of_name = |c: &char| c.is_alphanumeric() || "-_.".contains(*c);
     let word: String = name
@@ -319,7 +318,7 @@ pub fn shown_name(name: &str) -> String {
     if word == name { word } else { word + "..." }
 }
 
-/// Neither a sign nor a unit: Netflix's engine reads digits only.
+/// Parses a number without a sign or a unit, because Netflix's engine reads digits only.
 fn number(text: &str) -> Option<u32> {
     let digits = text.bytes().all(|byte| byte.is_ascii_digit());
     text.parse().ok().filter(|_| digits)

@@ -1,4 +1,5 @@
-//! The JSON and the digest of a desired document stay as the sidecars of d68b99e compute them.
+//! The JSON and the digest of a desired document must stay as the sidecars of commit d68b99e
+//! compute them.
 //!
 //! With another digest, the operator would send such a sidecar the same document for ever.
 

@@ -1,4 +1,4 @@
-//! Access to a node: the part of its desired document that holds passwords' hashes and keys.
+//! Access control of a node: the part of its desired document that holds password hashes and keys.
 
 use dynomite_protocol::access::ClientTls;
 use dynomite_protocol::hidden::{Hidden, revealed, revealed_if_any};
@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct NodeAccess {
-    /// Names this content without revealing it; empty for an open node.
+    /// Identifies this content without revealing it; empty for a node without authentication and
+    /// TLS.
     pub id: String,
     /// The users, as in an `aclfile` of Redis, with hashes for passwords.
     #[serde(serialize_with = "revealed")]
@@ -29,19 +30,20 @@ pub struct NodeAccess {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(serialize_with = "revealed_if_any")]
     pub metrics_token: Option<Hidden>,
-    /// The SHA-256 of the token for the REST that describes the ring; absent if none is needed.
+    /// The SHA-256 of the bearer token for the REST routes that describe the ring; absent if they
+    /// need no token.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(serialize_with = "revealed_if_any")]
     pub description_token: Option<Hidden>,
 }
 
 impl NodeAccess {
-    /// Whether it has users or TLS, which only an engine with an access file knows.
+    /// Whether users or TLS are configured. Only an engine that reads an access file supports them.
     pub fn needs_access_file(&self) -> bool {
         !self.users.reveal().is_empty() || self.clients.is_some() || self.peer_tls_required
     }
 
-    /// Whether it refuses some clients or peers.
+    /// Whether the node refuses connections without a password or without TLS.
     pub fn refuses_any(&self) -> bool {
         let needs_password = !self.users.reveal().is_empty() && !self.allow_anonymous;
         let needs_tls = self.clients.as_ref().is_some_and(|tls| tls.required);
@@ -75,7 +77,7 @@ pub enum NetflixScope {
 }
 
 impl NetflixScope {
-    /// The name as it stands in `dynomite.yml`.
+    /// The name that `dynomite.yml` uses.
     pub fn name(self) -> &'static str {
         match self {
             Self::Datacenter => "datacenter",

@@ -1,4 +1,5 @@
-//! The archive of a group's log: the order to keep it, the node's report of it, and the order to replay it.
+//! Archiving of a replica group's log for point-in-time recovery: the operator's instructions to
+//! archive and to replay the log, and the node's report.
 
 use dynomite_protocol::cursor::Cursor;
 use jiff::Timestamp;
@@ -6,21 +7,23 @@ use serde::{Deserialize, Serialize};
 
 use super::{BackupPlace, ClusterRef, RestorePart};
 
-/// Upload the committed entries of this node's group. All replicas get this order, so that any of them
-/// can continue the archive while the operator is away.
+/// Tells a node to upload the committed log entries of its replica group. All replicas get this
+/// instruction, so that any of them can continue the archive while the operator is down.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ArchiveOrder {
     /// The destination.
     pub place: BackupPlace,
-    /// The longest pause between two uploads, from 1 to 300.
+    /// The longest interval between two uploads, from 1 to 300.
     pub interval_seconds: u32,
     /// Whether to compress with Zstandard.
     pub compress: bool,
-    /// The key of encryption, if any, by its id in [`Credentials`](super::Credentials).
+    /// The id of the encryption key in [`Credentials`](super::Credentials), if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_key: Option<String>,
-    /// Whether heads may be written rarely while no group gets writes. Nobody waits for a recent head then.
+    /// Whether the node may update its chain's head (the object that says how far the archive
+    /// reaches) less often while no group gets writes. Set only while nothing waits for a recent
+    /// head.
     #[serde(
         rename = "mayRest",
         default,
@@ -37,7 +40,7 @@ impl ArchiveOrder {
     pub const FEATURE: &str = "archive";
 }
 
-/// What a node knows of its group's archive. The node that uploads knows most.
+/// What a node knows of its group's archive. The uploading node has the most complete information.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ArchiveReport {
@@ -47,16 +50,17 @@ pub struct ArchiveReport {
     /// The group's newest chain.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub chain: Option<ChainEnd>,
-    /// The node is held, and has nothing left to upload.
+    /// The node is held out of service, and has nothing left to upload.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_drained: bool,
-    /// Why the node's last round has failed.
+    /// Why the node's last attempt to upload failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<ArchiveFailure>,
-    /// The group has had no write after this time, and its leader would soon know of the next.
+    /// The group has had no write since this time, and its leader would notice a new write quickly.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idle_since: Option<Timestamp>,
-    /// The same for all groups. Only the leader of the group with the lowest token finds that out.
+    /// Like `idle_since`, for all groups of the ring. Only the leader of the group with the lowest
+    /// token determines it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ring_idle_since: Option<Timestamp>,
 }
@@ -69,9 +73,10 @@ pub struct ChainEnd {
     pub name: String,
     /// Its last entry.
     pub last: Cursor,
-    /// It has all writes up to and including this time.
+    /// The chain contains all writes up to and including this time.
     pub until: Timestamp,
-    /// A later such time, which the head in the bucket does not show yet.
+    /// A later value of `until` for an idle group, which has not been written to the chain's head
+    /// in the bucket yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub idle_until: Option<Timestamp>,
 }
@@ -89,35 +94,36 @@ impl ChainEnd {
 pub struct ArchiveFailure {
     /// One word, `CamelCase`.
     pub reason: String,
-    /// For people, with what they can do.
+    /// A human-readable explanation, with what to do.
     pub message: String,
 }
 
-/// Load one snapshot into the scratch store, replay the log after it, and upload the result as a snapshot
-/// of a derived backup.
+/// Tells a scratch pod to load one snapshot, replay the archived log on top of it, and upload the
+/// result. The result is one snapshot of a derived backup, which holds the data of a chosen point
+/// in time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ReplayOrder {
-    /// The pod that is to do it.
+    /// The pod that must run the replay.
     pub pod_uid: String,
-    /// The snapshot to begin with. Its entry of the manifest has its position in the log.
+    /// The snapshot to begin with. Its manifest entry records its position in the log.
     pub base: RestorePart,
-    /// The whole key of the head of the chain that continues the snapshot.
+    /// The full object key of the head of the log chain that continues from the snapshot.
     pub head: String,
     /// The writes up to and including this time are replayed.
     pub time: Timestamp,
-    /// The ring in whose directory the result lies.
+    /// The ring under whose directory the result is stored.
     pub cluster: ClusterRef,
     /// The name of the derived backup's directory.
     pub backup: String,
-    /// Counts from 0 the snapshots of this token within the derived backup.
+    /// The number of this attempt for this token within the derived backup, from 0.
     pub attempt: u32,
     /// Whether to compress the result with Zstandard.
     pub compress: bool,
-    /// The id of the result's key of encryption, if any.
+    /// The id of the key that encrypts the result, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_key: Option<String>,
-    /// At most so many bytes per second are read from the place, or written to it.
+    /// The bandwidth limit for reads from the backup store and for writes to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_per_second: Option<u64>,
 }

@@ -1,53 +1,53 @@
-//! The comparison of a token's replicas, key by key: the operator's order, the requests between
-//! nodes, and the results.
+//! Anti-entropy: the comparison of a token's replicas, key by key. This module has the operator's
+//! instruction, the requests between nodes, and the results.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::{Donor, Term};
 
-/// How many keys one question may name.
+/// The most keys in one [`CompareQuestion`].
 pub const COMPARE_KEYS_MAX: usize = 256;
 
 /// The most keys in one request to repair. Each key may cost a request to the other replicas and a
 /// copy of a value.
 pub const COMPARE_REPAIR_MAX: usize = 16;
 
-/// The largest question, bytes: keys as JSON writes them.
+/// The largest body of a [`CompareQuestion`], in bytes of JSON.
 pub const COMPARE_BODY_MAX: usize = 4 << 20;
 
-/// The largest answer in bytes, and the largest [`ValueDetail::weight`] of a key that is repaired by
-/// itself. A store dumps and restores a value in one step.
+/// The largest answer in bytes, and the largest [`ValueDetail::weight`] of a key that can be
+/// repaired individually. The limit exists because a store dumps and restores a value in one step.
 pub const COMPARE_VALUE_MAX: usize = 8 << 20;
 
 /// Lua that defines `digest(key)` and `expiry(key)` for small keys. Every release computes the same
 /// digests with it, so it must not change.
 pub const DIGEST_SCRIPT: &str = include_str!("digest.lua");
 
-/// An order to the replicas of a token. The leader compares all keys, and each replica repairs its
-/// own store.
+/// Tells the replicas of a token to compare their data. The leader compares all keys, and each
+/// replica repairs its own store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CompareOrder {
     /// The pod this is for.
     pub pod_uid: String,
-    /// Counts the comparisons of this token.
+    /// The sequence number of this comparison for this token.
     pub round: u64,
     /// Identifies the incarnations of the replicas. When they change, another comparison is due.
     pub basis: String,
     /// The node that compares.
     pub leader: String,
-    /// All replicas of the token, including this node. Without a majority, the value of the
-    /// earliest replica in this list wins.
+    /// All replicas of the token, including this node. If no value has a majority, the value of the
+    /// replica that comes first in this list wins.
     pub replicas: Vec<Donor>,
     /// Whether differences are repaired, or only reported.
     pub repair: bool,
-    /// Present when no replica serves: the leader then only takes the values that it lacks.
+    /// Present when no replica serves: the leader then only fetches the values that it is missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub merge: Option<Merge>,
 }
 
-/// How the replica that is about to serve takes values from the other replicas.
+/// How the replica that is about to serve merges values from the other replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Merge {
@@ -59,7 +59,7 @@ pub struct Merge {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CompareReport {
-    /// The round of the order that the node holds.
+    /// The round of the [`CompareOrder`] that the node has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ordered: Option<u64>,
     /// The comparison that this node led last, or leads now.
@@ -78,7 +78,8 @@ pub struct CompareReport {
     /// The merge that this node led last, or leads now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub merge: Option<CompareRound>,
-    /// Whether the node's present data has lost a comparison, and only a copy can repair it.
+    /// Whether a comparison has found the node's current data wrong, and only a full copy from a
+    /// replica can repair it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub outvoted: bool,
 }
@@ -96,7 +97,7 @@ pub struct CompareRound {
     /// When it ended, with any result; absent while it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<Timestamp>,
-    /// Why it ended early, one word and a sentence; absent when it did not.
+    /// Why the comparison was aborted; absent if it was not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub broken: Option<Broken>,
     /// The counts.
@@ -108,7 +109,7 @@ pub struct CompareRound {
 pub struct Broken {
     /// The reason, one `CamelCase` word.
     pub reason: String,
-    /// The reason for people.
+    /// A human-readable explanation.
     pub message: String,
 }
 
@@ -120,13 +121,13 @@ pub struct CompareTally {
     pub compared: u64,
     /// Keys that were not compared in full, such as keys that are about to expire.
     pub skipped: u64,
-    /// The skipped keys that were written meanwhile.
+    /// The keys that were skipped because they were written during the comparison.
     #[serde(default, skip_serializing_if = "is_default")]
     pub changing: u64,
     /// The skipped keys with a long name, with huge elements, or of a type that cannot be read.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unreadable: u64,
-    /// Keys that differed in the same way at both looks.
+    /// Keys that differed in the same way when they were checked a second time.
     pub different: u64,
     /// Values replaced by the winning value, or deleted. Each repaired replica counts.
     pub repaired: u64,
@@ -144,14 +145,15 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CompareQuestion {
-    /// The round that both replicas have an order for.
+    /// The round of the [`CompareOrder`], which both replicas must have.
     pub round: u64,
     /// The request.
     pub ask: CompareAsk,
     /// Whether keys are read in pieces, or else by [`DIGEST_SCRIPT`]. The two give different digests.
     #[serde(default)]
     pub in_pieces: bool,
-    /// Whether scans cover all databases of the clients, and each [`Key`] is qualified with its database.
+    /// Whether scans cover all databases that clients can select. Each [`Key`] then includes its
+    /// database.
     #[serde(default)]
     pub all_databases: bool,
 }
@@ -165,8 +167,8 @@ pub enum CompareAsk {
         /// `0` at first, then the cursor of the last answer.
         cursor: String,
     },
-    /// Get the replica's [`KeyVote`] for each key. If the answer is shorter, ask again for the
-    /// remaining keys.
+    /// Get the replica's [`KeyVote`] for each key. If the answer has fewer votes than there are
+    /// keys, ask again for the remaining keys.
     Votes {
         /// The keys.
         keys: Vec<Key>,
@@ -175,7 +177,8 @@ pub enum CompareAsk {
         #[serde(default)]
         resumes: bool,
     },
-    /// Get the replica's [`Leadership`]. Only a replica that reads pieces knows this request.
+    /// Get the replica's [`Leadership`]. Only a replica that reports [`CompareKeys::reads_pieces`]
+    /// supports this request.
     Leadership {
         /// The key that differs.
         key: Key,
@@ -215,17 +218,19 @@ pub struct CompareKeys {
     pub knows_databases: bool,
 }
 
-/// A replica's part in the order of its token, as far as it decides which value of a key wins.
+/// A replica's leadership state, as far as it helps to decide which value of a key wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Leadership {
-    /// The term of the last entry in its store; absent while the replica lags or has no majority.
+    /// The term of the last entry in its store; absent while the replica lags or is not in contact
+    /// with a majority.
     pub term: Option<Term>,
     /// Whether it leads its token.
     pub leads: bool,
     /// Whether it has written the key since it began to lead; absent if that is unknown.
     pub has_written: Option<bool>,
-    /// The term in which it began its last comparison that left no difference.
+    /// The term in which the replica started its last comparison that ended with no differences
+    /// left.
     pub equal_in: Option<Term>,
 }
 
@@ -236,7 +241,7 @@ pub struct Repairs {
     pub repaired: u64,
     /// Keys not repaired: written meanwhile, or refused by the store.
     pub left: u64,
-    /// Why the last such key was not repaired; empty when all were.
+    /// Why the last of those keys was not repaired; empty if all keys were repaired.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub why: String,
 }
@@ -251,16 +256,16 @@ pub enum KeyVote {
     Abstains,
     /// The key cannot be compared now.
     Unknown,
-    /// The key changed between two pieces.
+    /// The key changed while its value was being read in pieces.
     Changing,
     /// A value.
     Value {
         /// A digest of type and content, whatever their encoding.
         digest: String,
-        /// When it expires, Unix time in milliseconds; absent: never.
+        /// When the key expires, as Unix time in milliseconds; absent if it has no TTL.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         expires_at: Option<i64>,
-        /// What a reading in pieces adds.
+        /// Further information that is only available when the value is read in pieces.
         #[serde(default)]
         detail: ValueDetail,
     },
@@ -276,7 +281,7 @@ impl KeyVote {
     }
 }
 
-/// What is known of a value beside its digest.
+/// What is known of a value in addition to its digest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ValueDetail {
@@ -284,7 +289,7 @@ pub struct ValueDetail {
     pub coverage: Coverage,
     /// The bytes of the value, and 32 more for each element.
     pub weight: usize,
-    /// Present if fields of a hash expire. The digest covers which fields do.
+    /// Present if fields of a hash have a TTL. The value's digest covers which fields have one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub field_expiry: Option<FieldExpiry>,
 }
@@ -293,12 +298,13 @@ pub struct ValueDetail {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Coverage {
-    /// All of it.
+    /// The entire value.
     #[default]
     Whole,
-    /// All but some elements, which every replica leaves out.
+    /// The value except for some elements. Every replica skips the same elements.
     Partial,
-    /// Only type and length. Another replica may read more, and its digest then begins with this one.
+    /// Only type and length. Another replica may be able to read more of the value; its digest then
+    /// has this digest as a prefix.
     Outline,
     /// Nothing, because the store's records are damaged.
     Unreadable,
@@ -307,16 +313,16 @@ pub enum Coverage {
 /// When the fields of a hash expire, in Unix milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FieldExpiry {
-    /// The first time.
+    /// The earliest expiry time.
     pub earliest: i64,
-    /// The last time.
+    /// The latest expiry time.
     pub latest: i64,
-    /// A digest of each field's time.
+    /// A digest of the expiry times of all fields.
     pub digest: i64,
 }
 
-/// A key: any bytes. In JSON each byte is the character of that number, so that
-/// what is text stays legible.
+/// A key, which may contain any bytes. JSON encodes each byte as the character with that code
+/// point, so that ASCII keys stay readable.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(pub Vec<u8>);
 

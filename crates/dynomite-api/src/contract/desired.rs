@@ -1,8 +1,9 @@
 //! The desired document: what the operator wants of one node, and its digest.
 //!
 //! The operator sends a node its document until the node reports the same digest. A sidecar
-//! computes the digest from the fields that it knows. So a new field must stay outside the digest,
-//! or be absent from documents for older sidecars: they would get the document again and again.
+//! computes the digest from the fields that it knows. So a new field must be excluded from the
+//! digest, or be absent from documents for older sidecars. Otherwise the digests would never match,
+//! and the operator would resend the document for ever.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -21,8 +22,8 @@ pub type SettingsByName = BTreeMap<String, String>;
 
 /// Everything one node has to know, as the operator last decided it.
 ///
-/// The node keeps the document on disk and follows it while the operator is away. Some fields stand
-/// outside its [`digest`](Self::digest).
+/// The node keeps the document on disk and follows it while the operator is down. Some fields are
+/// excluded from its [`digest`](Self::digest).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeDesired {
@@ -31,27 +32,28 @@ pub struct NodeDesired {
     /// `metadata.generation` of the resource that this document comes from. A node rejects a
     /// document from an older generation.
     pub cluster_generation: i64,
-    /// Counts the documents of this node. A node accepts only the next number, so a former leader
-    /// cannot overwrite the documents of its successor.
+    /// The sequence number of this node's documents. A node accepts only the next number, so an
+    /// operator replica that has lost its lease cannot overwrite the documents of its successor.
     pub generation: u64,
     /// The node's identity.
     pub node: NodeIdentity,
     /// Every other node of the ring, in this datacenter and in others.
     pub peers: Vec<Peer>,
-    /// The datacenters that share the node's home. Only a sidecar that knows homes gets them.
+    /// The linked datacenters, which have the same home datacenter as this node. Only a sidecar
+    /// that supports homes gets them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<super::DatacenterLink>,
     /// The nodes to copy from, best first. They have the same token.
     #[serde(default)]
     pub donors: Vec<Donor>,
-    /// The node starts no copy before this time, which limits parallel copies. The time runs out,
-    /// so no node waits for an absent operator.
+    /// The node starts no copy before this time, which limits the number of parallel copies. It is
+    /// a time and not a flag, so that the node does not wait for ever if the operator is down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_not_before: Option<jiff::Timestamp>,
-    /// The permission to call the data proven without a donor.
+    /// Permission to treat the data as proven complete without copying a donor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grant: Option<Grant>,
-    /// A proof that is no longer valid: the node warms up again.
+    /// Revokes the node's proof of complete data, so that the node warms up again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub distrust: Option<Distrust>,
     /// Keeps the node out of service for now, with its data.
@@ -71,8 +73,9 @@ pub struct NodeDesired {
     pub compare: Option<super::CompareOrder>,
     /// Whether the node may get client traffic once its data is proven.
     pub serve: bool,
-    /// Whether other nodes serve the requests that this node fails. A node that is cut off cannot know that. Set
-    /// only after the node has reported `refusesQuorum` or `missesToken`, which older sidecars never do.
+    /// Whether other nodes can serve the requests that fail on this node. A partitioned node cannot
+    /// know that itself. Set only after the node has reported `refusesQuorum` or `missesToken`,
+    /// which older sidecars never do.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub majority_elsewhere: bool,
     /// How many replicas must agree.
@@ -91,20 +94,21 @@ pub struct NodeDesired {
     /// How the node keeps its log. The report repeats this field.
     #[serde(default, skip_serializing_if = "super::DesiredLog::is_default")]
     pub log: super::DesiredLog,
-    /// The map and the task of a ring that changes its size, or has changed it. Only a sidecar with
-    /// [`Self::FEATURE_RESCALE`] gets it. From then on, the node refuses a document without it.
+    /// The token map and this node's task in a ring that is being rescaled, or has been. Only a
+    /// sidecar with [`Self::FEATURE_RESCALE`] gets this field. Once a node has received it, the
+    /// node refuses documents without it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rescale: Option<DesiredRescale>,
-    /// The epoch of a move whose keys have all reached this node's group. The node brings them to
-    /// its disk, once, and then reports [`saved_copy`](super::NodeReport::saved_copy).
+    /// The epoch of a rescale in which all migrating keys have reached this node's group. The node
+    /// saves them to disk once, and then reports [`saved_copy`](super::NodeReport::saved_copy).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub save_copy: Option<u64>,
-    /// The modules of its store that the spec no longer names. The node reports whether it still
+    /// The store's modules that have been removed from the spec. The node reports whether it still
     /// needs them. Only a sidecar with [`Self::FEATURE_MODULES`] gets this field.
     #[serde(default, skip_serializing_if = "Modules::is_empty")]
     pub leaving_modules: Modules,
-    /// The node's users and keys. Without this field the node keeps its access, so that an older
-    /// operator does not open it. The report repeats its id.
+    /// The node's users and keys. Without this field the node keeps its current settings, so that
+    /// an older operator does not turn authentication off. The report repeats the id of this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<super::NodeAccess>,
     /// The ring's last backup and restore. The report repeats this field.
@@ -114,7 +118,7 @@ pub struct NodeDesired {
     pub engine: EngineSettings,
     /// How the store runs.
     pub store: StoreSettings,
-    /// How often and how patiently health is checked.
+    /// The interval, timeout and failure threshold of health checks.
     pub health: HealthSettings,
 }
 
@@ -126,10 +130,10 @@ pub struct ClusterRef {
     pub namespace: String,
     /// Its name.
     pub name: String,
-    /// Its UID; another cluster of the same name is another incarnation of it.
+    /// Its UID, which distinguishes it from a deleted cluster of the same name.
     pub uid: String,
-    /// When the resource was created, in whole seconds. Of two incarnations, the later one wins.
-    /// Older operators do not send it.
+    /// When the resource was created, in whole seconds. Of two clusters with the same name, the
+    /// newer cluster wins. Older operators do not send this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub created: Option<jiff::Timestamp>,
 }
@@ -147,7 +151,8 @@ pub struct NodeIdentity {
     pub datacenter: String,
     /// Rack.
     pub rack: String,
-    /// The node's token for life. In a rescaled ring it only names the node's group.
+    /// The node's token, which never changes. In a rescaled ring it only identifies the node's
+    /// replica group, not its range of keys.
     pub token: Token,
     /// The host name under which peers reach it.
     pub host: String,
@@ -176,7 +181,7 @@ pub struct Peer {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Donor {
-    /// The donor's node name, which its certificate's holder must report.
+    /// The donor's node name. The node that answers at the donor's address must report this name.
     pub name: String,
     /// The host name, stable over restarts.
     pub host: String,
@@ -213,13 +218,13 @@ impl Donor {
 pub struct RemoteReplica {
     /// Its datacenter.
     pub datacenter: String,
-    /// Its place among the token's replicas there, from 0.
+    /// Its index among the token's replicas in that datacenter, from 0.
     pub index: usize,
 }
 
 /// A permission to treat data as proven without a donor.
 ///
-/// It names one pod. The next pod needs a new grant.
+/// A grant is valid for one pod. A replacement pod needs a new grant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     tag = "kind",
@@ -233,9 +238,9 @@ pub enum Grant {
         /// The pod this is for.
         pod_uid: String,
     },
-    /// The store's data is the best that exists: the ring has no second rack, or a person has
-    /// accepted the loss. If other racks have the token, the grant works once. It can be given
-    /// again after a document without it.
+    /// The store's data is the best that exists: the ring has no second rack, or an administrator
+    /// has accepted the loss. If other racks have the token, the grant works only once. To renew
+    /// it, the operator first sends a document without the grant.
     AcceptLocal {
         /// The pod this is for.
         pod_uid: String,
@@ -251,10 +256,11 @@ impl Grant {
     }
 }
 
-/// Tells a node that it has missed writes that its replicas have. The node gives up its proof and
+/// Tells a node that it has missed writes that its replicas have. The node discards its proof and
 /// copies a donor.
 ///
-/// It names one proof. So repeating it does not affect the proof from the next warm-up.
+/// It identifies one particular proof. So if it is sent again, it does not revoke the new proof
+/// that the node got from the warm-up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Distrust {
@@ -262,10 +268,11 @@ pub struct Distrust {
     pub pod_uid: String,
     /// [`Proof::since`](super::Proof::since) of that proof.
     pub proof_since: jiff::Timestamp,
-    /// Why, in words.
+    /// A human-readable reason.
     pub why: String,
-    /// How many numbered writes of the node its donors had missed when the operator decided. Only so many were
-    /// repaired or given up. Absent if the numbers do not tell.
+    /// How many of the node's numbered writes its donors were missing when the operator decided.
+    /// Only that many writes have been repaired or accepted as lost. Absent if the write numbers do
+    /// not show it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drops: Option<u64>,
 }
@@ -277,13 +284,14 @@ pub struct Distrust {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Hold {
-    /// Why, in words.
+    /// A human-readable reason.
     pub why: String,
     /// Whether the store runs during the hold.
     pub store: HoldStore,
-    /// Whether all nodes of the datacenter are held together, from before the first hold until
-    /// after the last release. Then no node takes or misses a write: this node serves again without
-    /// a copy, and may be copied meanwhile. Otherwise it comes back through a warm-up.
+    /// Whether all nodes of the datacenter are held together, from before the first node is held
+    /// until after the last is released. Then no node accepts or misses a write, so this node
+    /// serves again without a copy, and may be a donor meanwhile. Otherwise the node needs a
+    /// warm-up before it serves again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ring: bool,
 }
@@ -302,7 +310,8 @@ pub enum HoldStore {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "crd", derive(schemars::JsonSchema))]
 pub enum ConsistencyLevel {
-    /// The replica in the coordinator's own rack answers; the others follow.
+    /// The replica in the coordinator's own rack answers; the other replicas get the write
+    /// asynchronously.
     #[default]
     #[serde(rename = "DC_ONE")]
     DcOne,
@@ -315,7 +324,7 @@ pub enum ConsistencyLevel {
 }
 
 impl ConsistencyLevel {
-    /// The name as it stands in `dynomite.yml` and in the engine's REST paths (there in lower case).
+    /// The name that `dynomite.yml` uses. The engine's REST paths use it in lower case.
     pub fn name(self) -> &'static str {
         match self {
             Self::DcOne => "DC_ONE",
@@ -369,7 +378,7 @@ pub enum Persistence {
 }
 
 impl Persistence {
-    /// The name as it stands in the spec.
+    /// The name that the spec uses.
     pub fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -407,11 +416,11 @@ impl std::fmt::Debug for StoreSettings {
     }
 }
 
-/// How often and how patiently a node is checked.
+/// The interval, timeout and failure threshold of a node's health checks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HealthSettings {
-    /// Between two checks, milliseconds.
+    /// The interval between two checks, milliseconds.
     pub interval_ms: u32,
     /// How long one PING may take, milliseconds.
     pub timeout_ms: u32,
@@ -468,7 +477,8 @@ impl NodeDesired {
             log: super::DesiredLog::default(),
             history: super::RingHistory::default(),
 
-            // Partly outside: these parts change only with the UID, the restore's attempt, or the order to copy.
+            // Partly outside the digest: the excluded parts change only when the cluster's UID, the
+            // restore's attempt or the rest of `distrust` changes, and those are in the digest.
             cluster: ClusterRef {
                 created: None,
                 ..self.cluster

@@ -32,14 +32,14 @@ pub struct LastRun {
     pub time: Timestamp,
 }
 
-/// The outcome of a backup or a restore, in Dynomite-manager's words.
+/// The outcome of a backup or a restore, in Dynomite-manager's terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum RunStatus {
-    /// It waits or runs.
+    /// The backup or restore is waiting or running.
     Pending,
     /// It has succeeded.
     Completed,
-    /// It has failed, or was given up.
+    /// It has failed, or was abandoned.
     Unsuccessful,
 }

@@ -1,4 +1,5 @@
-//! What the plugin asks a node's sidecar about users' keys, as JSON lines through `kubectl exec`.
+//! The protocol with which the kubectl plugin asks a sidecar to search, show and recover keys. It
+//! consists of JSON lines, sent through `kubectl exec`.
 //!
 //! ```text
 //! Writes:  request ─▶ Progress.. Writes
@@ -14,20 +15,20 @@ use serde::{Deserialize, Serialize};
 
 use super::Hidden;
 
-/// The first line of the caller.
+/// The first line that the caller sends.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct KeyRequest {
     /// A pattern as for `KEYS`.
     pub pattern: String,
-    /// The clients' number of a database; all databases if absent.
+    /// The database number as clients see it; all databases if absent.
     pub database: Option<u8>,
     /// What to do with these keys.
     pub task: KeyTask,
 }
 
 impl KeyRequest {
-    /// The line with which the caller accepts the forecast of a recovery.
+    /// The line with which the caller confirms a recovery after seeing its forecast (a dry run).
     pub const CONSENT: &str = "true\n";
 }
 
@@ -46,7 +47,7 @@ pub enum KeyTask {
     Writes(WriteSearch),
     /// Copy keys from a backup into the serving ring.
     Recover(KeyRecovery),
-    /// Show the keys of the backup with this name of a directory.
+    /// Show the keys of the backup that has this directory name.
     Show(String),
 }
 
@@ -54,13 +55,13 @@ pub enum KeyTask {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct WriteSearch {
-    /// The first millisecond.
+    /// The start of the period, inclusive, to the millisecond.
     pub since: Timestamp,
-    /// The last millisecond; the present if absent.
+    /// The end of the period, inclusive; the current time if absent.
     pub until: Option<Timestamp>,
     /// Names of commands; all commands if empty.
     pub commands: Vec<String>,
-    /// So many of the oldest writes are listed, and the others only counted.
+    /// The most writes to list, oldest first. Further writes are only counted.
     pub limit: u16,
 }
 
@@ -69,23 +70,26 @@ impl WriteSearch {
     pub const LIMIT_MAX: u16 = 2000;
 }
 
-/// Which values to bring back.
+/// Which keys to recover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct KeyRecovery {
-    /// The name of a backup's directory, of this ring and in the store of its log.
+    /// The directory name of a backup. The backup must belong to this ring, and be in the same
+    /// backup store as the ring's log archive.
     pub backup: String,
     /// Whether keys that exist are overwritten.
     pub replace: bool,
-    /// Only keys that were written after a derived backup's time, up to and including this time.
+    /// Recover only keys that were written in the damaged period: after the time of the derived
+    /// (point-in-time) backup, up to and including this time.
     pub damaged_until: Option<Timestamp>,
-    /// Takes back the writes of that period with these commands, or with any if the list is empty. Changed keys are
-    /// overwritten, and created keys removed. A key with any other write stays, except with `replace`.
+    /// Undoes the writes of the damaged period that used these commands, or all writes if the list
+    /// is empty. Changed keys are overwritten, and created keys are deleted. A key that has also
+    /// had any other write is left alone, unless `replace` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo: Option<Vec<String>>,
 }
 
-/// A line of the sidecar.
+/// A line that the sidecar sends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum KeyAnswer {
@@ -97,7 +101,7 @@ pub enum KeyAnswer {
     Recovery(RecoveryTally),
     /// The keys of a backup.
     Values(ShownValues),
-    /// For people, with what they can do.
+    /// The request failed: a human-readable explanation, with what to do.
     Failed(String),
 }
 
@@ -109,17 +113,19 @@ pub struct WriteList {
     pub writes: Vec<LoggedWrite>,
     /// The number of all writes, listed or not.
     pub total: u64,
-    /// The sum of their matching keys.
+    /// The number of matching keys, summed over all those writes.
     pub keys: u64,
     /// The time of the last write, listed or not.
     pub last: Option<Timestamp>,
-    /// How far the archive reaches for all groups.
+    /// The time up to which the log of every replica group is archived.
     pub archived_until: Option<Timestamp>,
     /// The parts of the searched period whose writes may be missing.
     pub gaps: Vec<ArchiveGap>,
-    /// To undo the writes, a recovery goes back to each of these times, in this order. Absent if that is unknown.
+    /// To undo the writes, run one recovery to each of these points in time, in this order. Absent
+    /// if the times are unknown.
     pub undo_times: Option<Vec<Timestamp>>,
-    /// Keys that had another write in the millisecond of a listed write. No time has their value from between.
+    /// Keys that had another write in the same millisecond as a listed write. No point in time can
+    /// recover their value from between the two writes.
     pub inseparable: u64,
 }
 
@@ -127,11 +133,11 @@ pub struct WriteList {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LoggedWrite {
-    /// By the leader's clock.
+    /// The time of the write, by the leader's clock.
     pub time: Timestamp,
     /// Absent if it concerns several databases.
     pub database: Option<u8>,
-    /// In capitals.
+    /// The command's name, in upper case.
     pub command: String,
     /// The first matching keys, escaped and shortened.
     pub keys: Vec<String>,
@@ -146,15 +152,15 @@ pub struct ArchiveGap {
     pub from: Timestamp,
     /// Its last millisecond.
     pub until: Timestamp,
-    /// For people.
+    /// A human-readable reason.
     pub why: String,
 }
 
-/// What becomes of a backup's matching keys.
+/// What a recovery does with the matching keys of a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RecoveryTally {
-    /// Keys that come back.
+    /// Keys that are restored.
     pub restored: u64,
     /// The restored keys that overwrite a present value.
     pub replaced: u64,
@@ -162,21 +168,23 @@ pub struct RecoveryTally {
     pub rewritten: u64,
     /// Keys that keep their present value.
     pub existing: u64,
-    /// The first of those keys, if the damaged period is known. A client may have begun them anew.
+    /// The first few keys that keep their present value, if the damaged period is known. A client
+    /// may have recreated them since the damage.
     pub still_damaged: Vec<String>,
     /// Keys that an undo removes, because the writes have created them.
     pub removed: u64,
-    /// Keys that an undo leaves, because they have had other writes.
+    /// Keys that an undo leaves unchanged, because they have also had other writes.
     pub overtaken: u64,
-    /// Why an undo cannot tell which keys have had other writes, and so leaves all that exist.
+    /// Why an undo cannot tell which keys have had other writes. It then leaves all existing keys
+    /// unchanged.
     pub doubt: Option<String>,
     /// Keys that were not written in the damaged period, whether or not they exist.
     pub undamaged: u64,
     /// Keys that were written in the damaged period, and that the backup does not have.
     pub younger: u64,
-    /// Keys whose lifetime has ended.
+    /// Keys whose TTL has expired.
     pub expired: u64,
-    /// Keys that should come back, and cannot.
+    /// Keys that should be restored, but cannot be.
     pub failed: u64,
     /// The first failed keys, each with its reason.
     pub failures: Vec<String>,

@@ -23,7 +23,7 @@ pub struct DatacenterLink {
 }
 
 impl DatacenterLink {
-    /// How a node's link error begins if one ring refuses the certificates of the other.
+    /// The prefix of a node's link error when one ring rejects the certificates of the other.
     pub const DISTRUST: &str = "new connections fail";
 }
 
@@ -34,8 +34,8 @@ impl super::NodeDesired {
     }
 }
 
-/// Whether an address cannot belong to another machine. With such an address, a ring would write to
-/// itself.
+/// Whether an address, such as a loopback address, cannot belong to another machine. With such an
+/// address for a remote datacenter, a ring would write to itself.
 pub fn is_unreachable(address: &IpAddr) -> bool {
     let local = match address {
         IpAddr::V4(v4) => v4.is_link_local() || v4.is_broadcast(),

@@ -1,4 +1,4 @@
-//! What an engine's record of lost writes means to a person.
+//! Explains an engine's record of lost writes to an administrator.
 
 use dynomite_protocol::order::{Loss, LossCause};
 use serde::{Deserialize, Serialize};
@@ -11,14 +11,14 @@ use super::ConsistencyLevel;
 pub enum LossReason {
     /// Another write of the same key has won.
     WritesConflicted,
-    /// The only data with the writes was given up.
+    /// The only data that contained the writes was discarded.
     WritesDropped,
     /// The loss is possible, but not certain.
     WritesPossiblyLost,
 }
 
-/// The reason and the message of an engine's record about `node`, in a ring that writes at this level. `None` if that
-/// level prevents the loss.
+/// The reason and the message for an engine's loss record about `node`, in a ring whose write
+/// consistency is `level`. `None` if that consistency level prevents the loss.
 pub fn explain_loss(
     loss: &Loss,
     node: &str,

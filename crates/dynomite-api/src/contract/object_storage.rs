@@ -20,8 +20,8 @@ pub struct BackupPlace {
     /// The prefix of all keys, without a slash at either end; may be empty.
     #[serde(default)]
     pub prefix: String,
-    /// The [`StoreCredentials::id`] with which it is opened; empty when the pod's
-    /// own identity, or no identity, opens it.
+    /// The [`StoreCredentials::id`] of the credentials for this storage; empty if access uses the
+    /// pod's own identity, or is anonymous.
     #[serde(default)]
     pub credentials: String,
     /// The URL of the HTTP proxy in front of the storage. Its login is in
@@ -34,7 +34,7 @@ impl BackupPlace {
     /// In [`NodeReport::features`](super::NodeReport::features): the sidecar uses the proxy.
     pub const FEATURE_PROXY: &str = "BucketProxy";
 
-    /// The place without the secrets in its URLs.
+    /// This location without the secrets in its URLs.
     #[must_use]
     pub fn public(&self) -> Self {
         Self {
@@ -58,7 +58,7 @@ pub enum Provider {
         /// The URL of a service other than Amazon's.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         endpoint: Option<ServiceUrl>,
-        /// Whether the bucket stands in the path of a URL instead of its host.
+        /// Whether the bucket's name is in the URL's path instead of its host.
         #[serde(default)]
         path_style: bool,
         /// The role to assume, instead of the identity from the environment.
@@ -85,10 +85,11 @@ pub enum Provider {
     },
     /// A directory of a volume that every node mounts.
     Local {
-        /// Where the pods see it.
+        /// The directory's path inside the pods.
         path: String,
-        /// The volume that contains the directory. Missing directories of `path` below it are
-        /// created; if absent, none are.
+        /// The mount point of the volume that contains the directory. Missing directories between
+        /// the mount point and `path` are created. If this field is absent, no directory is
+        /// created.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         volume: Option<String>,
     },
@@ -124,7 +125,7 @@ impl Provider {
     }
 }
 
-/// A role that a pod takes with a token of its `ServiceAccount`.
+/// A role that a pod assumes with a token of its `ServiceAccount`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WebIdentity {
@@ -133,7 +134,7 @@ pub struct WebIdentity {
     /// The URL of the token service; Amazon's for the region when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sts_endpoint: Option<ServiceUrl>,
-    /// Where the pods see the token, which is replaced before it expires.
+    /// The path of the token inside the pods. The token is rotated before it expires.
     pub token_file: String,
 }
 
@@ -144,7 +145,7 @@ pub struct WebIdentity {
 pub struct Credentials {
     /// By the name of the store.
     pub stores: BTreeMap<String, StoreCredentials>,
-    /// Keys of encryption by their id, 32 bytes each, Base64.
+    /// Encryption keys by their id, 32 bytes each, Base64.
     #[serde(default)]
     pub encryption_keys: BTreeMap<String, String>,
 }
@@ -160,7 +161,8 @@ pub struct StoreCredentials {
 }
 
 impl StoreCredentials {
-    /// The entry with the proxy's user. No key of a Secret has a slash, so it hides no other entry.
+    /// The entry with the proxy's user name. The key of a Secret cannot contain a slash, so this
+    /// name collides with no other entry.
     pub const PROXY_USERNAME: &str = "proxy/username";
     /// The entry with the proxy's password.
     pub const PROXY_PASSWORD: &str = "proxy/password";
@@ -198,7 +200,7 @@ pub struct BucketRequest {
     pub action: BucketAction,
 }
 
-/// An operation on object storage. Keys are whole keys, prefix included.
+/// An operation on object storage. Keys are full object keys, including the prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     tag = "kind",
@@ -208,7 +210,7 @@ pub struct BucketRequest {
 pub enum BucketAction {
     /// List the objects under a prefix, after a key, at most [`MAX_LISTED`].
     List {
-        /// The prefix, whole path segments.
+        /// The prefix, which must consist of complete path segments.
         under: String,
         /// Where the last listing ended.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -219,7 +221,7 @@ pub enum BucketAction {
         /// Its key.
         key: String,
     },
-    /// Size and time of an object.
+    /// Get the size and modification time of an object.
     Head {
         /// Its key.
         key: String,
@@ -236,8 +238,9 @@ pub enum BucketAction {
         /// Their keys.
         keys: Vec<String>,
     },
-    /// Delete objects for retention: a locked object does not stop the others, and
-    /// [`BucketAnswer::Expired`] says what stays. Needs [`BucketAction::FEATURE_EXPIRE`].
+    /// Delete objects for retention. A locked object does not prevent the deletion of the other
+    /// objects, and [`BucketAnswer::Expired`] reports which objects remain. Needs
+    /// [`BucketAction::FEATURE_EXPIRE`].
     Expire {
         /// Their keys, at most [`MAX_LISTED`].
         keys: Vec<String>,
@@ -250,11 +253,11 @@ pub enum BucketAction {
     /// Load an object of a backup into this pod's scratch store, and compare the result with the
     /// manifest's entry. Nodes of a ring never do this.
     Load {
-        /// The pod that is to do it.
+        /// The pod that must load the object.
         pod_uid: String,
-        /// The object, with its entry of the manifest.
+        /// The object, with its manifest entry.
         part: Box<RestorePart>,
-        /// At most so many bytes per second are read from the place.
+        /// The bandwidth limit for reads from the backup store.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         bytes_per_second: Option<u64>,
     },
@@ -270,10 +273,11 @@ impl BucketAction {
     pub const FEATURE_EXPIRE: &str = "BucketExpire";
 }
 
-/// How many objects one [`BucketAction`] may name.
+/// The most objects in one [`BucketAction`].
 pub const MAX_LISTED: usize = 1000;
 
-/// The objects in a page of a listing. With the one that shows that more follow, they fit into one request.
+/// The objects in a page of a listing. One extra object is requested to detect whether more follow,
+/// and the total must fit into one request.
 pub const PAGE_OBJECTS: usize = MAX_LISTED - 1;
 
 /// The bucket has moved the object to cold storage.
@@ -281,8 +285,8 @@ pub const FAILURE_OBJECT_ARCHIVED: &str = "ObjectArchived";
 /// The largest object that [`BucketAction::Get`] and [`BucketAction::Put`] move, bytes.
 pub const MAX_SMALL_OBJECT: usize = 4 << 20;
 
-/// The reasons with which a storage rejects credentials that may soon be right: they are being
-/// rotated, or a person corrects them.
+/// The failure reasons for rejected credentials. They are worth a retry, because the credentials
+/// may be in the middle of a rotation, or an administrator may correct them.
 pub const BUCKET_REFUSALS: [&str; 4] = [
     "CredentialsInvalid",
     "Forbidden",
@@ -296,7 +300,7 @@ pub const FAILURE_DAMAGED: &str = "Damaged";
 pub const FAILURE_DIGEST_DIFFERS: &str = "DigestDiffers";
 /// Reason of a failure: an object is missing.
 pub const FAILURE_NO_SUCH_OBJECT: &str = "NoSuchObject";
-/// Reason of a failure: the data is no complete RDB file.
+/// Reason of a failure: the data is not a complete RDB file.
 pub const FAILURE_NOT_WHOLE: &str = "NotWhole";
 
 /// The answer to a [`BucketRequest`].
@@ -319,12 +323,12 @@ pub enum BucketAnswer {
         /// The content.
         text: String,
     },
-    /// Size and time.
+    /// The size and modification time of an object.
     Facts {
-        /// The object's facts.
+        /// The object's metadata.
         object: ObjectFacts,
     },
-    /// It is done.
+    /// The operation succeeded.
     Done,
     /// The objects are deleted, except the locked ones.
     Expired {
@@ -339,9 +343,9 @@ pub enum BucketAnswer {
     Missing,
     /// The header of an RDB file. The rest of the file was not read.
     Inspected {
-        /// Its bytes.
+        /// The file's size in bytes.
         bytes: u64,
-        /// Its format, as it stands in the file: `REDIS0009`.
+        /// The format version from the header, such as `REDIS0009`.
         rdb: String,
         /// When its store began to save it, according to the header.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -352,7 +356,7 @@ pub enum BucketAnswer {
     },
     /// A store has loaded the object, and the result matches the manifest.
     Loaded {
-        /// Keys that the store had then.
+        /// The number of keys in the store after loading.
         keys: u64,
     },
     /// A log was replayed, and the snapshot of the result is stored.
@@ -364,18 +368,18 @@ pub enum BucketAnswer {
     Failed {
         /// One word, `CamelCase`: `CredentialsMissing`, `Forbidden`, `NoSuchBucket`, `Unavailable`, ...
         reason: String,
-        /// For people, with what they can do.
+        /// A human-readable explanation, with what to do.
         message: String,
-        /// Whether it may work later.
+        /// Whether a retry may succeed.
         retry: bool,
     },
 }
 
-/// An object in a place.
+/// The metadata of a stored object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ObjectFacts {
-    /// Its whole key.
+    /// Its full key, including the prefix.
     pub key: String,
     /// Bytes.
     pub bytes: u64,

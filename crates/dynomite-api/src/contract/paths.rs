@@ -12,7 +12,7 @@ pub const PORT_PLAIN: u16 = 8080;
 pub const PORT_SECURE: u16 = 8443;
 /// The loopback port at which the store finds its donor during a warm-up.
 pub const PORT_REPLICATION: u16 = 22122;
-/// The loopback port at which the engine feeds its store with the entries of its leader.
+/// The loopback port at which the engine streams the leader's log entries to its own store.
 pub const PORT_STORE_FEED: u16 = 22123;
 
 /// `PUT`: hands the node its [`NodeDesired`](super::NodeDesired).
@@ -39,8 +39,8 @@ pub const PATH_BUCKET: &str = "/v1/bucket";
 pub const PATH_COMPARE: &str = "/v1/compare";
 /// `PUT`, by the operator: a [`CallAnswer`](super::CallAnswer).
 pub const PATH_CALLS: &str = "/v1/calls";
-/// `GET` or `POST`, by a person or the operator: the prefix of the old REST calls that change
-/// something. They are case-insensitive: `start`, `stop`, `startstorageprocess`,
+/// `GET` or `POST`, by an administrator or the operator: the prefix of Dynomite-manager's REST
+/// calls that change something. They are case-insensitive: `start`, `stop`, `startstorageprocess`,
 /// `stopstorageprocess`, `backup`, `takesnapshot`, `restore`.
 pub const PREFIX_ADMIN: &str = "/REST/v1/admin/";
 /// The protocol named in the `Upgrade` header of [`PATH_REPLICATION`].
@@ -57,7 +57,7 @@ pub const PATH_LIVE: &str = "/livez";
 
 /// Common name of the operator's client certificate.
 pub const CN_OPERATOR: &str = "dynomite-operator";
-/// Common name of a person's client certificate.
+/// Common name of an administrator's client certificate.
 pub const CN_ADMIN: &str = "dynomite-admin";
 /// Common name of the certificate that every node of a cluster carries.
 pub const CN_NODE: &str = "dynomite-node";
@@ -80,9 +80,10 @@ pub const FILE_ENGINE_CONF: &str = "/run/dynomite/conf/dynomite.yml";
 
 /// The environment variables of a pod's programs.
 pub mod env {
-    /// Makes glibc's allocator return the buffers of a snapshot to the system. By default it raises
-    /// this threshold (bytes) after the first large buffer and then keeps each thread's memory. That
-    /// was half of a sidecar's memory (`cargo xtask bench snapshot`).
+    /// Makes glibc's allocator return the buffers of a snapshot to the system. By default, glibc
+    /// raises its mmap threshold (bytes) after the first large buffer, and from then on keeps each
+    /// thread's freed memory. In `cargo xtask bench snapshot`, that accounts for half of a
+    /// sidecar's memory.
     pub const ALLOCATOR: [(&str, &str); 2] = [
         ("MALLOC_MMAP_THRESHOLD_", "131072"),
         ("MALLOC_ARENA_MAX", "2"),
@@ -95,10 +96,10 @@ pub mod env {
     pub const POD_UID: &str = "POD_UID";
     /// The pod's primary address.
     pub const POD_IP: &str = "POD_IP";
-    /// To the engine: all addresses of the pod, with commas between them.
+    /// For the engine: all addresses of the pod, comma-separated.
     pub const POD_IPS: &str = "POD_IPS";
     /// The Kubernetes node the pod runs on.
     pub const NODE_NAME: &str = "NODE_NAME";
-    /// To the engine: the name of its ring, so that it can recognise a peer of another ring.
+    /// For the engine: the name of its ring, so that it can recognise a peer of another ring.
     pub const RING: &str = "DYNOMITE_RING";
 }

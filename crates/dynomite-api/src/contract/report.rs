@@ -24,8 +24,8 @@ pub struct NodeReport {
     pub pod_uid: String,
     /// The sidecar's version.
     pub version: String,
-    /// The optional parts of the contract that the sidecar knows. An older sidecar ignores new
-    /// fields, so the operator looks here before it relies on them.
+    /// The optional parts of the contract that the sidecar supports. An older sidecar ignores new
+    /// fields, so the operator checks this list before it relies on them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub features: Vec<String>,
     /// When the report was made.
@@ -40,12 +40,12 @@ pub struct NodeReport {
     /// The reason for the phase, one `CamelCase` word; empty when there is nothing to explain.
     #[serde(default)]
     pub reason: String,
-    /// The reason for people, and what they can do.
+    /// A human-readable explanation of the reason, with what to do.
     #[serde(default)]
     pub message: String,
     /// Whether `/readyz` answers 200.
     pub ready: bool,
-    /// Whether the data is known to be whole.
+    /// Whether the data is known to be complete.
     pub proof: Proof,
     /// The facts about unproven data; older sidecars do not send them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -65,10 +65,11 @@ pub struct NodeReport {
     /// The engine's process.
     #[serde(default)]
     pub engine_process: ProcessFacts,
-    /// The warm-up that is going on.
+    /// The warm-up in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warm_up: Option<WarmUpProgress>,
-    /// The donor that this node copies or asks. The donor checks this field before it agrees.
+    /// The node that this node is copying, or has asked to be its donor. That node checks this
+    /// field before it agrees.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copies: Option<String>,
     /// Settings the node holds that take effect only when a process restarts:
@@ -78,7 +79,7 @@ pub struct NodeReport {
     /// The node's current problems, in any phase; empty in good health.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
-    /// The last few remedies since the sidecar started.
+    /// The last few automatic repairs since the sidecar started.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remedies: Vec<Remedy>,
     /// How the last warm-up of this sidecar got the data: [`REASON_RESUMED`] or [`REASON_COPIED`].
@@ -93,7 +94,7 @@ pub struct NodeReport {
     /// The restore that was ordered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<super::RestoreReport>,
-    /// Comparisons with the other replicas; absent when the node knows nothing of them.
+    /// Comparisons with the other replicas; absent if the node has nothing to report about them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compare: Option<super::CompareReport>,
     /// The ids of the credentials that the node holds.
@@ -105,7 +106,7 @@ pub struct NodeReport {
     /// By datacenter: why the node can open no channel to it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub link_errors: BTreeMap<String, String>,
-    /// The desired rescale that the node has on its disk, and gives to its engine.
+    /// The rescale instruction that the node has saved on disk and passes to its engine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rescale: Option<DesiredRescale>,
     /// The last [`save_copy`](super::NodeDesired::save_copy) that is done for the proven data.
@@ -119,9 +120,10 @@ pub struct NodeReport {
 /// Whether a node needs some modules. A module in neither set is still being examined.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModuleUse {
-    /// The store has keys of their types.
+    /// The store has keys of these modules' data types.
     pub needed: Modules,
-    /// The store has no such key, and its files have none of their commands.
+    /// The store has no key of these modules' data types, and its files contain none of their
+    /// commands.
     pub unused: Modules,
 }
 
@@ -155,12 +157,13 @@ impl NodeReport {
         self.features.iter().any(|known| known == feature)
     }
 
-    /// The writes in the files of a node without a proof.
+    /// The numbered writes that the store's files contain, for a node whose data is unproven.
     pub fn received_in_files(&self) -> Option<&Received> {
         self.unproven.as_ref()?.account.as_ref()?.received.as_ref()
     }
 
-    /// Whether a restart may find files that lack writes or do not load, or a volume that takes no vote.
+    /// Whether a restart is risky: the store's files may miss writes or fail to load, or the volume
+    /// may be unable to save an election vote.
     pub fn has_unreliable_files(&self) -> bool {
         let mut reasons = self.findings.iter().map(|it| it.reason.as_str());
         reasons.any(|it| [FINDING_FILES_NOT_WHOLE, FINDING_VOLUME_FAILS].contains(&it))
@@ -217,8 +220,8 @@ impl NodeReport {
     }
 }
 
-/// Finding: the node leaves out settings, because its store would not start with them or its files
-/// cannot hold them.
+/// Finding: the node ignores some settings, because its store would not start with them or its
+/// configuration files cannot express them.
 pub const FINDING_SETTING_REFUSED: &str = "SettingRefused";
 /// Finding: the store keeps exiting.
 pub const FINDING_STORE_CRASHING: &str = "StoreCrashing";
@@ -230,9 +233,9 @@ pub const FINDING_FILES_SPOILT: &str = "FilesSpoilt";
 pub const FINDING_STORE_HANGS: &str = "StoreHangs";
 /// The reason of a phase: no donor answers, or all donors refuse.
 pub const REASON_DONOR_UNAVAILABLE: &str = "DonorUnavailable";
-/// The finding of a node with a store that has long worked on one request.
+/// Finding: the store has been executing one request for a long time.
 pub const REASON_SLOW_REQUEST: &str = "SlowRequest";
-/// The kernel has killed a process for its memory.
+/// The kernel has killed a process for using too much memory (OOM kill).
 pub const REASON_OUT_OF_MEMORY: &str = "OutOfMemory";
 /// Finding: the store's memory is full, and it refuses writes.
 pub const FINDING_STORE_FULL: &str = "StoreFull";
@@ -240,16 +243,18 @@ pub const FINDING_STORE_FULL: &str = "StoreFull";
 pub const FINDING_STORE_CANNOT_SAVE: &str = "StoreCannotSave";
 /// Finding: the volumes of the token are nearly full, so writes that add data are refused.
 pub const FINDING_VOLUME_FULL: &str = "VolumeFull";
-/// Finding: writes to the volume fail, although it has room.
+/// Finding: writes to the volume fail, although it has free space.
 pub const FINDING_VOLUME_FAILS: &str = "VolumeFails";
-/// Finding: the store's files may lack writes or fail to load, until they are written anew.
+/// Finding: the store's files are not intact. They may miss writes or fail to load until they are
+/// rewritten.
 pub const FINDING_FILES_NOT_WHOLE: &str = "FilesNotWhole";
-/// The reason of a phase: a donor has agreed, but the node cannot take its copy.
+/// The reason of a phase: a donor has agreed, but the node cannot receive or load the copy.
 pub const REASON_COPY_NOT_TAKEN: &str = "CopyNotTaken";
-/// Finding: the node has missed writes, and gives up its proof once it has found a donor.
+/// Finding: the node has missed writes. It discards its proof and warms up once it has found a
+/// donor.
 pub const FINDING_WRITES_MISSED: &str = "WritesMissed";
 
-/// Reason of a phase: the data is proven, and the engine is being opened.
+/// Reason of a phase: the data is proven, and the engine is being switched to serve requests.
 pub const REASON_OPENING: &str = "Opening";
 /// Reason of a phase: the operator holds the node out of service.
 pub const REASON_HELD: &str = "Held";
@@ -260,23 +265,23 @@ pub const REASON_HELD: &str = "Held";
 pub struct Finding {
     /// The problem in one `CamelCase` word.
     pub reason: String,
-    /// The problem for people, and what they can do.
+    /// A human-readable description of the problem, with what to do.
     pub message: String,
     /// When the problem began.
     pub since: Timestamp,
-    /// How often the node has tried its own remedy since then; 0 when it has
-    /// none, or has not tried yet.
+    /// How often the node has tried to repair the problem itself since then; 0 if there is no
+    /// automatic repair, or the node has not tried yet.
     #[serde(default)]
     pub remedies: u32,
 }
 
-/// An action that a node took against a finding.
+/// An automatic repair that a node attempted for a finding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Remedy {
     /// The finding's reason.
     pub reason: String,
-    /// The action, for people.
+    /// A human-readable description of the action.
     pub message: String,
     /// The time of the action.
     pub at: Timestamp,
@@ -286,7 +291,7 @@ pub struct Remedy {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DesiredMark {
-    /// UID of the cluster it was decided for.
+    /// UID of the cluster that the document belongs to.
     pub cluster_uid: String,
     /// UID of the pod it was written for.
     pub pod_uid: String,
@@ -306,8 +311,8 @@ pub struct DesiredMark {
     /// Its [`log`](super::NodeDesired::log); absent when the sidecar does not know the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<super::DesiredLog>,
-    /// The id of its [`access`](super::NodeDesired::access), empty for an open node; absent when
-    /// the sidecar does not know the field.
+    /// The id of its [`access`](super::NodeDesired::access), empty for a node without
+    /// authentication and TLS; absent when the sidecar does not know the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<String>,
     /// Its [`history`](super::NodeDesired::history); absent when the sidecar does not know the field.
@@ -316,7 +321,7 @@ pub struct DesiredMark {
 }
 
 impl DesiredMark {
-    /// The mark of a document.
+    /// The identifying fields of a document.
     pub fn of(desired: &super::NodeDesired) -> Self {
         let access = desired.access.as_ref();
         Self {
@@ -334,7 +339,7 @@ impl DesiredMark {
     }
 }
 
-/// The node has gone on from its own files.
+/// The node has resumed from its own files.
 pub const REASON_RESUMED: &str = "Resumed";
 /// The node has copied a replica.
 pub const REASON_COPIED: &str = "Copied";
@@ -343,13 +348,13 @@ pub const REASON_COPIED: &str = "Copied";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "crd", derive(schemars::JsonSchema))]
 pub enum NodePhase {
-    /// Its processes are coming up, or it waits for a permission.
+    /// Its processes are starting, or it waits for the operator's permission to serve.
     Starting,
     /// It loads a snapshot.
     Restoring,
     /// It copies a donor's data.
     WarmingUp,
-    /// It has the data and takes over the last writes.
+    /// It has the bulk of the data and is applying the latest writes.
     CatchingUp,
     /// Its data is proven and its engine is NORMAL.
     Serving,
@@ -361,7 +366,7 @@ pub enum NodePhase {
     Failed,
 }
 
-/// Whether the data of the store that runs now is known to be whole.
+/// Whether the data of the running store is known to be complete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Proof {
@@ -370,32 +375,34 @@ pub struct Proof {
     /// Since when; absent while unproven.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
-    /// Whether the copy took over from its donor exactly: nothing lost, nothing
-    /// applied twice. Absent where nothing was copied.
+    /// Whether the cut-over from the donor's stream to live writes was exact, so that no write was
+    /// lost or applied twice. Absent if nothing was copied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exact: Option<bool>,
-    /// Whether the files on this volume hold data of this node that was proven. An empty volume
-    /// does not. Copied data counts only after the store has rewritten its files.
+    /// Whether the files on this volume hold data of this node that was once proven. False for an
+    /// empty volume. Copied data counts only after the store has rewritten its files.
     #[serde(default)]
     pub before: bool,
     /// The time of a proof on disk that a restarted sidecar has not yet checked against the running
-    /// processes. That proof may still hold.
+    /// processes. That proof may still be valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remembered: Option<Timestamp>,
     /// The last minute in which this volume's data served, by the clock of its machine. Reported
     /// while the data is unproven; absent if it never served.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub served_until: Option<Timestamp>,
-    /// When this data, or the data that it was copied from, was last accepted without a proof.
-    /// A replica that ended before may have writes that this data lacks.
+    /// When this data, or the data that it was copied from, was last accepted without a proof. A
+    /// replica that stopped before that time may have writes that are missing from this data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted: Option<Timestamp>,
-    /// Whether the node serves the files that it had at a crash. Its store may then have writes that
-    /// [`EngineFacts::received`] lacks, and may lack writes that it names.
+    /// Whether the node serves from the files that a crash left behind. [`EngineFacts::received`]
+    /// is then inexact: the store may have writes that it does not list, and may miss writes that
+    /// it lists.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_approximate: bool,
-    /// Whether the node has lost its data, and its copy may lack writes that it had acknowledged. Its
-    /// lack of a key is then no vote in a comparison.
+    /// Whether the node has lost its data, and the copy that replaced it may miss writes that the
+    /// node had acknowledged. A key that is absent on this node then does not count as a vote in a
+    /// comparison.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_partial: bool,
 }
@@ -404,22 +411,25 @@ pub struct Proof {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Unproven {
-    /// Since when the node has been without a proof, or since when its sidecar has run.
+    /// Since when the node has been without a proof; at the earliest, the start of its sidecar.
     pub since: Timestamp,
     /// The permission to serve what the store has, while the node holds one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub permission: Option<Permission>,
-    /// Which writes of clients the store holds; absent when the node never noted it.
+    /// The node's record of which client writes the store holds; absent if the node never saved
+    /// such a record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<Account>,
-    /// Unlike the account, it is never behind the files, and never ahead of them.
+    /// The log position that the store keeps with its data. Unlike `account`, it is never behind
+    /// the files, and never ahead of them.
     #[serde(
         rename = "bookmark",
         default,
         skip_serializing_if = "super::StoredPosition::is_absent"
     )]
     pub applied_position: super::StoredPosition,
-    /// Whether the store has loaded files that may lack writes before their end.
+    /// Whether the store has loaded files that may miss writes in the middle, and not only the
+    /// latest writes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_flawed: bool,
 }
@@ -433,9 +443,9 @@ pub enum Permission {
     Used,
 }
 
-/// Which writes of clients the files of a volume hold. The node saves the account as often as its
-/// store syncs its files. When no replica of a token has a proof, the accounts identify the
-/// freshest data.
+/// A record of which client writes the files of a volume hold. The node saves this record as often
+/// as its store syncs its files. When no replica of a token has a proof, the operator compares the
+/// replicas' records to find the freshest data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Account {
@@ -454,13 +464,13 @@ pub struct Account {
     /// [`StoreFacts::keys`] at that time.
     #[serde(default)]
     pub keys: u64,
-    /// The numbered writes; absent when the engine does not number them, as Netflix's.
+    /// The numbered writes; absent when the engine does not number writes, like Netflix's engine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub received: Option<Received>,
 }
 
 impl Account {
-    /// Until when the files took writes.
+    /// The time of the last write that the files may contain.
     pub fn until(&self) -> Timestamp {
         self.written.map_or(self.at, |written| written.max(self.at))
     }
@@ -475,7 +485,7 @@ pub enum ProofKind {
     Bootstrap,
     /// It was copied from a proven donor.
     WarmUp,
-    /// The operator, or a person, accepted what the store had.
+    /// The operator or an administrator accepted the store's data as it was.
     AcceptedLocal,
     /// It was loaded from a backup.
     Restored,
@@ -496,7 +506,7 @@ pub enum Awaiting {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StoreFacts {
-    /// Redis' `run_id`: another one is another incarnation.
+    /// Redis' `run_id`, which changes with each start of the store.
     pub run_id: String,
     /// The server's version.
     pub version: String,
@@ -506,12 +516,12 @@ pub struct StoreFacts {
     /// The modules that it has loaded.
     #[serde(default, skip_serializing_if = "Modules::is_empty")]
     pub modules: Modules,
-    /// Whether it replicates now.
+    /// Whether the store is currently a primary or a replica.
     pub role: StoreRole,
     /// Whether it is still loading its files.
     pub loading: bool,
-    /// Keys in all databases of the clients; older sidecars count only database 0. A store that cannot
-    /// count them says 0 only if it is surely empty.
+    /// The number of keys in all databases that clients can select; older sidecars count only
+    /// database 0. A store that cannot count its keys reports 0 only if it is certainly empty.
     pub keys: u64,
     /// The part of `keys` in databases 1 to 15.
     #[serde(default, skip_serializing_if = "super::comparison::is_default")]
@@ -522,13 +532,13 @@ pub struct StoreFacts {
     pub max_memory_bytes: u64,
     /// `master_repl_offset`, bytes; comparable only within one replication id.
     pub replication_offset: u64,
-    /// The store's last complaint (MISCONF, OOM, LOADING ...), if it has one.
+    /// The store's last error (MISCONF, OOM, LOADING ...), if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub complaint: Option<String>,
 }
 
-/// The vendor of a store. Redis and Valkey have a version 8, and neither reads everything that the
-/// other writes.
+/// The vendor of a store. The version alone is ambiguous: both Redis and Valkey have a version 8,
+/// and neither reads everything that the other writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StoreMake {
@@ -575,10 +585,10 @@ impl StoreFacts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StoreRole {
-    /// It takes writes of its own.
+    /// The store accepts writes directly.
     #[default]
     Primary,
-    /// It copies another store.
+    /// The store replicates from a primary.
     Replica,
 }
 
@@ -588,42 +598,44 @@ pub enum StoreRole {
 pub struct EngineFacts {
     /// Its state.
     pub state: EngineState,
-    /// Changes with each start of the engine; empty when the engine does not say.
+    /// Changes with each start of the engine; empty if the engine does not report it.
     #[serde(default)]
     pub incarnation: String,
-    /// The engine's version; empty when it does not say.
+    /// The engine's version; empty if the engine does not report it.
     #[serde(default)]
     pub version: String,
     /// Seconds since it started.
     pub uptime_seconds: u64,
-    /// Peers of the ring map it is connected to; absent when it does not say.
+    /// The number of peers in the ring map that the engine is connected to; absent if it does not
+    /// report that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peers_connected: Option<u32>,
-    /// The numbered writes that it has received from each coordinator; absent for an engine without
-    /// numbers, such as Netflix's.
+    /// The numbered writes that it has received from each coordinator; absent for an engine that
+    /// does not number writes, such as Netflix's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub received: Option<Received>,
     /// The racks that it counts for a quorum; empty means all. Absent for an engine without such a
     /// list, such as Netflix's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum_racks: Option<Vec<String>>,
-    /// Its part in the order of its token; absent for an engine that cannot order writes.
+    /// Its role and position in the token's replicated log; absent for an engine without
+    /// leader-based replication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<OrderFacts>,
-    /// Whether it is connected to its store; absent when it does not say.
+    /// Whether the engine is connected to its store; absent if it does not report that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_connected: Option<bool>,
-    /// A few of the nodes in other datacenters that it sends nothing to. Nodes with a new
-    /// connection attempt are not listed.
+    /// A few of the nodes in other datacenters that the engine cannot send to. A node is not listed
+    /// while a new attempt to connect is in progress.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unreached: Vec<Unreached>,
     /// Absent for an engine that does not count the writes that other datacenters miss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forwarding: Option<ForwardingFacts>,
-    /// Recent requests that it has refused, although a single server would take them.
+    /// Recent requests that it has refused, although a single server would accept them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused: Vec<RefusedRequests>,
-    /// The users and keys in force; absent for an engine that has none of that, such as Netflix's.
+    /// The users and keys in force; absent for an engine without access control, such as Netflix's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<super::AccessFacts>,
 }
@@ -633,11 +645,11 @@ pub struct EngineFacts {
 pub struct ForwardingFacts {
     /// New with each start of the engine.
     pub incarnation: String,
-    /// The writes, by datacenter.
+    /// The number of missed writes, by datacenter.
     pub missed: std::collections::BTreeMap<String, u64>,
 }
 
-/// A node of another datacenter that an engine sends nothing to.
+/// A node of another datacenter that an engine cannot send to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Unreached {
@@ -647,7 +659,7 @@ pub struct Unreached {
     pub rack: String,
     /// Its token.
     pub token: Token,
-    /// Why not, in words.
+    /// A human-readable reason.
     pub why: String,
 }
 
@@ -657,13 +669,13 @@ pub struct Unreached {
 pub enum EngineState {
     /// Neither reads nor writes reach the store.
     Standby,
-    /// Writes are held, reads are refused.
+    /// Writes are buffered, reads are refused.
     WritesOnly,
-    /// Writes pass, reads are refused.
+    /// Writes reach the store, reads are refused.
     Resuming,
-    /// Everything passes.
+    /// Reads and writes reach the store.
     Normal,
-    /// Anything else the engine may say.
+    /// Any other state that the engine reports.
     Other,
 }
 
@@ -675,7 +687,7 @@ pub struct ProcessFacts {
     pub running: bool,
     /// How often it has been started in this pod.
     pub starts: u64,
-    /// How it last ended, in words; empty when it never did.
+    /// A description of its last exit; empty if it has never exited.
     #[serde(default)]
     pub last_exit: String,
 }
@@ -692,19 +704,19 @@ pub struct WarmUpProgress {
     pub started_at: Timestamp,
     /// Which attempt, from 1.
     pub attempt: u32,
-    /// Bytes of the first copy that have arrived.
+    /// Bytes of the initial snapshot that have arrived.
     pub bytes_done: u64,
-    /// Bytes of the first copy, once the donor has said so or it can be estimated.
+    /// The size of the initial snapshot, once the donor has announced it or it can be estimated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_total: Option<u64>,
-    /// Whether `bytes_total` is an estimate: a donor that makes its copy while
-    /// it sends does not know its length.
+    /// Whether `bytes_total` is an estimate: a donor that generates the snapshot while it sends it
+    /// does not know its length.
     #[serde(default)]
     pub bytes_total_estimated: bool,
-    /// How fast the first copy has come so far.
+    /// The transfer rate of the initial snapshot so far.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_per_second: Option<u64>,
-    /// How long the rest of the first copy takes at that rate.
+    /// How long the rest of the initial snapshot takes at that rate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seconds_left: Option<u64>,
     /// Bytes of replication stream still to apply; known once the link is up.
@@ -715,12 +727,12 @@ pub struct WarmUpProgress {
 /// The stages of a warm-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WarmUpStage {
-    /// The donor is being asked.
+    /// The node is asking the donor for a copy.
     Connecting,
-    /// The first copy is on its way.
+    /// The initial snapshot is being transferred.
     Copying,
     /// The replication stream is being followed.
     Following,
-    /// Writes are held while the last bytes arrive.
+    /// The cut-over: live writes are buffered while the last bytes of the stream arrive.
     Cutting,
 }

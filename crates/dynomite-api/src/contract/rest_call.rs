@@ -1,4 +1,4 @@
-//! A person's request through one of the old REST calls, and the operator's answer.
+//! An administrator's request through Dynomite-manager's REST API, and the operator's answer.
 //!
 //! A node starts no backup and no restore on its own. It lists the call in its report while the
 //! caller waits, and passes on the operator's answer.
@@ -64,7 +64,7 @@ pub struct CallAnswer {
     rename_all_fields = "camelCase"
 )]
 pub enum CallOutcome {
-    /// An object carries out the request, according to its status.
+    /// A Kubernetes object carries out the request. Its status shows the progress.
     Made {
         /// Its kind: `DynomiteBackup` or `DynomiteRestore`.
         object: String,

@@ -1,4 +1,4 @@
-//! The order to restore a backup, and the node's report of it.
+//! The operator's instruction to restore a backup, and the node's report of it.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -6,17 +6,18 @@ use serde::{Deserialize, Serialize};
 use super::BackupPlace;
 use crate::Token;
 
-/// Get data from a backup, and replace the node's data with it when the goal says so.
+/// Tells a node to download data from a backup and, if `goal` says so, to replace its own data with
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreOrder {
-    /// The pod that is to do it.
+    /// The pod that must run the restore.
     pub pod_uid: String,
     /// The UID of the `DynomiteRestore`.
     pub restore: String,
-    /// A new number orders a new attempt to load. Staged data stays.
+    /// A new number starts a new attempt to load. Data that is already downloaded (staged) is kept.
     pub attempt: u32,
-    /// How far to go.
+    /// The step at which the node stops.
     pub goal: RestoreGoal,
     /// The source.
     pub place: BackupPlace,
@@ -25,7 +26,7 @@ pub struct RestoreOrder {
     /// The keys to keep; all when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep: Option<TokenRange>,
-    /// At most so many bytes per second are read from the place.
+    /// The bandwidth limit for reads from the backup store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_per_second: Option<u64>,
     /// Whether the node saves its own data before it loads, because it has the only copy.
@@ -34,32 +35,36 @@ pub struct RestoreOrder {
     /// store that has no data to lose.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub direct: bool,
-    /// Whether keys lose their expiry. An older node ignores it, and reports keys that expire.
+    /// Whether keys are restored without their TTL. An older node ignores this field, and its
+    /// report then still counts keys with a TTL.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub remove_expiry: bool,
-    /// The databases to take. When absent, all keys are placed by token and keep their database's number.
+    /// The databases to restore. When absent, all keys are placed by token and keep their
+    /// database's number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub databases: Option<RestoredDatabases>,
 }
 
-/// The databases that a node takes from a backup, in a ring that has databases 1 to 15.
+/// The databases that a node restores from a backup, in a ring that has databases 1 to 15.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestoredDatabases {
-    /// Its range of database 0.
+    /// Only the node's token range of database 0.
     Zero,
-    /// Also all other databases, because it is in the first group.
+    /// Its range of database 0 and all of databases 1 to 15, because the node is in the replica
+    /// group that holds them.
     All,
-    /// Only the other databases, because the first group has no range at present.
+    /// Only databases 1 to 15, because the group that holds them currently owns no range of
+    /// database 0.
     Others,
 }
 
-/// How far a [`RestoreOrder`] goes. A node never goes further than told, and each
-/// includes those before it.
+/// The step at which a [`RestoreOrder`] stops. A node never goes further than it is told, and each
+/// goal includes the goals before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestoreGoal {
     /// Download, verify, and store beside the live data. The node keeps serving.
     Stage,
-    /// Replace the live data. Only while the node is held.
+    /// Replace the live data. Only while the node is held out of service.
     Load,
     /// Put the saved data back.
     Revert,
@@ -69,7 +74,7 @@ pub enum RestoreGoal {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RestorePart {
-    /// Its whole key, prefix included.
+    /// Its full object key, including the prefix.
     pub key: String,
     /// The entry of the manifest; absent for a file without a manifest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -77,10 +82,12 @@ pub struct RestorePart {
     /// The context that an encrypted object is bound to: `UID/BACKUP-ID`, without the token.
     #[serde(default)]
     pub context: String,
-    /// The part of the ring that the object held; absent for data without a ring.
+    /// The token range that the object's keys belonged to; absent for data that does not come from
+    /// a ring.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owned: Option<TokenRange>,
-    /// Whether the object's ring may have hashed whole keys, although this ring has a hash tag.
+    /// Whether the ring that wrote the object may have hashed entire keys, although this ring
+    /// hashes only the hash tag.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub untagged: bool,
 }
@@ -105,7 +112,7 @@ pub struct RestoreReport {
     pub attempt: u32,
     /// When the node began.
     pub started_at: Timestamp,
-    /// Bytes done of the step it is at.
+    /// Bytes processed so far in the current step.
     pub bytes: u64,
     /// Bytes of that step, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -125,22 +132,22 @@ pub struct RestoreReport {
     rename_all_fields = "camelCase"
 )]
 pub enum RestoreState {
-    /// It cannot go on yet.
+    /// The restore cannot continue yet.
     Waiting {
         /// One word, `CamelCase`.
         reason: String,
-        /// For people.
+        /// A human-readable explanation.
         message: String,
     },
     /// Objects are being read and verified.
     Downloading,
     /// All data is downloaded and verified.
     Staged {
-        /// Keys that will be loaded, those that expire meanwhile included.
+        /// Keys that will be loaded, including keys that expire before then.
         keys: u64,
-        /// How many of the keys have an expiry.
+        /// How many of the keys have a TTL.
         expiring: u64,
-        /// How many of them lie in databases that no client can select.
+        /// How many of the keys are in databases that no client can select.
         #[serde(default)]
         elsewhere: u64,
     },
@@ -159,11 +166,11 @@ pub enum RestoreState {
     Failed {
         /// One word, `CamelCase`.
         reason: String,
-        /// For people, with what they can do.
+        /// A human-readable explanation, with what to do.
         message: String,
         /// Whether another attempt may succeed.
         retry: bool,
-        /// Whether the store's data is no longer what it was.
+        /// Whether the failed restore has changed the store's data.
         touched: bool,
     },
 }

@@ -1,5 +1,5 @@
-//! URLs that people write. They put secrets into them: a login before the host, or a signature in
-//! the query.
+//! URLs from the spec, which may contain secrets: a login before the host, or a signature in the
+//! query.
 
 use std::fmt;
 
@@ -74,7 +74,8 @@ fn around_login(text: &str) -> (&str, &str) {
     let host = authority.rsplit('@').next().unwrap_or_default();
     let port = host.rsplit_once(':').map(|(_, port)| port);
     let is_host = port.is_none_or(|port| port.ends_with(']') || port.parse::<u16>().is_ok());
-    // People do not escape a password, so its `/`, `?` or `#` may have cut the authority short.
+    // Users often do not escape a password, so a `/`, `?` or `#` in it may have cut the authority
+    // short.
     let with_login = if is_host { authority } else { rest };
     (
         scheme,

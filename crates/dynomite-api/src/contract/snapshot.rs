@@ -1,4 +1,4 @@
-//! The order to take a snapshot, and the node's report of it.
+//! The operator's instruction to take a snapshot, and the node's report of it.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -9,11 +9,11 @@ use super::BackupPlace;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotOrder {
-    /// The pod that is to do it.
+    /// The pod that must take the snapshot.
     pub pod_uid: String,
-    /// The name of the backup's directory; with `attempt` it names the work.
+    /// The name of the backup's directory. Together with `attempt`, it identifies this snapshot.
     pub backup: String,
-    /// Counts from 0 the snapshots of this token within the backup.
+    /// The number of this attempt for this token within the backup, from 0.
     pub attempt: u32,
     /// The destination.
     pub place: BackupPlace,
@@ -21,10 +21,10 @@ pub struct SnapshotOrder {
     pub source: SnapshotSource,
     /// Whether to compress with Zstandard.
     pub compress: bool,
-    /// The key of encryption, if any, by its id in [`Credentials`](super::Credentials).
+    /// The id of the encryption key in [`Credentials`](super::Credentials), if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_key: Option<String>,
-    /// At most so many bytes per second leave the store; unlimited when absent.
+    /// The bandwidth limit for reading from the store; unlimited when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_per_second: Option<u64>,
 }
@@ -36,7 +36,7 @@ pub enum SnapshotSource {
     /// The stream that a replica would get: no disk is needed.
     #[default]
     Replication,
-    /// A file that the store has saved: nothing waits for a slow upload.
+    /// A file that the store has saved, so a slow upload does not hold up the store.
     File,
 }
 
@@ -66,11 +66,12 @@ pub struct SnapshotReport {
     rename_all_fields = "camelCase"
 )]
 pub enum SnapshotState {
-    /// It has not begun: credentials or memory are missing, or a warm-up goes first.
+    /// The snapshot has not begun: credentials or free memory are missing, or a warm-up has
+    /// priority.
     Waiting {
         /// One word, `CamelCase`.
         reason: String,
-        /// For people.
+        /// A human-readable explanation.
         message: String,
     },
     /// The snapshot is being taken and uploaded.
@@ -84,7 +85,7 @@ pub enum SnapshotState {
     Failed {
         /// One word, `CamelCase`.
         reason: String,
-        /// For people, with what they can do.
+        /// A human-readable explanation, with what to do.
         message: String,
         /// Whether another attempt, or another node, may succeed.
         retry: bool,

@@ -1,4 +1,5 @@
-//! Whether a node is to put the writes of its token into one order.
+//! A node's replication mode (leaderless, or ordered by one leader per token), and the settings of
+//! its log.
 
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ pub enum DesiredWriteOrder {
     Classical,
     /// One replica, the leader, orders the writes.
     One {
-        /// The [`DesiredOrder::wait`] in seconds; absent means for ever.
+        /// The [`DesiredOrder::wait`] in seconds; absent means no timeout.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         wait_seconds: Option<u32>,
     },
@@ -36,14 +37,14 @@ impl DesiredWriteOrder {
     }
 }
 
-/// The position that a store keeps with its data.
+/// The log position that a store keeps with its data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind")]
 pub enum StoredPosition {
     /// The files have no position, or the sidecar is too old to read one.
     #[default]
     Absent,
-    /// The store or the engine has yet to answer.
+    /// The position is not known yet, because the store or the engine has not answered.
     Unread,
     /// The files have this position.
     Found(Box<AppliedPosition>),
@@ -74,7 +75,8 @@ impl From<Option<AppliedPosition>> for StoredPosition {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct DesiredLog {
-    /// Bytes of committed entries that the node keeps for replicas that are away; absent for no backlog.
+    /// Bytes of committed entries that the node keeps for replicas that are down; absent for no
+    /// backlog.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backlog_bytes: Option<u64>,
     /// The node leads only while no other replica can.
@@ -100,7 +102,7 @@ impl DesiredLog {
     pub const FEATURE_LOCAL_WRITES: &str = "localWrites";
     /// The feature of a sidecar that knows durable rings.
     pub const FEATURE_DURABILITY: &str = "durability";
-    /// The feature of a sidecar that gives its store the databases 1 to 15, and looks after their keys.
+    /// The feature of a sidecar that gives its store the databases 1 to 15, and manages their keys.
     pub const FEATURE_DATABASES: &str = "databases";
 
     /// Whether a document can leave it out.
@@ -116,7 +118,7 @@ impl NodeDesired {
             return None;
         };
         Some(DesiredOrder {
-            // No timer gives up a write of a durable ring.
+            // A durable ring never discards a write because of a timeout.
             wait: wait_seconds
                 .filter(|_| !self.log.is_durable)
                 .map(|seconds| Duration::from_secs(seconds.into())),
@@ -135,16 +137,18 @@ impl NodeDesired {
         })
     }
 
-    /// The same, for the engine. A node that drains gives up the lead while it still serves, because a leader
-    /// on standby cannot wait for open watches.
+    /// Like [`Self::desired_order`], but a draining node also hands over leadership. It must do so
+    /// while it still serves, because a leader on standby cannot wait for clients' open `WATCH`es
+    /// to finish.
     pub fn desired_order_at(&self, is_draining: bool) -> Option<DesiredOrder> {
         let mut order = self.desired_order()?;
         order.yields |= is_draining;
         Some(order)
     }
 
-    /// Whether the store keeps its position with its data. It must then start as a replica of its engine:
-    /// a primary would expire keys whose lifetime was extended during its absence.
+    /// Whether the store keeps its log position with its data. The store must then start as a
+    /// replica of its engine. As a primary, it would expire keys whose TTL was extended while it
+    /// was down.
     pub fn keeps_position(&self) -> bool {
         self.desired_order()
             .is_some_and(|it| matches!(it.backlog, BacklogSize::OnVolume(_)))

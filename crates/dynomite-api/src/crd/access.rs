@@ -24,18 +24,19 @@ pub struct AccessSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub users: Vec<UsersSource>,
-    /// How many seconds the ring still accepts an earlier password or CA, or clients without a
-    /// password or TLS. Applications must read the Secret `<cluster>-app` again within this time.
+    /// How many seconds after a change the ring still accepts the old password or CA, or clients
+    /// without a password or TLS. Applications must reread the Secret `<cluster>-app` within this
+    /// time.
     #[serde(default = "default_overlap")]
     #[schemars(range(min = 0, max = 2_592_000))]
     pub overlap_seconds: u32,
-    /// The Secret with the bearer token for `/metrics` in the entry `token`. Absent: none is
+    /// The Secret with the bearer token for `/metrics` in the entry `token`. Absent: no token is
     /// needed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub metrics_token_secret: Option<String>,
-    /// The Secret with the bearer token for the REST that describes the ring, in the entry
-    /// `token`. Absent: none is needed.
+    /// The Secret with the bearer token for the REST routes that describe the ring, in the entry
+    /// `token`. Absent: no token is needed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub description_token_secret: Option<String>,
@@ -56,7 +57,7 @@ pub struct UsersSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub config_map: Option<String>,
-    /// The file's entry.
+    /// The key of the file in the Secret or ConfigMap.
     #[serde(default = "default_users_key")]
     #[schemars(length(min = 1, max = 253))]
     pub key: String,
@@ -75,8 +76,8 @@ pub struct TlsSpec {
     /// TLS at port 8102. `optional` serves clients with and without it.
     #[serde(default)]
     pub clients: ClientTlsMode,
-    /// TLS at port 8101. Engines always use it with each peer that can; `required` refuses the
-    /// others.
+    /// TLS at port 8101. Engines always use TLS with peers that support it; `required` refuses
+    /// other peers.
     #[serde(default)]
     pub peers: PeerTlsMode,
     /// The Secret with the certificate that clients see: `tls.crt`, `tls.key`, and `ca.crt` unless
@@ -91,7 +92,7 @@ pub struct TlsSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(min = 1, max = 253)))]
     pub host_names: Vec<String>,
-    /// Certificates of clients. Absent: none is asked for.
+    /// Client certificates (mutual TLS). Absent: not requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_certificates: Option<ClientCertificatesSpec>,
     /// Secrets with the CA of another datacenter in the entry `ca.crt`.
@@ -164,7 +165,7 @@ pub enum IssuerKeyType {
     Rsa4096,
 }
 
-/// Certificates of clients. A client is the user that its certificate's common name names.
+/// Client certificates. The certificate's common name is the client's user name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ClientCertificatesSpec {
@@ -232,7 +233,8 @@ pub struct BindingStatus {
     pub name: String,
 }
 
-/// The demands that the nodes are told to make. The condition `Closed` says whether they all do.
+/// The password and TLS requirements sent to the nodes. The condition `Closed` says whether all
+/// enforce them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AccessStatus {
@@ -245,7 +247,8 @@ pub struct AccessStatus {
     /// When the certificate that clients see expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_expires: Option<Time>,
-    /// When the last overlap ends: until then, the ring also accepts what applications had before.
+    /// When the last overlap ends. Until then, the ring also accepts applications' previous
+    /// credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overlap_until: Option<Time>,
 }

@@ -75,19 +75,20 @@ pub struct DynomiteBackupSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub directory: Option<String>,
-    /// Derives the backup from the archive of spec.backup.log: it gets the data of this moment, as in
-    /// 2026-11-20T17:03:12.345Z, or of the last archived moment with latest. Absent: the present data.
+    /// Derives a point-in-time backup from the archive of spec.backup.log. Give a time, as in
+    /// 2026-11-20T17:03:12.345Z, or latest for the last archived moment. Absent: the current data
+    /// is backed up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub time: Option<String>,
     /// With time: the cluster that wrote the archive. Absent: the cluster of this backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source_cluster: Option<super::restore::SourceCluster>,
-    /// The fate of the stored backup when this object is deleted: Retain keeps it, Delete deletes
-    /// it, the manifest first.
+    /// What happens to the stored backup when this object is deleted: Retain keeps it, Delete
+    /// deletes it, the manifest first.
     #[serde(default)]
     pub deletion_policy: BackupDeletionPolicy,
-    /// true exempts the backup from the cluster's retention: it stays until a person deletes it.
+    /// true exempts the backup from the cluster's retention: it stays until you delete it.
     #[serde(default)]
     pub keep: bool,
     /// true verifies the backup by loading it into a scratch store, false does not. Absent: the
@@ -96,7 +97,7 @@ pub struct DynomiteBackupSpec {
     pub verify: Option<bool>,
 }
 
-/// The fate of a stored backup when its object is deleted.
+/// What happens to a stored backup when its object is deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum BackupDeletionPolicy {
     /// The stored backup stays.
@@ -139,25 +140,25 @@ pub struct DynomiteBackupStatus {
     /// The location of the backup, as a URL.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub location: String,
-    /// The destination as the nodes get it: JSON, for the operator. It is written once, and emptied
-    /// when nothing more will be stored or removed there.
+    /// Internal: the destination as the operator sends it to the nodes, in JSON. It is written
+    /// once, and emptied when nothing more will be stored or removed there.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub place: String,
-    /// For a derived backup, the moment of its data. It is text, because times in resources have
-    /// only whole seconds.
+    /// For a derived (point-in-time) backup, the moment of its data. It is a string, because
+    /// Kubernetes timestamps have only whole seconds.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub time: String,
-    /// For a derived backup, the key prefix of the backup with which the replay begins.
+    /// For a derived backup, the key prefix of the base backup on top of which the log is replayed.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub base: String,
-    /// What is replayed: JSON, for the operator. It is written once, and emptied at the end.
+    /// Internal: the plan of the replay, in JSON. It is written once, and emptied at the end.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub replay: String,
     /// When the backup began. Later writes may be missing from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,
-    /// Since when the backup has been waiting for something that is missing. Its time limit counts
-    /// from this time.
+    /// Since when the backup has been waiting for something that is missing. The timeout for
+    /// waiting counts from this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_since: Option<Time>,
     /// When the manifest was written.
@@ -190,7 +191,7 @@ pub struct DynomiteBackupStatus {
     /// Whether objects of abandoned attempts still have to be removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cleaning: bool,
-    /// Whether the retention that follows a completed backup is done.
+    /// Whether the retention rules have been applied after this backup completed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub retention_done: bool,
     /// Why the retention after this backup did not free all the space it should. Absent: there was
@@ -322,7 +323,8 @@ pub struct BackupTokenStatus {
     /// When the byte counts and the speed were last updated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub updated_at: Option<Time>,
-    /// Since when the node has not reported on the snapshot, or no node could take it.
+    /// Since when the node has not reported on the snapshot, or no node has been available to take
+    /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unheard_since: Option<Time>,
     /// Bytes of data read so far.
@@ -349,6 +351,6 @@ pub enum BackupTokenPhase {
     Running,
     /// The snapshot's object is complete and was verified.
     Done,
-    /// The snapshot was given up.
+    /// The snapshot has failed and is not retried.
     Failed,
 }

@@ -22,7 +22,8 @@ pub struct BackupLog {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub store: Option<String>,
-    /// The longest pause between two uploads, from 1 to 300. Losing the whole ring loses about so many seconds.
+    /// The longest interval between uploads, from 1 to 300. Losing the whole ring loses about this
+    /// many seconds of writes.
     #[serde(default = "default_interval")]
     #[schemars(range(min = 1, max = 300))]
     pub interval_seconds: u32,
@@ -40,7 +41,7 @@ pub struct RestoreWindow {
     pub from: Time,
     /// Its last whole second.
     pub until: Time,
-    /// Whether it still grows. Then until is renewed about once a minute.
+    /// Whether the window still grows. If so, until is updated about once a minute.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub open: bool,
 }
@@ -114,8 +115,9 @@ impl DynomiteClusterSpec {
         Some(&self.backup.as_ref()?.store(named)?.name)
     }
 
-    /// The reason and the remedy for each field that contradicts the archive. No remedy helps a
-    /// store that cannot replay it, which [`Self::missing_abilities`] refuses instead.
+    /// The problem and the fix for each field that conflicts with `backup.log`. Empty for a kind of
+    /// store that cannot replay a log: no change of these fields would help, and
+    /// [`Self::missing_abilities`] rejects the spec instead.
     pub fn backup_log_conflicts(&self) -> impl Iterator<Item = &'static str> {
         let applies = self.backup_log().is_some() && self.store.kind.has(Ability::RedisReplication);
         CONFLICTS

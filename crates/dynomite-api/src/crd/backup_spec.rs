@@ -25,8 +25,8 @@ pub struct BackupSpec {
     #[serde(default)]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub schedules: Vec<BackupSchedule>,
-    /// true suspends all schedules. Backups that a person requests are still taken, and running
-    /// backups continue.
+    /// true suspends all schedules. Backups that you request are still taken, and running backups
+    /// continue.
     #[serde(default)]
     pub suspend: bool,
     /// How long backups are kept. Absent: for ever. The newest good backup of a store is never
@@ -37,10 +37,12 @@ pub struct BackupSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<super::BackupLog>,
     /// Verifies backups: a temporary pod loads each into a scratch store and compares the result
-    /// with the manifest. With log, a replay is rehearsed too. Absent: only backups with their own spec.verify set to true are verified.
+    /// with the manifest. With log, a replay is tested too. Absent: only backups with their own
+    /// spec.verify set to true are verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verify: Option<BackupVerify>,
-    /// Gives the pod that verifies and replays a volume claim. Absent: it uses its machine's disk.
+    /// A volume claim for the pod that verifies backups and replays logs. Absent: it uses its
+    /// machine's disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scratch_volume: Option<ScratchVolume>,
     /// The limit in bytes per second for each node that takes, verifies or restores a backup, such
@@ -92,7 +94,7 @@ pub struct BackupSchedule {
     #[schemars(length(min = 1, max = 64))]
     pub time_zone: String,
     /// How many seconds late a missed backup may still begin. Backups are missed while the operator
-    /// is away or the schedule is suspended. Only one is taken, however many were missed. Absent:
+    /// is down or the schedule is suspended. Only one is taken, however many were missed. Absent:
     /// no deadline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 10, max = 31_536_000))]
@@ -134,7 +136,7 @@ pub struct BackupVerify {
     pub interval: Option<String>,
 }
 
-/// A volume claim that comes and goes with the scratch pod.
+/// A volume claim that is created and deleted with the scratch pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ScratchVolume {
@@ -191,8 +193,8 @@ pub struct BootstrapRestore {
     /// The cluster that took the backup, if it has another name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source_cluster: Option<super::restore::SourceCluster>,
-    /// true restores every key without its expiry, also the keys that have
-    /// expired since the backup. Fields of hashes keep their expiry.
+    /// true restores every key without its TTL, including keys that have expired since the backup.
+    /// Hash fields keep their TTL.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub remove_expiry: bool,
 }

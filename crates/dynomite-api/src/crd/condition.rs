@@ -10,19 +10,20 @@ pub enum ConditionType {
     Ready,
     /// The operator is changing something, or waits while it does.
     Reconciling,
-    /// The operator cannot continue without a person.
+    /// The operator cannot continue without an administrator.
     Stalled,
     /// Every token can be served at the configured consistency.
     Available,
-    /// The nodes of each token have received the same writes.
+    /// The replicas of each token are in sync: they have received the same writes.
     ReplicasLevel,
     /// The writes of each token go through one leader.
     OneOrder,
-    /// Every voter has a write on its disk before it confirms the write. Only with `durability: Disk`.
+    /// Every voting replica has a write on disk before it confirms the write. Only with
+    /// `durability: Disk`.
     Durable,
-    /// Clients have the databases 1 to 15 beside database 0.
+    /// Clients can use the databases 1 to 15 in addition to database 0.
     Databases,
-    /// The datacenters agree on the home, and keep up with its writes.
+    /// The datacenters are in sync: they agree on which is the home, and keep up with its writes.
     DatacentersLevel,
     /// Clients need a password and TLS, and peers need TLS.
     Closed,
@@ -30,17 +31,21 @@ pub enum ConditionType {
     TokensAssigned,
     /// The ring has reached the size in its spec.
     Rescaled,
-    /// No remote datacenter has missed a write, apart from those that a person has acknowledged.
+    /// No remote datacenter has missed a write, apart from writes that an administrator has
+    /// acknowledged.
     WritesForwarded,
-    /// Only ever `False`: in the last hour, the ring has refused requests that a single server would take.
+    /// Present only when `False`: in the last hour, the ring has refused requests that a single
+    /// server would accept.
     RequestsAccepted,
-    /// Only ever `False`: the ring has three racks or more, but a failover can lose its writes.
+    /// Present only when `False`: the ring has three racks or more, but a failover can lose its
+    /// writes.
     FailoverSafe,
-    /// Every remote datacenter is reached, and answers at its `describe` URL if it has one.
+    /// Every remote datacenter is reachable, and answers at its `describe` URL if it has one.
     RemotesKnown,
     /// The last backup is good, whatever its age.
     BackupHealthy,
-    /// A window of restorable times is open, and its end is recent. Only with `backup.log`.
+    /// The log archive is up to date: the period that can be restored is growing, and its end is
+    /// recent. Only with `backup.log`.
     LogArchived,
     /// The last replay of the archive has succeeded, whatever its age. Only with `backup.log`.
     LogReplayed,
@@ -159,7 +164,8 @@ pub fn set_outcome(
     }
 }
 
-/// The condition Finished of a backup or a restore that an older operator has ended without it.
+/// The condition Finished for a backup or a restore that ended under an older operator, which did
+/// not set it.
 pub fn missing_finished(conditions: &[Condition]) -> Option<Condition> {
     let is_true = |of: &str| {
         conditions
@@ -173,7 +179,7 @@ pub fn missing_finished(conditions: &[Condition]) -> Option<Condition> {
     })
 }
 
-/// Sets the condition Verified of a backup; `None` while that is being found out.
+/// Sets the condition Verified of a backup; `None` while the verification runs.
 pub fn set_verified(
     conditions: &mut Vec<Condition>,
     verified: Option<bool>,

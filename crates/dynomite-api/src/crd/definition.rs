@@ -16,7 +16,7 @@ pub fn definition() -> CustomResourceDefinition {
     finished(DynomiteCluster::crd())
 }
 
-/// The definitions of all resources, each finished like [`definition`].
+/// The definitions of all resources, each with added rules like [`definition`].
 pub fn definitions() -> Vec<CustomResourceDefinition> {
     let all = [
         DynomiteBackup::crd(),
@@ -67,19 +67,21 @@ fn visit_fields(
 fn simplify(schema: &mut JSONSchemaProps, path: &str) {
     // An explicit null is then the same as an absent field, so rules and defaults see one case.
     schema.nullable = None;
-    // Kubernetes knows no unsigned formats and warns of them at every apply.
+    // Kubernetes has no unsigned formats, and prints a warning about them at every apply.
     if matches!(
         schema.format.as_deref(),
         Some("uint" | "uint16" | "uint32" | "uint64")
     ) {
         schema.format = Some("int64".into());
     }
-    // The size of a definition is limited, and `kubectl explain pod.spec.affinity` has these texts.
+    // The size of a definition is limited, so drop the descriptions that `kubectl explain
+    // pod.spec.affinity` already shows.
     if path.contains(".affinity.") && path.contains("[]") && schema.description.is_some() {
         schema.description = Some("As in a pod's spec.affinity.".to_owned());
     }
-    // Argo CD compares a list as a whole, so a default in an element would differ from Git for
-    // ever. Serde fills these defaults in when the operator reads the object.
+    // Argo CD compares a list as a whole. If the API server filled in a default inside an element,
+    // the list would differ from Git for ever. Serde fills these defaults in when the operator
+    // reads the object.
     if path.contains("[]") {
         schema.default = None;
     }
@@ -112,7 +114,7 @@ mod tests {
 
     #[test]
     fn definitions_fit_into_an_annotation() {
-        // `kubectl apply` keeps a copy in an annotation, and annotations end at 256 KiB.
+        // `kubectl apply` keeps a copy in an annotation, and annotations are limited to 256 KiB.
         for definition in definitions() {
             let json = serde_json::to_string(&definition).expect("a definition serialises");
             assert!(json.len() < 230_000, "{} bytes", json.len());
@@ -139,7 +141,8 @@ mod tests {
     fn no_field_names_an_object_of_another_namespace() {
         assert!(paths(|_, _| true).len() > 300);
         let found = paths(|_, path| {
-            // These name pods for affinity or a policy, and a part of object names in a bucket.
+            // These fields only select pods for affinity or a network policy, or form part of an
+            // object key in a bucket.
             let harmless = path.contains(".affinity.")
                 || path.contains(".networkPolicy.")
                 || path.ends_with(".sourceCluster.namespace");

@@ -1,6 +1,6 @@
 //! The fields that contradict `consistency.durability: Disk`.
 //!
-//! One table gives the rules of the schema, and the operator's own check.
+//! Both the schema's validation rules and the operator's own check are generated from one table.
 
 use dynomite_protocol::store::Ability;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;
@@ -57,8 +57,9 @@ impl DynomiteClusterSpec {
         self.consistency.durability == Some(Durability::Disk)
     }
 
-    /// The reason and the remedy for each field that contradicts the durability. No remedy helps a
-    /// store without files, which [`Self::missing_abilities`] refuses instead.
+    /// The problem and the fix for each field that conflicts with `durability: Disk`. Empty for a
+    /// kind of store without files: no change of these fields would help, and
+    /// [`Self::missing_abilities`] rejects the spec instead.
     pub fn durability_conflicts(&self) -> impl Iterator<Item = &'static str> {
         let applies = self.is_durable() && self.store.kind.has(Ability::Volume);
         CONFLICTS

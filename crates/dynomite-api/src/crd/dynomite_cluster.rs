@@ -128,14 +128,15 @@ pub struct DynomiteClusterSpec {
     /// Passwords and users. Absent: clients need no password. A change restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<AccessSpec>,
-    /// TLS. Absent: clients do not use it, and peers need not. A change restarts nothing.
+    /// TLS. Absent: clients do not use TLS, and it is optional for peers. A change restarts
+    /// nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsSpec>,
     /// The sources that may reach the pods. Absent: the operator writes no NetworkPolicy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_policy: Option<NetworkPolicySettings>,
-    /// The service mesh of the pods. They get the annotations that keep its proxy off the ports of
-    /// peers and operator.
+    /// The pods' service mesh. The pods get annotations that make its proxy skip the peer and
+    /// operator ports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesh: Option<ServiceMesh>,
     /// How health is checked.
@@ -147,7 +148,7 @@ pub struct DynomiteClusterSpec {
     /// How replicas are compared with each other.
     #[serde(default)]
     pub compare: CompareSpec,
-    /// The recovery when no node of a token can prove that its data is complete.
+    /// What to do when no node of a token can prove that its data is complete.
     #[serde(default)]
     pub recovery: RecoverySpec,
     /// Backups. Absent: there are none.
@@ -242,22 +243,22 @@ pub struct RemoteDatacenter {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ConsistencySpec {
-    /// For reads: `DC_ONE` asks the replica in the client's rack, `DC_QUORUM` a
-    /// majority of the racks. `DC_SAFE_QUORUM` is the same, except in a classical ring: there the
-    /// majority must agree.
+    /// For reads: `DC_ONE` asks the replica in the client's rack, `DC_QUORUM` a majority of the
+    /// racks. `DC_SAFE_QUORUM` is the same, except that in a classical ring the answers must also
+    /// be equal.
     #[serde(default)]
     pub read: ConsistencyLevel,
     /// For writes. All replicas are written at every level; the level is how
     /// many must have confirmed before the client is answered.
     #[serde(default)]
     pub write: ConsistencyLevel,
-    /// One: the writes of a token go through one of its replicas, so locks, counters and queues
-    /// are right across racks. Classical: each node distributes its own writes, with the lowest
-    /// latency. One when absent, except for memcached or one rack. A change restarts nothing.
+    /// One: the writes of a token go through a leader, so locks, counters and queues are correct
+    /// across racks. Classical: no leader; each node replicates its own writes, with the lowest
+    /// latency. Absent: One, except for memcached or one rack. A change restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<WriteOrder>,
     /// Disk: a write is answered when a majority has it on disk, so it survives a power cut of all
-    /// zones. Memory when absent: stores sync later.
+    /// zones. Absent: Memory, where stores fsync later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,
 }
@@ -265,7 +266,7 @@ pub struct ConsistencySpec {
 /// Where a write is when its client gets the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Durability {
-    /// In the stores, which sync it later.
+    /// In the stores, which write it to disk later.
     Memory,
     /// On the disks of a majority.
     Disk,
@@ -317,8 +318,8 @@ pub struct StoreSpec {
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message("store.kind cannot be changed, because no kind reads the data of another: create a second ring with that kind"))]
     pub kind: StoreKind,
-    /// The image with `redis-server`, `kvrocks` or `memcached`, such as the maker's own. For the other kinds, the
-    /// default stands for `apache/kvrocks:2.14.0` or `memcached:1.6`.
+    /// The image with `redis-server`, `kvrocks` or `memcached`, such as the official image. For
+    /// kvrocks and memcached, the default value means `apache/kvrocks:2.14.0` and `memcached:1.6`.
     #[serde(default = "default_store_image")]
     #[schemars(length(min = 1, max = 512))]
     pub image: String,
@@ -362,12 +363,11 @@ pub struct HealthSpec {
     #[serde(default = "default_check_timeout_ms")]
     #[schemars(range(min = 50, max = 60_000))]
     pub timeout_milliseconds: u32,
-    /// How many failed checks in a row make a node unhealthy. A process that
-    /// ended counts at once.
+    /// How many failed checks in a row make a node unhealthy. A process exit does so at once.
     #[serde(default = "default_failure_threshold")]
     #[schemars(range(min = 1, max = 20))]
     pub failure_threshold: u32,
-    /// How often Kubernetes asks whether the node is ready, seconds.
+    /// The period of the readiness probe, seconds.
     #[serde(default = "default_probe_period")]
     #[schemars(range(min = 1, max = 60))]
     pub probe_period_seconds: i32,
@@ -396,7 +396,7 @@ pub struct CompareSpec {
     #[schemars(range(min = 10, max = 2_592_000))]
     pub interval_seconds: u32,
     /// Whether keys that differ are repaired. The state of the majority of replicas wins. Without a
-    /// majority, the value of the first rack that has one wins.
+    /// majority, the value of the first rack that has the key wins.
     #[serde(default = "yes")]
     pub repair: bool,
 }

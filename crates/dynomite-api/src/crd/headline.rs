@@ -6,9 +6,12 @@ use serde::Serialize;
 
 use super::{ClusterPhase, ConditionType, DynomiteClusterStatus, condition};
 
-/// An operator asks each node every few seconds, and about once a minute if it has 600 rings.
+/// How long the nodes may go without a request from the operator before the status counts as
+/// outdated. An operator polls each node every few seconds, or about once a minute if it has 600
+/// rings.
 const OPERATOR_SILENCE_SECONDS: u64 = 120;
-/// The limit while a node is silent too, because both may have run on one machine.
+/// The shorter limit that applies while a node is unreachable too: the operator may have run on the
+/// same failed machine.
 const SHARED_SILENCE_SECONDS: u64 = 20;
 
 /// Findings that explain other findings, with their runbooks, the deepest cause first. For example,
@@ -57,7 +60,7 @@ pub enum Health {
     Stopped,
     /// Something needs attention.
     Warning,
-    /// Requests fail, or the operator needs a person.
+    /// Requests fail, or the operator needs an administrator.
     Critical,
 }
 
@@ -71,12 +74,13 @@ impl From<Health> for ExitCode {
     }
 }
 
-/// What the nodes say themselves. It shows where the status may be outdated.
+/// What the nodes report when they are asked directly. It reveals where the resource's status may
+/// be outdated.
 #[derive(Default)]
 pub struct NodeHints<'a> {
-    /// The seconds since any node has heard the operator.
+    /// The seconds since the operator last contacted any node.
     pub operator_silence: Option<u64>,
-    /// Whether a node is silent that the status calls ready.
+    /// Whether a node is unreachable although the status shows it as ready.
     pub has_silent_node: bool,
     /// A node that says that it is not ready.
     pub unready: Option<&'a str>,
@@ -96,7 +100,8 @@ pub struct Headline {
 }
 
 impl Headline {
-    /// `status` is `None` unless it describes the newest spec.
+    /// Picks the worst problem. Pass `None` as `status` if the status does not describe the newest
+    /// spec yet.
     pub fn of(status: Option<&DynomiteClusterStatus>, hints: &NodeHints<'_>) -> Self {
         let limit = if hints.has_silent_node {
             SHARED_SILENCE_SECONDS
@@ -178,7 +183,7 @@ fn outage(status: &DynomiteClusterStatus) -> Option<Headline> {
     let refuses = |reason: &str| ["VolumeFull", "StoreCannotSave", "StoreFull"].contains(&reason);
     let refusal = finding(status, refuses, "full").filter(|_| outage.reason == "WritesRefused");
     if let Some(refusal) = refusal {
-        // The condition only points to this finding.
+        // The condition's message only refers to this finding, so show the finding itself.
         (outage.message, outage.runbook) = (refusal.message, refusal.runbook);
     } else if let Some(cause) = deepest_cause(status) {
         outage.message = format!("{}. Meanwhile {}", cause.message, outage.message);
@@ -220,7 +225,7 @@ fn as_planned(status: &DynomiteClusterStatus, mut headline: Headline) -> Headlin
     headline
 }
 
-/// The same headline with the runbook for changes of size, if such a change is its cause.
+/// The same headline with the runbook for rescaling, if a rescale is its cause.
 fn change_of_size(status: &DynomiteClusterStatus, headline: &Headline) -> Option<Headline> {
     with_status(status, ConditionType::Rescaled, "False", "rescale")
         .filter(|it| it.reason == headline.reason)

@@ -21,8 +21,8 @@ pub struct HomeSpec {
     /// The home's name: this ring's datacenter, or one of remoteDatacenters.
     #[schemars(length(min = 1, max = 63))]
     pub datacenter: String,
-    /// Counts the homes. To switch over, name a following ring's own datacenter in its spec, with an
-    /// epoch above status.home.epoch.
+    /// Grows each time the home moves. To switch over, edit a following ring: set datacenter to its
+    /// own, and epoch above status.home.epoch.
     #[serde(default = "first_epoch")]
     #[schemars(range(min = 1, max = 16_383))]
     pub epoch: u16,
@@ -31,17 +31,18 @@ pub struct HomeSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 16_383))]
     pub force_epoch: Option<u16>,
-    /// While this ring follows, it answers plain writes and reads itself, also without the home, and
-    /// delivers the writes afterwards. Quorum reads may then miss the latest writes of other datacenters.
+    /// While this ring follows, it answers plain writes and reads itself, even if the home is
+    /// unreachable, and delivers the writes later. Quorum reads may then miss the latest writes of
+    /// other datacenters.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub local_writes: bool,
-    /// How much of its local writes each token keeps for the home before it refuses more; 64Mi when
-    /// absent. The operator lowers it to fit the engine's memory limit and the volume.
+    /// How many bytes of undelivered local writes each token keeps before it refuses more; 64Mi
+    /// when absent. The operator lowers it to fit the engine's memory limit and the volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('1Mi'))").message("home.journalSize must be a quantity of at least 1Mi, such as 256Mi"))]
     pub journal_size: Option<Quantity>,
-    /// A following ring delivers its pending writes, and then closes its links, so that the home can
-    /// grow. It keeps its data, answers DC_ONE reads, and refuses writes.
+    /// true makes a following ring deliver its pending writes and disconnect, so that the home can
+    /// be scaled up. The ring keeps its data, answers DC_ONE reads, and refuses writes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detached: bool,
 }
@@ -66,10 +67,10 @@ pub struct HomeStatus {
     pub datacenter: String,
     /// The highest epoch that the engines have reported; 0 before the first.
     pub epoch: u16,
-    /// This ring's part: Home, Following, TakingOver or HandingOver.
+    /// This ring's role: Home, Following, TakingOver or HandingOver.
     #[schemars(with = "String")]
     pub role: HomeRole,
-    /// The tokens whose writes this ring orders. A switchover moves each token on its own.
+    /// How many tokens have their home in this ring. A switchover moves each token separately.
     #[serde(default)]
     pub tokens_at_home: usize,
     /// While the home is unreachable: when it executed the last write that has arrived here. A forced
@@ -82,15 +83,15 @@ pub struct HomeStatus {
     /// Why this following ring should not become the home now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promotion_risk: Option<String>,
-    /// The writes that this ring had, and that a datacenter lacked when it was promoted by force.
+    /// How many of this ring's writes another datacenter was missing when it was promoted by force.
     #[serde(default)]
     pub undelivered_writes: u64,
-    /// The same writes, by promotion and token.
+    /// undeliveredWrites, by promotion and token.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub undelivered: Vec<UndeliveredStatus>,
-    /// The other datacenters. A lag below 5 s shows as 0, and other figures change every 10 s at most.
-    /// The operator's metrics are exact.
+    /// The other datacenters. A lag below 5 s shows as 0, and other values change every 10 s at
+    /// most. The operator's metrics are exact.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub remotes: Vec<RemoteLagStatus>,
@@ -103,7 +104,8 @@ pub struct HomeStatus {
 }
 
 impl HomeStatus {
-    /// How `promotionRisk` begins if the stores' releases or modules are the only risk, which a person may accept.
+    /// The prefix of `promotionRisk` if the only risk is a difference in the stores' releases or
+    /// modules. An administrator may accept that risk.
     pub const STORE_RISK: &str = "the stores differ";
 
     /// The value of `accept-loss` that lets the ring with this UID take over without the home's data.
@@ -112,14 +114,14 @@ impl HomeStatus {
     }
 }
 
-/// The writes that this ring has answered without the home. The figures change every 10 s at most.
+/// The writes that this ring has answered without the home. The values change every 10 s at most.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct LocalWritesStatus {
     /// The size of each token's journal; absent once local writes are switched off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub journal_bytes: Option<u64>,
-    /// How much of the fullest journal the pending writes take.
+    /// How full the fullest journal is.
     pub journal_percent: u64,
     /// The writes that the home has not confirmed; 0 while all are younger than 5 s.
     pub pending: u64,
@@ -127,16 +129,17 @@ pub struct LocalWritesStatus {
     pub oldest_seconds: u64,
     /// The keys of the pending writes, which wait for the home's value.
     pub waiting_keys: u64,
-    /// The writes that lost against another datacenter or that the home rejected, since the engines started.
+    /// Writes that lost a conflict with another datacenter or that the home rejected, since the
+    /// engines started.
     pub overwritten: u64,
     /// The writes that a full journal has refused, since the engines started.
     pub refused: u64,
-    /// When these figures last changed.
+    /// When these values last changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_at: Option<Time>,
 }
 
-/// The writes of one token that one forced promotion has left behind.
+/// The writes of one token that the new home was missing at one forced promotion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UndeliveredStatus {
     /// The epoch that the promotion began.
@@ -147,25 +150,26 @@ pub struct UndeliveredStatus {
     pub writes: u64,
 }
 
-/// How far this ring and another datacenter are apart. The figures are absent if neither is the home, and
-/// while their logs cannot be compared, as before a copy.
+/// The replication lag between this ring and another datacenter. The values are absent if neither
+/// is the home, and while their logs cannot be compared, as before a copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RemoteLagStatus {
     /// The other datacenter.
     pub name: String,
-    /// Whether every token hears a replica there.
+    /// Whether every token can reach a replica there.
     pub reachable: bool,
-    /// The age of the oldest write that the following side may lack.
+    /// The age of the oldest write that the follower may be missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_seconds: Option<u64>,
-    /// The writes that the following side is known to lack.
+    /// How many writes the follower is known to be missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_writes: Option<u64>,
-    /// At the home: how much of the fullest backlog these writes take. Above 100, the other side must copy.
+    /// At the home: how much of the fullest backlog the missing writes fill. Above 100, the
+    /// follower needs a full copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backlog_percent: Option<u64>,
-    /// At the home, while the other side is away: the time until the first backlog overflows.
+    /// At the home, while the follower is unreachable: the time until the first backlog overflows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overflow_seconds: Option<u64>,
 }

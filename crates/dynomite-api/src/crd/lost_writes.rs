@@ -1,4 +1,4 @@
-//! The lasting record of acknowledged writes that a ring has lost.
+//! The persistent record of acknowledged writes that a ring has lost.
 
 use dynomite_protocol::order::Loss;
 use jiff::Timestamp;
@@ -11,7 +11,7 @@ use crate::contract::{ConsistencyLevel, LossReason, explain_loss};
 /// The acknowledged writes that the ring has lost, or may have lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LostWritesStatus {
-    /// The sum of the known numbers. It never falls.
+    /// The total of lost writes, where known. It never decreases.
     pub writes: u64,
     /// The last losses, oldest first.
     pub last: Vec<LossStatus>,
@@ -35,7 +35,8 @@ pub struct LossStatus {
 }
 
 impl LossStatus {
-    /// An engine's record about `node`, in a ring that writes at this level. `None` if that level prevents the loss.
+    /// The status for an engine's loss record about `node`, in a ring whose write consistency is
+    /// `level`. `None` if that consistency level prevents the loss.
     pub fn of(loss: &Loss, node: String, level: ConsistencyLevel) -> Option<Self> {
         let (reason, message) = explain_loss(loss, &node, level)?;
         Some(Self {

@@ -14,7 +14,7 @@ pub struct MaintenanceWindow {
     #[schemars(length(max = 120))]
     pub cron: String,
 
-    /// How many minutes the window stays open. An unfinished roll goes on in the next window.
+    /// How many minutes the window stays open. An unfinished roll continues in the next window.
     #[schemars(range(min = 1, max = 10_080))]
     pub duration_minutes: u32,
 

@@ -1,4 +1,5 @@
-//! The lasting count of the writes that other datacenters have missed, in a ring without a home.
+//! The persistent count of the writes that other datacenters have missed, in a ring without a home
+//! datacenter.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -8,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub struct MissedWritesStatus {
     /// The datacenter's name.
     pub datacenter: String,
-    /// The number of writes. It never falls.
+    /// The number of writes. It never decreases.
     pub writes: u64,
     /// The engines' own counts that `writes` already includes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

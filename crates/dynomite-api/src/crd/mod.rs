@@ -1,10 +1,11 @@
-//! The custom resources people write: `DynomiteCluster`, `DynomiteBackup`, `DynomiteRestore`.
+//! The custom resources that users write: `DynomiteCluster`, `DynomiteBackup`, `DynomiteRestore`.
 //!
 //! Begin with `dynomite_cluster`, `backup` and `restore`. The other files hold their parts and formats.
 
 // `kubectl explain` prints these comments, and backticks would be noise there.
 #![allow(clippy::doc_markdown)]
-// Each printed column is an attribute of the same name, and columns share some arguments.
+// Each printer column is a `printcolumn` attribute, and clippy mistakes their shared arguments for
+// duplicates.
 #![allow(clippy::duplicated_attributes)]
 
 mod access;

@@ -14,7 +14,8 @@ pub struct ModuleSpec {
     /// JSON, Bloom, TimeSeries or Search.
     #[schemars(length(max = 32))]
     pub name: String,
-    /// Its file in the store's image. Absent: where the images redis and valkey/valkey-bundle have it.
+    /// Its file in the store's image. Absent: its path in the images redis and
+    /// valkey/valkey-bundle.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256))]
     pub path: Option<String>,
@@ -99,7 +100,8 @@ impl DynomiteClusterSpec {
         Module::ALL.into_iter().filter_map(file).collect()
     }
 
-    /// The reason and the remedy for each wrong name, and for each field that contradicts the modules.
+    /// The problem and the fix for each unknown module name, and for each field that conflicts with
+    /// the modules.
     pub fn module_conflicts(&self) -> impl Iterator<Item = &'static str> {
         let modules = &self.store.modules;
         let names = modules

@@ -1,4 +1,4 @@
-//! Whether the replicas of a token really run apart.
+//! Whether the replicas of a token really run on different machines and in different zones.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,8 @@ pub struct SharedPlace {
 }
 
 impl SharedPlace {
-    /// The worst such place, from the nodes of each rack.
+    /// Finds such a single point of failure among the racks' nodes. A shared machine is reported
+    /// before a shared zone.
     pub fn find(racks: &[RackStatus]) -> Option<Self> {
         let of = |is_machine, place: fn(&NodeStatus) -> Option<&String>| {
             let mut together = BTreeMap::<_, Vec<String>>::new();

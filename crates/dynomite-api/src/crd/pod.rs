@@ -1,4 +1,4 @@
-//! `spec.pod`: where the pods run, and what people add to them.
+//! `spec.pod`: where the pods run, and what users add to them.
 
 use std::collections::BTreeMap;
 
@@ -66,8 +66,8 @@ pub struct PodSpec {
     pub container_security_context: Option<PodPart>,
 }
 
-// Kubernetes' own schemas would make the definition too large. And a typed field with a wrong value
-// would keep the operator from reading the whole resource.
+// Untyped for two reasons: Kubernetes' own schemas would make the definition too large, and a wrong
+// value in a typed field would keep the operator from reading the whole resource.
 /// As in a pod's spec.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]

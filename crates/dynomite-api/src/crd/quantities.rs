@@ -1,7 +1,8 @@
 //! Rules for amounts of memory, CPU and storage.
 //!
-//! Kubernetes 1.33 ignores the `maxLength` of an amount. It prices each function of an amount at
-//! 0.3% of the budget of a whole definition, so these rules call as few functions as they can.
+//! The API server limits the estimated cost of a definition's CEL rules. Kubernetes 1.33 ignores
+//! the `maxLength` of a quantity, and charges 0.3% of the whole budget for each function call on
+//! one. So these rules call as few functions as they can.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, ValidationRule,
@@ -9,7 +10,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 
 use super::schema::{require, rule};
 
-/// How many resources a container may ask for, or be limited in.
+/// The most entries in a container's `requests` or `limits`.
 const MAX_RESOURCES: i64 = 8;
 /// The longest quantity, characters.
 const MAX_QUANTITY: i64 = 32;
@@ -61,7 +62,7 @@ struct Typo<'a> {
     name: &'a str,
     /// A CEL expression: whether the quantity `q` is a typo.
     applies: &'a str,
-    /// A CEL expression: whether a ring runs with `q` all the same.
+    /// A CEL expression: whether a ring still works with the mistyped `q`.
     runs: &'a str,
     /// The text after the amount in the message.
     remark: &'a str,
@@ -70,8 +71,9 @@ struct Typo<'a> {
 }
 
 impl Typo<'_> {
-    /// Refuses a change to the typo. An object that has the typo may keep it. A new object may have
-    /// it if the ring runs, because manifests that work must be accepted in a new cluster too.
+    /// A rule that rejects an update which introduces the typo. An object that already has the typo
+    /// may keep it. A new object may have it if the ring still works, because a working manifest
+    /// must also be accepted in a new Kubernetes cluster.
     fn rule(&self) -> ValidationRule {
         let Self {
             path,
@@ -88,12 +90,14 @@ impl Typo<'_> {
         let (has_new, has_old) = (has("self"), has("oldSelf.value()"));
         let field = path.join(".");
         let amount = match path {
-            // The API server knows the size of a map's value only behind an index.
+            // For its cost estimate, the API server knows the maximum size of a map's value only if
+            // the rule reads it with `[]`.
             [resources, list, resource] => format!("self.{resources}.{list}['{resource}']"),
             _ => format!("self.{field}"),
         };
         let valid = is_quantity(&amount);
-        // `in` is priced by the length of the list, `==` by the length of the text.
+        // `in` is cheaper: its estimated cost depends on the length of the list, and that of `==`
+        // on the length of the text.
         let unchanged = format!("{has_old} && {amount} in [oldSelf.value().{field}]");
         let digits = format!(
             "{amount} == 0 || {amount} == '0' ? dyn(10) : type({amount}) == int ? {amount} : dyn({amount}.find('[0-9.]+'))"

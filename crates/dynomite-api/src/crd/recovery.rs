@@ -1,4 +1,4 @@
-//! The recovery of a token when none of its replicas can prove its data.
+//! The recovery of a token when none of its replicas can prove that its data is complete.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,7 @@ pub struct RecoverySpec {
     #[schemars(range(min = 0, max = 604_800))]
     pub wait_seconds: u32,
     /// The action after the wait. Serve: the freshest of the nodes that reported serves. Ask: the
-    /// token waits until a missing node is back, or a person decides. A ring with
+    /// token waits until a missing node is back, or you decide. A ring with
     /// `consistency.durability: Disk` always asks.
     #[serde(default)]
     pub afterwards: Afterwards,
@@ -26,7 +26,7 @@ pub enum Afterwards {
     /// The freshest of the nodes that reported serves.
     #[default]
     Serve,
-    /// A person decides.
+    /// An administrator decides.
     Ask,
 }
 

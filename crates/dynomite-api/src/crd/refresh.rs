@@ -30,7 +30,7 @@ pub struct RefreshSpec {
     #[schemars(length(min = 1, max = 64))]
     pub time_zone: String,
     /// How many seconds late a missed refresh may still begin. Refreshes are missed while the
-    /// operator is away, another restore runs, or the refresh is suspended. Only one is done,
+    /// operator is down, another restore runs, or the refresh is suspended. Only one is done,
     /// however many were missed. Absent: no deadline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 10, max = 31_536_000))]
@@ -38,8 +38,8 @@ pub struct RefreshSpec {
     /// true suspends the refresh: no new refresh begins.
     #[serde(default)]
     pub suspend: bool,
-    /// true restores every key without its expiry, also the keys that have
-    /// expired since the backup. Fields of hashes keep their expiry.
+    /// true restores every key without its TTL, including keys that have expired since the backup.
+    /// Hash fields keep their TTL.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub remove_expiry: bool,
     /// How many finished DynomiteRestores of the refresh are kept.

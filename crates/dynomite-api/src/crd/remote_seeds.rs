@@ -1,10 +1,11 @@
-//! The seeds of remote datacenters that the schema refuses: by form, port, token or datacenter.
+//! Validation rules for the seeds of remote datacenters: their format, port, token and datacenter.
 
 use super::text_formats::Check::{Cel, Pattern};
 use super::text_formats::Form;
 
 pub(super) const SEED_FORMS: &[Form] = &[
-    // The API server prices a rule for 4096 seeds of full length: these expressions must stay short.
+    // The API server estimates a rule's cost for 4096 seeds of maximum length, so these expressions
+    // must stay short.
     Form {
         fields: &[".seeds[]"],
         check: Pattern(r"^[^|\s/]+:\d+(:[^:|\s]+){2}:\d+$"),
@@ -29,7 +30,8 @@ pub(super) const SEED_FORMS: &[Form] = &[
         ),
         message: "a seed names another datacenter than its entry: in host:port:rack:datacenter:token write the entry's name, such as node.example:8101:dc2-a:dc2:1383429731 for dc2",
     },
-    // Nodes behind a shared address have a port each, and 8102 may be among those ports.
+    // Port 8102 is usually a mistake for 8101. But nodes behind a shared address have a port each,
+    // and 8102 may be among those ports, so the rule allows that case.
     Form {
         fields: &[".seeds"],
         check: Cel(

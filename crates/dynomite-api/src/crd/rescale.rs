@@ -1,4 +1,5 @@
-//! A change of `nodesPerRack`: its settings, its progress, and the ranges that it leaves.
+//! A rescale (a change of `nodesPerRack`): its settings, its progress, and the resulting key
+//! ranges.
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -15,7 +16,7 @@ use crate::Token;
     validation = Rule::new("!has(self.maxBytesPerSecond) || (isQuantity(string(self.maxBytesPerSecond)) && quantity(string(self.maxBytesPerSecond)).compareTo(quantity('64Ki')) >= 0)").message("rescale.maxBytesPerSecond must be at least 64Ki, such as 50Mi: to stop the copy, set rescale.paused")
 )]
 pub struct RescaleSpec {
-    /// `true` stops the change, and gives up the copy of the current range. Finished moves stay.
+    /// `true` pauses the rescale and discards the copy of the current range. Finished moves stay.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
     /// The limit for the copy of a range, such as 50Mi. Absent: no limit.
@@ -27,7 +28,7 @@ pub struct RescaleSpec {
     pub allow_separate_keys: bool,
 }
 
-/// A change of size that has not ended.
+/// A rescale in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RescaleStatus {
@@ -35,9 +36,9 @@ pub struct RescaleStatus {
     pub from: u32,
     /// The nodes per rack afterwards.
     pub to: u32,
-    /// What the change does or waits for, in one `CamelCase` word.
+    /// What the rescale does or waits for, in one `CamelCase` word.
     pub reason: String,
-    /// The same in full.
+    /// The reason in full.
     pub message: String,
     /// How much of the data that must move has moved.
     pub percent: u32,
@@ -55,7 +56,7 @@ pub struct RescaleStatus {
     /// Why the last attempt to move a range has failed. A completed move clears it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<String>,
-    /// When the figures last changed. During a copy they change every 5 s at most.
+    /// When the values last changed. During a copy they change every 5 s at most.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub updated_at: Option<Time>,
 }
@@ -63,9 +64,9 @@ pub struct RescaleStatus {
 /// A range that moves between the nodes of two ordinals, in all racks at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MoveStatus {
-    /// The ordinal of the pods that give the range.
+    /// The ordinal of the pods that the range leaves.
     pub source: u32,
-    /// The ordinal of the pods that take it.
+    /// The ordinal of the pods that receive it.
     pub target: u32,
     /// The range begins after this hash.
     pub after: Token,

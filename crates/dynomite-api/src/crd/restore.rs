@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Token;
 
-/// The finalizer that keeps a restore from being forgotten half-way.
+/// The finalizer that keeps a running restore from being deleted before the operator has ended it.
 pub const RESTORE_FINALIZER: &str = "dynomite.io/restore";
 
 /// Replaces a ring's data with a backup. All data is read and verified before anything is changed.
@@ -65,7 +65,8 @@ pub struct DynomiteRestoreSpec {
     #[x_kube(validation = Rule::new("self == oldSelf").message("cluster cannot be changed: create another DynomiteRestore for the other cluster"))]
     pub cluster: String,
     /// The store with the data, a name in the cluster's spec.backup.stores. Absent: the store of
-    /// the named DynomiteBackup, with from.time that of spec.backup.log, otherwise the first store.
+    /// the named DynomiteBackup; for from.time, the store of spec.backup.log; otherwise the first
+    /// store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub store: Option<String>,
@@ -84,8 +85,8 @@ pub struct DynomiteRestoreSpec {
     #[serde(default)]
     #[schemars(length(max = 128), inner(length(min = 1, max = 253)))]
     pub nodes: Vec<String>,
-    /// true restores every key without its expiry, also the keys that have
-    /// expired since the backup. Fields of hashes keep their expiry.
+    /// true restores every key without its TTL, including keys that have expired since the backup.
+    /// Hash fields keep their TTL.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub remove_expiry: bool,
     /// true aborts the restore. If the new data is already being loaded, the ring goes back to its
@@ -111,19 +112,19 @@ pub struct RestoreFrom {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 300))]
     pub id: Option<String>,
-    /// true restores the newest good backup in the store that has keys.
+    /// true restores the newest good backup in the store that is not empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub latest: Option<bool>,
     /// The newest good backup that holds nothing written after this time, as in
     /// 2026-11-20T00:00:00Z.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub as_of: Option<Time>,
-    /// The data of this moment, from the archive of spec.backup.log, as in 2026-11-20T17:03:12.345Z.
-    /// latest is the last moment that the archive has.
+    /// Point-in-time restore from the archive of spec.backup.log. Give a time, as in
+    /// 2026-11-20T17:03:12.345Z, or latest for the last archived moment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub time: Option<String>,
-    /// A file that any Redis or Valkey has saved (dump.rdb), by its whole key in the bucket. The
+    /// A file that any Redis or Valkey has saved (dump.rdb), by its full key in the bucket. The
     /// store's prefix is not added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
@@ -217,8 +218,8 @@ pub struct DynomiteRestoreStatus {
     /// the chosen backup turns out to be damaged.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub older_backup: String,
-    /// Newer backups that were skipped because they are damaged or incomplete, the
-    /// newest ten.
+    /// Newer backups that were skipped because they are damaged or incomplete. Only the newest ten
+    /// are listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skipped_backups: Vec<String>,
     /// Keys of all tokens in the restored data, expired keys included.
@@ -237,8 +238,7 @@ pub struct DynomiteRestoreStatus {
     /// When the restore began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,
-    /// Since when the restore has made no progress. The time limit of its phase counts from this
-    /// time.
+    /// Since when the restore has made no progress. The timeout of its phase counts from this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_since: Option<Time>,
     /// When the ring stopped serving clients.
@@ -250,11 +250,12 @@ pub struct DynomiteRestoreStatus {
     /// Whether the archive may lack the last writes from before this restore.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub undo_incomplete: bool,
-    /// Since when the held ring has waited for the upload of its last writes.
+    /// Since when the ring, which has stopped serving, has waited for its last writes to be
+    /// archived.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rested_at: Option<Time>,
     /// Since when all tokens have been loaded while the commit still waits, because other nodes of
-    /// the ring do not answer or are not yet held.
+    /// the ring do not answer or have not yet stopped serving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loaded_at: Option<Time>,
     /// When the new data was in place on one node of each token. After that time the restore cannot
@@ -271,7 +272,8 @@ pub struct DynomiteRestoreStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["token"]))]
     pub tokens: Vec<RestoreTokenStatus>,
-    /// The nodes' proofs from before the load. They distinguish old data from new data.
+    /// When each node's data was last proven complete before the load. The operator tells old data
+    /// from restored data by these times.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["node"]))]
     pub nodes: Vec<RestoreNodeStatus>,
@@ -299,16 +301,15 @@ pub enum RestorePhase {
     Loading,
     /// The new data is in place, and the nodes of the other racks copy it.
     Leveling,
-    /// The restore is given up. Nodes that have the new data go back to the old data.
+    /// The restore is being rolled back. Nodes that have the new data return to the old data.
     RollingBack,
     /// The restore is done.
     Completed,
     /// The restore failed, and nothing was changed.
     Failed,
-    /// A person aborted the restore before anything was changed.
+    /// You aborted the restore before anything was changed.
     Aborted,
-    /// A node could not load the backup, or a person aborted the restore. The ring has its earlier
-    /// data.
+    /// A node could not load the backup, or you aborted the restore. The ring has its earlier data.
     RolledBack,
 }
 
@@ -361,8 +362,8 @@ pub struct RestoreTokenStatus {
     /// Since when its node has made no progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_since: Option<Time>,
-    /// Whether its node has the last copy of the old data, without a proof. The
-    /// node saves that copy before it loads.
+    /// Whether the token's node has the last copy of the old data, which is not proven complete.
+    /// The node saves that copy before it loads.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub last_copy: bool,
     /// Why its last attempt failed, CamelCase.
@@ -371,8 +372,8 @@ pub struct RestoreTokenStatus {
     /// Why the token waits or failed, in full.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// The load order as the nodes get it: JSON, for the operator. It is written once, so that an
-    /// unreachable store cannot keep the ring held.
+    /// Internal: the load instruction that the nodes get, in JSON. It is written once and reused,
+    /// so that an unreachable backup store cannot keep the ring out of service.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub load: String,
 }
@@ -381,7 +382,7 @@ pub struct RestoreTokenStatus {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreFileStatus {
-    /// The file's whole key.
+    /// The file's full key in the bucket.
     pub key: String,
     /// The file's token in the old ring, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -406,8 +407,8 @@ pub struct RestoreNodeStatus {
     pub node: String,
     /// The UID of its pod.
     pub pod_uid: String,
-    /// The time of the node's proof, exactly as the node reports it. It is text, because times in
-    /// resources have only whole seconds, and two proofs must never look alike.
+    /// When the node's data was proven complete, exactly as the node reports it. It is a string,
+    /// because Kubernetes timestamps have only whole seconds, and two proofs must never look alike.
     pub proof_since: String,
 }
 

@@ -6,7 +6,8 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 
 use super::DynomiteClusterSpec;
 
-/// A field that contradicts a feature. It gives a rule of the schema, and the operator's own check.
+/// A field that conflicts with a feature. Both a validation rule of the schema and the operator's
+/// own check are generated from it.
 pub(super) struct Conflict {
     /// Whether the spec has the conflict, in CEL.
     pub(super) cel: &'static str,

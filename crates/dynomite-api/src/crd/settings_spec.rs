@@ -1,6 +1,6 @@
 //! `store.settings` and `dynomite.settings`: their values as written, and their schema.
 //!
-//! A schema has no type for "any scalar", so the values have no type. CEL then cannot go through
+//! A schema has no type for "any scalar", so the values have no type. CEL then cannot iterate over
 //! the keys, but it can look a key up by its name. The operator checks the rest.
 
 use std::collections::BTreeMap;
@@ -18,11 +18,12 @@ use crate::settings::{ENGINE_OWNED, STORE_OWNED, STORE_OWNED_PREFIXES};
 const MAX_SETTINGS: i64 = 64;
 /// The longest value of a setting, characters.
 const MAX_VALUE: i64 = 1024;
-/// The keys of [`STORE_OWNED_PREFIXES`] that switch their feature on.
+/// For each prefix in [`STORE_OWNED_PREFIXES`], the settings that switch its feature on. CEL cannot
+/// match keys by prefix here, so the schema rejects only these.
 const FAMILY_SWITCHES: [&str; 4] = ["cluster-enabled", "sentinel", "tls-port", "tls-replication"];
 
-/// Further settings as a person wrote them. Any value can be read, so that a wrong value does not
-/// make the whole resource unreadable.
+/// Further settings as the user wrote them. Any JSON value deserialises, so that a wrong value does
+/// not make the whole resource unreadable.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SettingsSpec(BTreeMap<String, Value>);
@@ -78,7 +79,7 @@ impl FromIterator<(String, String)> for SettingsSpec {
     }
 }
 
-/// Shapes the field of a spec at this path.
+/// Adds the schema and the rules for the settings field at this path, if it is one.
 pub(super) fn constrain(schema: &mut JSONSchemaProps, path: &str) {
     match path {
         ".spec.store" => refuse_store_keys(schema),
@@ -129,8 +130,9 @@ fn refuse_store_keys(store: &mut JSONSchemaProps) {
     require(store, save);
 }
 
-/// The rule that keeps `hash` and `hash_tag` fixed needs their type. So these settings are an
-/// object with further fields, and every key that a rule names is declared.
+/// The rule that keeps `hash` and `hash_tag` immutable needs their type. So the engine's settings
+/// are not a map, but an object that preserves unknown fields and declares every key that a rule
+/// uses.
 fn shape_engine_settings(settings: &mut JSONSchemaProps) {
     let mut keys = BTreeMap::new();
     for (name, meaning) in [

@@ -12,7 +12,7 @@ use crate::contract::NodePhase;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DynomiteClusterStatus {
-    /// The `metadata.generation` this status was made from.
+    /// The `metadata.generation` that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The version of the operator. Releases before 0.5 leave it out.
@@ -27,13 +27,13 @@ pub struct DynomiteClusterStatus {
     /// Racks in which every node is ready, out of all racks, such as `2/3`.
     #[serde(default)]
     pub racks_ready: String,
-    /// The nodes of each rack. During a change of size, it includes the nodes that own no keys.
+    /// The number of nodes per rack. During a rescale, it includes the nodes that own no keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nodes_per_rack: Option<u32>,
     /// Selects the pods of the first rack, or of all racks with the annotation dynomite.io/autoscaler: vertical.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
-    /// The change of nodesPerRack, until it has ended.
+    /// The rescale in progress, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rescale: Option<super::RescaleStatus>,
     /// Where clients inside Kubernetes connect, `host:port`.
@@ -42,7 +42,7 @@ pub struct DynomiteClusterStatus {
     /// The Secret with everything that an application needs to connect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub binding: Option<super::BindingStatus>,
-    /// The ring's demands on clients and peers. Absent for a ring that is open to all.
+    /// What the ring requires of clients and peers. Absent without password and TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<super::AccessStatus>,
     /// Since when the ring has served clients. While it is absent the ring is
@@ -68,7 +68,8 @@ pub struct DynomiteClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["token"]))]
     pub tokens: Vec<TokenStatus>,
-    /// The owners of the keys, once the ring has changed its size. Absent: each range ends at its token.
+    /// The key ranges and their owners, once the ring has been rescaled. Absent: each range ends at
+    /// its token.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub ranges: Vec<super::RangeStatus>,
@@ -116,7 +117,8 @@ impl DynomiteClusterStatus {
         self.lost_writes.as_ref().map_or(&[], |it| &it.last)
     }
 
-    /// Whether the ring stops or has stopped on purpose, so that missing nodes are no failure.
+    /// Whether the ring is stopping or has stopped on purpose, so that missing nodes are not a
+    /// failure.
     pub fn hibernates(&self) -> bool {
         matches!(
             self.phase,
@@ -216,7 +218,7 @@ pub enum ClusterPhase {
     Degraded,
     /// A token cannot be served at the configured consistency.
     Unavailable,
-    /// The cluster needs a person. The condition `Stalled` says why.
+    /// The cluster needs an administrator. The condition `Stalled` says why.
     Stalled,
     /// `spec.paused` keeps the operator from changing anything.
     Paused,
@@ -252,7 +254,7 @@ pub struct RackStatus {
 pub struct NodeStatus {
     /// The node's name, which is its pod's name.
     pub name: String,
-    /// The token that it keeps for life. After a change of size, status.ranges says which keys it owns.
+    /// Its token, which never changes. After a rescale, status.ranges says which keys it owns.
     pub token: Token,
     /// The pod's UID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -287,7 +289,7 @@ pub struct NodeStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["reason"]))]
     pub findings: Vec<FindingStatus>,
-    /// The last few remedies that the node has tried on its own.
+    /// The last few repairs that the node has tried on its own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub remedies: Vec<RemedyStatus>,
@@ -349,20 +351,20 @@ pub struct WarmUpStatus {
 pub struct TokenStatus {
     /// The token.
     pub token: Token,
-    /// How many of its replicas serve. For a quorum in one order, only the voters count.
+    /// How many of its replicas serve. For a quorum with a leader, only the voters count.
     pub ready: u32,
     /// How many replicas must be ready for the configured consistency.
     pub required: u32,
     /// How many replicas may be lost now: `ready - required`. Negative when too many are lost
     /// already.
     pub headroom: i32,
-    /// The node that leads the token in one order.
+    /// The token's leader, if the ring has leaders.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
     /// When the operator saw that node take over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_since: Option<Time>,
-    /// The nodes that count for a majority in one order now.
+    /// The nodes that currently count for a majority, if the ring has leaders.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub voters: Vec<String>,
@@ -370,7 +372,7 @@ pub struct TokenStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub behind: Vec<String>,
-    /// When a token that waits for missing replicas goes on without them.
+    /// When the token stops waiting for missing replicas and serves without them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_ends_at: Option<Time>,
 }

@@ -1,7 +1,8 @@
-//! The fields of a spec that need an ability of the store, and the defaults that follow its kind.
+//! The fields of a spec that only some kinds of store support, and the defaults that depend on the
+//! kind.
 //!
-//! One table gives the rules of the schema, and the operator's check of a resource that came by an
-//! older schema.
+//! Both the schema's validation rules and the operator's own check are generated from one table.
+//! The operator's check catches a resource that was admitted under an older schema.
 
 use dynomite_protocol::store::{Ability, StoreKind};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;
@@ -13,11 +14,11 @@ use super::schema::{require, rule};
 use super::{DynomiteClusterSpec, StorageMedium, StorageSpec, WriteOrder};
 use crate::contract::Persistence;
 
-/// A use of a field that needs an ability.
+/// A setting of the spec that works only if the store has a certain ability.
 struct Demand {
     field: &'static str,
     ability: Ability,
-    /// Whether the spec makes the demand, in CEL.
+    /// Whether the spec has this setting, in CEL.
     cel: &'static str,
     is_made: fn(&DynomiteClusterSpec) -> bool,
     remedy: &'static str,
@@ -192,7 +193,8 @@ const DEMANDS: &[Demand] = &[
     },
 ];
 
-/// Beside required certificates, `access` may be there for its tokens alone.
+/// Whether the spec needs a store that supports passwords. With required client certificates,
+/// `access` may be present only for its bearer tokens, and then no password is needed.
 fn relies_on_passwords(spec: &DynomiteClusterSpec) -> bool {
     let certificates = spec
         .tls
@@ -205,7 +207,7 @@ fn relies_on_passwords(spec: &DynomiteClusterSpec) -> bool {
     })
 }
 
-/// The demands that a kind cannot meet, each with the message for a spec that makes it.
+/// The settings that a kind of store does not support, each with its error message.
 fn refusals(kind: StoreKind) -> impl Iterator<Item = (&'static Demand, String)> {
     DEMANDS.iter().filter_map(move |demand| {
         let missing = kind.require(demand.ability).err()?;
@@ -233,7 +235,7 @@ pub(super) fn constrain(spec: &mut JSONSchemaProps) {
 }
 
 impl DynomiteClusterSpec {
-    /// Each field that needs an ability which the store lacks, with the reason and the remedy.
+    /// Each field that the kind of store does not support, with the problem and the fix.
     pub fn missing_abilities(&self) -> impl Iterator<Item = (&'static str, String)> {
         refusals(self.store.kind)
             .filter(|(demand, _)| (demand.is_made)(self))

@@ -11,9 +11,9 @@ use super::schema::{require, rule};
 use super::time_formats::{CRON_PATTERN, PERIOD_RULE};
 use Check::{Cel, Keys, Pattern};
 
-/// One requirement for some fields.
+/// A format that certain fields must have.
 pub(super) struct Form {
-    /// How the paths of the fields end.
+    /// The suffixes of the paths of those fields.
     pub(super) fields: &'static [&'static str],
     pub(super) check: Check,
     pub(super) message: &'static str,
@@ -298,7 +298,8 @@ pub(super) fn constrain(schema: &mut JSONSchemaProps, path: &str) {
     limit_size(schema, path);
     limit_words(schema, path);
     if path.ends_with(".asOf") {
-        // A wrong format is a type error, after which the API server evaluates no rule.
+        // A value that violates `format` is a type error, after which the API server evaluates no
+        // CEL rule. The user would then not see the rule's message.
         schema.format = None;
     }
     let applies = |form: &&Form| form.fields.iter().any(|end| path.ends_with(end));
@@ -312,7 +313,8 @@ pub(super) fn constrain(schema: &mut JSONSchemaProps, path: &str) {
     }
 }
 
-/// The API server accepts a rule only if the sizes of its fields bound its cost.
+/// Sets maximum sizes. The API server accepts a CEL rule only if it can bound the rule's cost from
+/// the sizes of its fields.
 fn limit_size(schema: &mut JSONSchemaProps, path: &str) {
     let is = |ends: &[&str]| ends.iter().any(|end| path.ends_with(end));
     if is(&[".labels", ".nodeSelector", ".annotations"]) {
@@ -332,8 +334,8 @@ fn limit_size(schema: &mut JSONSchemaProps, path: &str) {
     }
 }
 
-/// Kubernetes' types take any text where pods take only certain words. A wrong word is refused
-/// at admission, and not in the middle of a roll.
+/// Adds enums to fields for which Kubernetes' types accept any string, although pods accept only
+/// certain values. A wrong value is then rejected at admission, and not in the middle of a roll.
 fn limit_words(schema: &mut JSONSchemaProps, path: &str) {
     let words: &[&str] = match path {
         p if p.ends_with(".tolerations[].operator") => &["Exists", "Equal"],

@@ -1,9 +1,11 @@
-//! Periods and cron schedules as people write them: what the schema admits, and what it means.
+//! Periods and cron schedules as users write them: the formats that the schema accepts, and their
+//! parsers.
 
 use jiff::{SignedDuration, Span, SpanRelativeTo};
 
-/// Weeks, days and hours, in this order. Go prints `0m0s` after whole hours. Months and years
-/// have no fixed length, and `m` may be a minute or a month.
+/// Accepts weeks, days and hours, in this order. It allows `0m0s` after the hours, because Go
+/// prints durations that way. It rejects months and years, which have no fixed length, and other
+/// uses of `m`, which could mean minutes or months.
 pub(super) const PERIOD_RULE: &str = concat!(
     r"self.matches('[1-9]') && self.matches(r'(?i)^\s*",
     r"([1-9][0-9]{0,4}\s*(w|wks?|weeks?)\s*)?",

@@ -5,7 +5,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The storage of each node's data, and its fate when the cluster is deleted.
+/// The storage of each node's data, and whether it outlives the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
@@ -17,15 +17,15 @@ pub struct StorageSpec {
     /// in memory only. A ring of memcached never has volumes.
     #[serde(default)]
     pub medium: StorageMedium,
-    /// Size of each node's volume. It can grow later, and shrink only until the
-    /// ring has served.
+    /// Size of each node's volume. It can always grow, but shrink only before the ring first
+    /// serves.
     #[serde(default = "default_size")]
     #[x_kube(validation = Rule::new("isQuantity(string(self)) && quantity(string(self)).isGreaterThan(quantity('0'))").message("storage.size must be a quantity above zero, such as 10Gi: the units are Mi, Gi and Ti, without a B and without blanks"))]
     pub size: Quantity,
-    /// How much of its latest writes each node keeps, so that a replica that was away needs no copy. By default
-    /// this is a twentieth of `size`, and at most 1Gi. The backlog shrinks when the volume fills up. A ring
-    /// without persistence keeps it in its engines' memory, by default and at least 64Mi. A ring of one rack has
-    /// a log only if this field is set.
+    /// How many bytes of recent writes each node keeps, so that a replica that was down needs no
+    /// full copy. Default: 5% of `size`, at most 1Gi. The backlog shrinks when the volume fills up.
+    /// Without persistence it is in the engines' memory, and 64Mi is the default and the minimum. A
+    /// ring of one rack has a log only if this field is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("isQuantity(string(self)) && (quantity(string(self)).compareTo(quantity('0')) == 0 || !quantity(string(self)).isLessThan(quantity('1Mi')))").message("storage.backlogSize must be 0, or a quantity of at least 1Mi, such as 512Mi"))]
     pub backlog_size: Option<Quantity>,
@@ -34,7 +34,7 @@ pub struct StorageSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub class_name: Option<String>,
-    /// The fate of the volumes when the DynomiteCluster is deleted. `Retain` keeps them, and a
+    /// What happens to the volumes when the DynomiteCluster is deleted. `Retain` keeps them, and a
     /// cluster of the same name adopts them. `Delete` deletes them with the cluster.
     #[serde(default)]
     pub retention: Retention,
@@ -66,7 +66,7 @@ pub enum StorageMedium {
     None,
 }
 
-/// The fate of the volumes when their cluster is deleted.
+/// What happens to the volumes when their cluster is deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Retention {
     /// The volumes stay.

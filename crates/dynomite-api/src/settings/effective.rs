@@ -1,7 +1,8 @@
-//! The settings that a store gets for the settings of a resource.
+//! Turns `store.settings` into the settings that the store actually gets.
 //!
-//! A harmful value is replaced instead of left out, because a sidecar can only set values in a
-//! running store. So the replacement needs no restart, and works with sidecars of all releases.
+//! A harmful value is replaced instead of left out, because a sidecar can set a value in a running
+//! store, but cannot unset it. So the replacement needs no restart, and works with sidecars of all
+//! releases.
 
 use dynomite_protocol::store::lifted_limits::{
     BUFFER_LIMIT, BULK_LIMIT, ClientClass, MAX_CLIENTS_RECORD, UnreadLimit, lift, parse_bytes,
@@ -18,14 +19,15 @@ use crate::contract::{Persistence, SettingsByName, StoreSettings};
 pub struct EffectiveSettings {
     /// The values for the store.
     pub settings: SettingsByName,
-    /// A sentence for each setting that does not do what it says.
+    /// An explanation for each setting that is overridden, or does not have its usual effect.
     pub explanations: Vec<String>,
-    /// The names of the settings that only an engine can carry out.
+    /// The names of the client limits that the engine must enforce in place of the store.
     pub for_engine: Vec<String>,
 }
 
 impl EffectiveSettings {
-    /// Applies the table. An invalid limit stays as it is, so that the store rejects it.
+    /// Applies each setting's [`Treatment`]. An invalid limit stays as it is, so that the store
+    /// rejects it.
     pub fn of(store: &StoreSettings) -> Self {
         let mut effective = Self::default();
         if store.kind.listed_settings().is_some() {
@@ -74,7 +76,8 @@ impl EffectiveSettings {
                 .insert(name.clone(), replacement.unwrap_or_else(|| value.clone()));
         }
         if let Some((name, value)) = record {
-            // Another spelling of the same setting would overwrite the record.
+            // The user's `maxclients` is recorded in an otherwise unused store setting. Remove that
+            // setting's other spellings, which would overwrite the recorded value.
             let spellings = [MAX_CLIENTS_RECORD, "slave-priority"];
             effective
                 .settings

@@ -1,12 +1,12 @@
-//! Checks a store setting against the lists in the table of kinds.
+//! Checks a store setting against the list of settings that its kind of store supports.
 
 use dynomite_protocol::store::listed_settings::Shape;
 
 use super::{STORE, SettingError, Treatment, shown_name, treatment, wrong};
 use crate::contract::StoreKind;
 
-/// Checks that a kind of store takes a setting. A kind without a list takes every setting that is
-/// not another kind's.
+/// Checks that a kind of store accepts a setting. A kind without a list accepts every setting that
+/// does not belong to another kind.
 ///
 /// # Errors
 /// When the setting is another kind's or is not listed, or its value is invalid.

@@ -20,7 +20,8 @@ const BACKLOG_MOST: u64 = 256 << 20;
 /// The backlog of a store without `maxmemory`, bytes.
 const BACKLOG_UNLIMITED: u64 = 64 << 20;
 
-/// A backlog that people choose may take this fraction of `maxmemory`. In one order it is always full.
+/// The largest backlog that users may set is this fraction of `maxmemory`. In a ring with leaders,
+/// the backlog is always full.
 const BACKLOG_CHOSEN_SHARE: u64 = 4;
 
 /// How many bytes of writes a donor buffers for a replica.
@@ -39,7 +40,7 @@ pub fn backlog_bytes(max_memory: u64) -> u64 {
     }
 }
 
-/// The largest backlog that people may choose.
+/// The largest backlog that users may set.
 pub(super) fn backlog_most(max_memory: u64) -> u64 {
     match max_memory {
         0 => u64::MAX,

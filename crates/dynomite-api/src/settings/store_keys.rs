@@ -1,14 +1,17 @@
 //! The table of store settings: each key in `CONFIG GET *` of the supported stores, and the hidden
-//! keys that harm. A test of the sidecar fails when a tested store has a key that the table lacks.
+//! keys that are harmful. A test of the sidecar fails when a tested store has a key that is missing
+//! from the table.
 
 use Treatment::{Backlog, Databases, DisklessLoad, Engine, Except, Fixed, Passed, Pointless};
 
-/// How a ring treats a store setting. The last text is the reason for people.
+/// How a ring treats a store setting. Where a variant ends in a string, that is the reason which
+/// users see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Treatment {
     /// The store gets the setting as it is.
     Passed,
-    /// The engine carries the limit out for its clients, and the store gets it lifted.
+    /// The engine enforces this limit on its clients. The store gets a raised value, so that it does
+    /// not enforce the limit itself.
     Engine,
     /// Any other value is overridden with this value.
     Fixed(&'static str, &'static str),
@@ -22,12 +25,13 @@ pub enum Treatment {
     Databases,
     /// The store gets the setting, but it changes nothing in a ring.
     Pointless(&'static str),
-    /// The resource must not have the setting. No key may join these, or manifests would break.
+    /// The resource must not have the setting. Never add a key to this group, because existing
+    /// manifests with that key would be rejected.
     Refused(&'static str),
 }
 
-/// The treatment of a setting with this name in lower case. A key that the table lacks goes to the
-/// store, which may be of a later release, or else rejects the key.
+/// The treatment of a setting with this name in lower case. A key that is not in the table is
+/// passed to the store: a newer store release may know it, and otherwise the store rejects it.
 pub fn treatment(name: &str) -> Option<Treatment> {
     let owned = STORE_OWNED.iter().find(|(owned, _)| *owned == name);
     let family = STORE_OWNED_PREFIXES
