@@ -1,5 +1,6 @@
-//! Reads and writes the objects that access is made from: Secrets, files of users, the
-//! `NetworkPolicy` and cert-manager's Certificate. None of them is listed or watched.
+//! Reads and writes the objects that configure a ring's access control: Secrets, ACL files, the
+//! `NetworkPolicy` and cert-manager's Certificate. They are polled by name, never listed or
+//! watched.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,11 +27,12 @@ use crate::authority::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 use crate::certificates::cache::CertificateCache;
 use crate::context::Context;
 
-/// How often the objects are read for a ring with a spec that names any.
+/// How often the objects are read for a ring whose spec uses any of them.
 pub(crate) const IN_USE: Duration = Duration::from_mins(1);
 /// How often they are read for any other ring.
 const AT_REST: Duration = Duration::from_hours(1);
-/// The shortest pause while the plan waits for one of them. It grows with the wait.
+/// The shortest polling interval while the plan waits for one of the objects. The interval grows
+/// the longer the plan waits.
 const AWAITED: Duration = Duration::from_secs(1);
 /// How long the reads of a credential may fail before the status says so.
 const UNREADABLE: Duration = Duration::from_secs(30);
@@ -41,7 +43,7 @@ pub struct AccessCache {
     objects: BTreeMap<SourceName, Seen<Option<SourceObject>>>,
     /// When all were read, and the generation and annotations of the resource then.
     read: Option<(Instant, i64, String)>,
-    /// Since when the plan has waited for one of them.
+    /// Since when the plan has waited for one of the objects.
     awaited_since: Option<Instant>,
     /// Since when the reads of an object have failed.
     failing_since: BTreeMap<SourceName, Instant>,
@@ -53,13 +55,14 @@ impl AccessCache {
         self.awaited_since = plan.waits_for_sources().then_some(since);
     }
 
-    /// Makes the next pass read all objects again.
+    /// Makes the next reconcile read all objects again.
     pub(crate) fn expire(&mut self) {
         self.read = None;
     }
 
-    /// Takes the result of a read. The last content stays in use while the API server is away. But
-    /// a credential may have been taken away meanwhile, so it becomes unknown after [`UNREADABLE`].
+    /// Records the result of a read. The last content stays in use while the API server is
+    /// unreachable. But a credential may have been revoked meanwhile, so it becomes unknown after
+    /// [`UNREADABLE`].
     fn take(
         &mut self,
         name: &SourceName,
@@ -126,7 +129,8 @@ pub async fn look(
     now: Instant,
 ) -> AccessSources {
     let mut names = cluster.access_sources();
-    // A Certificate that the spec no longer names is still to be deleted.
+    // Keep tracking a Certificate that was removed from the spec, because it still has to be
+    // deleted.
     let left = |(name, seen): (&SourceName, _)| {
         (name.kind == SourceKind::Certificate && exists(seen)).then(|| name.clone())
     };
@@ -152,7 +156,8 @@ pub async fn look(
     };
     match (random(), random()) {
         (Some(password), Some(salt)) => sources.random = [password, salt],
-        // With nothing known, the planner generates nothing.
+        // Without random numbers no password can be generated. Report no objects, so that the
+        // planner does not try.
         _ if cluster.has_access() => sources.objects.clear(),
         _ => {}
     }

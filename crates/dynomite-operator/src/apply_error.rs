@@ -19,14 +19,15 @@ pub enum ApplyError {
     NoClient(String),
     #[error("{0}")]
     Certificate(#[from] CertificateError),
-    /// The node rejected its desired document, usually because it already holds another.
-    /// Repeated rejections reach the status.
+    /// The node rejected its desired document, usually because it already holds another document.
+    /// Repeated rejections are reported in the status.
     #[error("{0}")]
     Refused(String),
     /// Another object already has the name.
     #[error("{0}")]
     Taken(String),
-    /// The object changed since it was observed, or a disruption budget holds it. The next reconcile plans again.
+    /// The object changed since it was observed, or a disruption budget blocks its eviction. The
+    /// next reconcile plans again.
     #[error("it has changed meanwhile")]
     Outdated,
 }

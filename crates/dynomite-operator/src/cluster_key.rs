@@ -19,7 +19,7 @@ impl ClusterKey {
         }
     }
 
-    /// The cluster that the label `app.kubernetes.io/instance` of an object names.
+    /// The cluster in the object's label `app.kubernetes.io/instance`.
     pub fn of_child<K: Resource>(object: &K) -> Option<Self> {
         Self::named_by(object, object.labels().get(LABEL_INSTANCE)?)
     }

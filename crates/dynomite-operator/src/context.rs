@@ -1,4 +1,5 @@
-//! What every part of a reconcile may use: the client, the caches of the watches, and the right to write.
+//! What every part of a reconcile may use: the client, the caches of the watches, and the
+//! leadership check.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -20,7 +21,7 @@ use crate::watch::Watches;
 pub struct Context {
     pub client: Client,
     pub defaults: Defaults,
-    /// The right to write.
+    /// Whether this operator is the leader, and so may write.
     pub leadership: Leadership,
     pub watches: Arc<Watches>,
     pub metrics: Arc<Metrics>,

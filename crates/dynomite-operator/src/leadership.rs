@@ -1,4 +1,5 @@
-//! The right to write: valid for a while after each renewal of the lease, and checked before every write.
+//! Whether this operator may write. Leadership is valid for a limited time after each renewal of
+//! the lease, and is checked before every write.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::locks::lock;
 #[error("this operator does not lead now")]
 pub struct NotLeader;
 
-/// A handle on the right to write; all handles share it.
+/// A handle on this operator's leadership. All clones share one state.
 #[derive(Clone)]
 pub struct Leadership {
     until: Arc<Mutex<Term>>,
@@ -29,7 +30,7 @@ enum Term {
 }
 
 impl Leadership {
-    /// Nobody leads until [`extend`](Self::extend) is called.
+    /// Leadership that is not held until [`extend`](Self::extend) is called.
     pub fn absent() -> Self {
         Self::with(Term::None)
     }
@@ -47,14 +48,14 @@ impl Leadership {
         }
     }
 
-    /// Leads until `validity` after `asked_at`, the moment the renewal was sent.
+    /// Extends leadership until `validity` after `asked_at`, the moment the renewal was sent.
     ///
     /// The lease lasts longer, so that a write checked at the last moment has time to
     /// arrive.
     pub fn extend(&self, asked_at: Instant, validity: Duration) {
         let lapsed = self.check().is_err();
         *lock(&self.until) = Term::Until(asked_at + validity);
-        // Wake the reconciles that were refused while the term had lapsed.
+        // Requeue the clusters whose reconciles were refused while leadership had lapsed.
         if lapsed {
             self.changed.send_replace(true);
         }
@@ -75,7 +76,7 @@ impl Leadership {
         }
     }
 
-    /// Subscribes to changes of leadership. The renewal of a lapsed term notifies too,
+    /// Subscribes to changes of leadership. A renewal after leadership has lapsed notifies too,
     /// although the value stays `true`.
     pub fn follow(&self) -> watch::Receiver<bool> {
         self.changed.subscribe()

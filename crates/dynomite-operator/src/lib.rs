@@ -7,38 +7,42 @@
 //!
 //! ```text
 //! Watches::watch                      1. a watch event arrives
-//! ├ Index::handle                        the cache takes it
-//! └ Watches::wake ─ Queue::push          its label or its spec names the cluster
+//! ├ Index::handle                        updates the cache
+//! └ Watches::wake ─ Queue::push          enqueues the cluster in the object's label or spec
 //!
 //! runtime::main_loop::reconcile_all   2. takes the most urgent cluster from the queue
 //! └ Reconciler::take_turn ─ reconcile_once
 //!   ├ observation::observe            3. reads the caches, the Secrets, and each sidecar's report
 //!   ├ dynomite_planner::plan          4. decides, as a pure function
-//!   ├ actions::apply                  5. carries out each action, as carry_out lists them
+//!   ├ actions::apply                  5. carries out each action (carry_out lists them)
 //!   │ ├ objects::apply_all               StatefulSets, Services and other objects
 //!   │ ├ pods::evict                      for Action::Evict, through the Eviction API
 //!   │ └ assign_all                       gives each sidecar its desired document, which may allow a warm-up
-//!   ├ dynomite_planner::status        6. says what the ring and the plan amount to
+//!   ├ dynomite_planner::status        6. computes the status from the observed state and the plan
 //!   ├ status::publish                 7. writes the status, Events and metrics
-//!   └ Pace::next                      8. the pause until the next reconcile, because reports are polled
+//!   └ Pace::next                      8. picks the requeue delay, because reports must be polled
 //! ```
 //!
-//! Secrets are not watched, because the operator may not list them. A deleted certificate wakes its
-//! cluster through a `ConfigMap` that it owns ([`certificates::cache`]). An edited Secret wakes nothing: a
-//! later reconcile reads it again, after a time that [`certificates::cache`], [`access`] and
-//! [`backup::credentials`] each set for their Secrets. The last does so only while a backup or a restore needs them.
+//! Secrets are not watched, because the operator may not list them. The deletion of a certificate's
+//! Secret triggers a reconcile through a `ConfigMap` that the Secret owns
+//! ([`certificates::cache`]). An edit of a Secret triggers nothing: a later reconcile reads the
+//! Secret again, at an interval that [`certificates::cache`], [`access`] and
+//! [`backup::credentials`] each set for their Secrets. Backup credentials are polled only while a
+//! backup, a restore or the log archive needs them.
 //!
-//! The node itself decides to begin a warm-up. The `lib.rs` of `dynomite_sidecar` continues from the document.
+//! The node itself decides to begin a warm-up. The `lib.rs` of `dynomite_sidecar` describes what
+//! happens once a sidecar has received its desired document.
 //!
 //! # Why not `Controller` and reflector
 //!
 //! The watches are kube-runtime's `watcher`, but the queue and the cache are ours.
 //!
-//! - `Controller` runs reconciles in the order of their times. After an outage, a ring that needs help
-//!   would wait behind hundreds of healthy rings. [`queue`] has priorities, and keeps slots free.
-//! - A reflector may be older than the operator's last write, so a plan could evict a second pod.
-//!   [`watch::cache`] also takes the answers to writes. It keeps objects compressed, and one object that
-//!   cannot be decoded stops only its own cluster.
+//! - `Controller` runs reconciles in the order in which they are due. After an outage, an unhealthy
+//!   ring would wait behind hundreds of healthy rings. [`queue`] has priorities, and keeps slots
+//!   free for unhealthy rings.
+//! - A reflector's cache may be older than the operator's last write, so a plan could evict a
+//!   second pod. [`watch::cache`] also stores the API server's responses to writes. It keeps
+//!   objects compressed, and one object that cannot be decoded stops only its own cluster.
 //!
 //! # Layers
 //!
@@ -62,9 +66,9 @@
 //! | [`metrics`] | the page at `/metrics` |
 //! | [`apply_error`] | why an action has failed |
 //! | [`nodes`] | calls to sidecars |
-//! | [`authority`] | making and reading certificates |
+//! | [`authority`] | issuing and reading certificates |
 //! | [`api`], [`rbac`] | calls to the API server, and the permissions for them |
-//! | [`leadership`] | the right to write |
+//! | [`leadership`] | whether this operator may write |
 //! | [`cluster_key`], `locks` | small helpers |
 
 pub mod access;

@@ -1,4 +1,5 @@
-//! Locks that outlast a panic, because a panic in one reconcile must not end the others.
+//! Locking that ignores mutex poisoning, because a panic in one reconcile must not break the other
+//! reconciles.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

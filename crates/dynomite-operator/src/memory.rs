@@ -26,9 +26,9 @@ pub struct Memory {
     /// The cluster's UID. A different UID resets this state.
     pub uid: String,
     pub certificates: CertificateCache,
-    /// The objects that access is made from.
+    /// The Secrets and other objects that configure access control.
     pub access: AccessCache,
-    /// Since when nodes have been silent and waits have lasted.
+    /// Since when each node has been unreachable, and since when the plan has been waiting.
     pub patience: GracePeriods,
     pub pauses: Pauses,
     /// Objects without our label that occupy names which the ring needs.
@@ -48,7 +48,7 @@ pub struct Memory {
     pub stores: CredentialCache,
     pub bucket_tasks: BucketTasks,
     pub remotes: Remotes,
-    /// How long the last pass waited for the nodes' answers.
+    /// How long the last reconcile waited for the nodes' answers.
     pub asking: Duration,
     pub pace: Pace,
 }

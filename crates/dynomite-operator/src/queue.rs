@@ -11,10 +11,10 @@ use tokio::time::Instant;
 use crate::cluster_key::ClusterKey;
 use crate::locks::lock;
 
-/// How many clusters are reconciled concurrently. Each reconcile holds all objects of
-/// its ring unpacked.
+/// How many clusters are reconciled concurrently. This limits memory, because each reconcile holds
+/// all objects of its ring decompressed.
 const AT_ONCE: usize = 24;
-/// How many of these may be healthy, so that an unhealthy ring always finds a free slot.
+/// How many of those clusters may be healthy, so that an unhealthy ring always finds a free slot.
 const WELL_AT_ONCE: usize = 8;
 /// Changes within this time cause one reconcile.
 const DEBOUNCE: Duration = Duration::from_millis(10);
@@ -22,9 +22,9 @@ const DEBOUNCE: Duration = Duration::from_millis(10);
 /// The priority of a cluster, highest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Priority {
-    /// It is new, deleted, or its spec has changed.
+    /// The cluster is new or being deleted, or its spec has changed.
     Change,
-    /// The cluster is not as declared.
+    /// The cluster does not match its spec.
     Help,
     /// The cluster was healthy at its last reconcile.
     Nothing,
@@ -49,12 +49,13 @@ impl Turn {
     }
 }
 
-/// The order, without a clock.
+/// The state of the queue. It reads no clock: callers pass the time in.
 #[derive(Debug, Default)]
 struct Order {
     turns: HashMap<ClusterKey, Turn>,
     by_need: [BTreeSet<(Instant, ClusterKey)>; NEEDS.len()],
-    /// The running reconciles, each with its follow-up, if any.
+    /// The running reconciles, each with the next reconcile if the cluster was enqueued again
+    /// meanwhile.
     begun: HashMap<ClusterKey, (Priority, Option<Turn>)>,
 }
 
@@ -102,7 +103,7 @@ impl Order {
         }
     }
 
-    /// When the next cluster with a free slot is due.
+    /// The earliest time at which a cluster is due, among the priorities that have a free slot.
     fn next(&self) -> Option<Instant> {
         let needs = NEEDS.into_iter().filter(|need| self.has_room(*need));
         let first = needs.filter_map(|need| self.by_need[need as usize].first());
@@ -147,7 +148,8 @@ impl Queue {
         }
     }
 
-    /// Ends a reconcile. Without a pause, the cluster waits until it is woken.
+    /// Ends a reconcile, and requeues the cluster after the given delay. Without a delay, the
+    /// cluster is not reconciled until it is pushed again.
     pub fn end(&self, cluster: ClusterKey, pause: Option<(Duration, Priority)>) {
         let next = pause.map(|(pause, need)| Turn {
             at: Instant::now() + pause,
@@ -203,7 +205,7 @@ mod tests {
         }
         assert_eq!(queue.begin().await, key("ring"));
         assert!(queue.begin().now_or_never().is_none());
-        // Woken during its reconcile: it runs once more, but not concurrently.
+        // A cluster that is enqueued during its reconcile runs once more, but not concurrently.
         queue.push(key("ring"), Priority::Nothing);
         tokio::time::sleep(DEBOUNCE).await;
         assert!(queue.begin().now_or_never().is_none());

@@ -1,9 +1,10 @@
-//! The least rights the operator needs, as a table that manifests and chart are checked against.
+//! The minimal RBAC permissions that the operator needs, as a table that manifests and chart are
+//! checked against.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RuleScope {
-    /// In every namespace that is served: a `ClusterRole` in cluster mode, a
-    /// Role for each in namespaced mode.
+    /// In every namespace that the operator manages: a `ClusterRole` in cluster mode, or one Role
+    /// per namespace in namespaced mode.
     Served,
     /// In the operator's own namespace: always a Role.
     Own,
@@ -21,7 +22,7 @@ pub struct Rule {
     pub why: &'static str,
 }
 
-/// All rights, no more.
+/// Exactly the permissions that the operator needs.
 pub const RULES: &[Rule] = &[
     Rule {
         place: RuleScope::Served,

@@ -29,11 +29,12 @@ use crate::pace::{Went, backoff};
 use crate::queue::Priority;
 use crate::status::{self, publish};
 
-/// When a follower looks whether it leads.
+/// The requeue interval while this operator is not the leader.
 const FOLLOWER_LOOK: Duration = Duration::from_secs(15);
-/// When the backups and restores of an invalid cluster are checked again.
+/// The requeue interval of a cluster with an invalid spec, while backups or restores wait for it.
 const BLOCKED_LOOK: Duration = Duration::from_mins(1);
-/// When it is looked again whether all of a cluster can be seen; that costs no call.
+/// The requeue interval while the cache of a cluster's objects is incomplete, or its namespace is
+/// being deleted.
 const HIDDEN_LOOK: Duration = Duration::from_secs(15);
 
 #[derive(Debug, thiserror::Error)]
@@ -92,7 +93,7 @@ impl Reconciler {
         &self.ctx
     }
 
-    /// Reconciles a cluster that the queue has given out, and schedules its next reconcile.
+    /// Reconciles a cluster that was taken from the queue, and requeues it.
     pub async fn take_turn(&self, key: ClusterKey) {
         let watches = &self.ctx.watches;
         let pause = match watches.clusters.get(&key.namespace, &key.name) {
@@ -105,8 +106,7 @@ impl Reconciler {
         watches.look_again(key, pause);
     }
 
-    /// Reconciles one cluster and returns the pause before its next reconcile. A panic affects no
-    /// other cluster.
+    /// Reconciles one cluster and returns its requeue delay. A panic affects no other cluster.
     pub async fn reconcile(&self, resource: &DynomiteCluster) -> Result<Duration, ReconcileError> {
         let (ctx, key) = (&self.ctx, ClusterKey::of_self(resource).unwrap_or_default());
         if !is_seen(ctx, &key, resource) {
@@ -136,14 +136,16 @@ impl Reconciler {
         result.map(|(_, pause)| pause)
     }
 
-    /// The pause after an error; `None` if only a change can help. A follower is woken when it
-    /// becomes the leader, and until then a look now and then costs nothing.
+    /// The requeue delay after an error; `None` if only a change of the resource can help. An
+    /// operator that is not the leader requeues all clusters when it takes over. Until then an
+    /// occasional requeue costs nothing, because the reconcile stops at the leadership check.
     fn error_policy(&self, cluster: &ClusterKey, error: &ReconcileError) -> Option<Duration> {
         match error {
             ReconcileError::NotLeader => Some(FOLLOWER_LOOK),
             ReconcileError::Invalid(violations) => {
                 tracing::warn!(%cluster, %violations, "the resource cannot be carried out");
-                // Backups and restores that wait for the spec have a time limit.
+                // Requeue while backups or restores wait for a valid spec, so that they can time
+                // out.
                 dependents::any_pending(&self.ctx, cluster).then_some(BLOCKED_LOOK)
             }
             ReconcileError::Publish(_) | ReconcileError::Panicked(_) => {
@@ -156,7 +158,7 @@ impl Reconciler {
         }
     }
 
-    /// Forgets a deleted cluster, and releases its backups and restores.
+    /// Forgets a deleted cluster, and removes the finalizers of its backups and restores.
     async fn clean_up(&self, cluster: &ClusterKey) -> Option<Duration> {
         let ctx = &self.ctx;
         lock(&self.memories).remove(cluster);
@@ -243,7 +245,8 @@ async fn reconcile_once(
     let plan = plan(&cluster, &observed, ctx.now());
     memory.bucket_tasks.confirm(&plan.bucket_tasks, began);
     memory.access.note(&plan, began);
-    // Kubernetes deletes the resource next, and until then only its deletion can succeed.
+    // The namespace is being deleted. Kubernetes deletes this resource next, and every action fails
+    // until then.
     if !cluster.deleting && memory.namespace_leaves {
         return Ok((Went::Waited, HIDDEN_LOOK));
     }
@@ -304,7 +307,7 @@ fn went(plan: &Plan, applied: &Applied) -> Went {
     }
 }
 
-/// The pause, shortened when the plan asks to be woken earlier.
+/// The requeue delay, shortened if the plan needs a reconcile before then.
 fn until_wake(wake_at: Option<Timestamp>, pause: Duration, ctx: &Context) -> Duration {
     let Some(wake_at) = wake_at else {
         return pause;

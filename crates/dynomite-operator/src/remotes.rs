@@ -28,7 +28,7 @@ use crate::locks::lock;
 /// The polling interval of a datacenter that answers. It is slightly shorter than a
 /// settled cluster's reconcile interval, so that every reconcile polls.
 pub(crate) const EVERY: Duration = Duration::from_secs(4);
-/// The longest pause after failed requests.
+/// The longest backoff after failed requests.
 const PAUSE_MAX: Duration = Duration::from_mins(1);
 /// The timeout of a request, from name resolution to the last byte.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -36,7 +36,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 const CONNECT: Duration = Duration::from_secs(1);
 /// How many addresses of a name are tried.
 const ADDRESSES_MAX: usize = 4;
-/// The longest answer, bytes: some hundred for each node.
+/// The largest answer in bytes. Each node takes a few hundred.
 const ANSWER_MAX: usize = 1 << 20;
 
 /// The state of one cluster's remote datacenters, shared with the request tasks.
@@ -78,8 +78,8 @@ impl Remotes {
             .collect()
     }
 
-    /// Returns the datacenters that are due and marks them busy. Forgets datacenters
-    /// that left the spec.
+    /// Returns the datacenters that are due and marks them busy. Forgets datacenters that were
+    /// removed from the spec.
     fn due(&self, cluster: &Cluster, now: Instant) -> Vec<(String, DescribeUrl)> {
         let mut asked = self.lock();
         asked.retain(|name, _| cluster.remotes.iter().any(|remote| remote.name == *name));
@@ -170,7 +170,7 @@ async fn get(url: &DescribeUrl, refused: fn(&IpAddr) -> bool) -> Result<Bytes, S
     let stream = connect(url, refused).await?;
     let broke = |_| "the connection broke".to_owned();
     let (mut sender, connection) = handshake(TokioIo::new(stream)).await.map_err(broke)?;
-    // It ends when its sender is dropped.
+    // The task exits when its sender is dropped.
     tokio::spawn(connection);
     let host = if url.host.contains(':') {
         format!("[{}]:{}", url.host, url.port)

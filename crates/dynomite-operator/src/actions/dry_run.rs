@@ -1,5 +1,5 @@
-//! Checks that a pod's replacement can start before the old pod is removed: by a dry
-//! run, and by the room on Kubernetes nodes.
+//! Checks that a pod's replacement can start before the old pod is removed. It creates the pod as a
+//! server-side dry run, and checks the free capacity of the Kubernetes nodes.
 //!
 //! It creates nothing, and reads only while a pod is due for replacement or the ring is about to grow.
 
@@ -23,7 +23,7 @@ use crate::memory::Memory;
 /// How many Kubernetes nodes have their pods listed concurrently.
 const ASKED_AT_ONCE: usize = 4;
 
-/// Tries the pod that would take the place of a node's pod.
+/// Dry-runs the pod that would replace a node's pod.
 pub async fn successor(
     ctx: &Context,
     memory: &mut Memory,
@@ -53,7 +53,7 @@ pub async fn successor(
     Ok(())
 }
 
-/// Tries the pods that a growing ring would add.
+/// Dry-runs the pods that a scale-up would add.
 pub async fn growth(
     ctx: &Context,
     memory: &mut Memory,
@@ -61,7 +61,8 @@ pub async fn growth(
     growth: &Growth,
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    // Admission adds the namespace's defaults and a mesh's containers, which need room too.
+    // Admission adds the namespace's defaults and a mesh's containers, which need CPU and memory
+    // too.
     let mut admitted = growth.clone();
     let mut refusal = None;
     for pod in &mut admitted.pods {
@@ -89,7 +90,8 @@ pub async fn growth(
     Ok(())
 }
 
-/// An unreadable fact is no obstacle, because a new pod that stays pending harms no data.
+/// Why the new pods could not be scheduled, if so. A failed read does not block the scale-up,
+/// because a new pod that stays pending harms no data.
 async fn lack_of_places(ctx: &Context, cluster: &Cluster, growth: &Growth) -> Option<Obstacle> {
     ctx.watches.nodes.as_ref()?;
     let all = ListParams::default();
@@ -160,8 +162,8 @@ fn refused(obstacle: Obstacle) -> TrialVerdict {
     }
 }
 
-/// The quotas of the namespace, as far as they may be read: the API server names only the first
-/// that refuses.
+/// All quotas of the namespace, if the operator may read them. They are needed because the API
+/// server's error mentions only the first quota that is exceeded.
 async fn quotas(ctx: &Context, cluster: &Cluster) -> Vec<QuotaSeen> {
     let api: Api<ResourceQuota> = ctx.api(&cluster.id.namespace);
     let quotas = known(ctx, api.list(&ListParams::default()).await);
@@ -169,8 +171,8 @@ async fn quotas(ctx: &Context, cluster: &Cluster) -> Vec<QuotaSeen> {
     quotas.filter_map(QuotaSeen::of).collect()
 }
 
-/// Checks what a dry run does not: the volumes, and room on a node. An unreadable fact
-/// is no obstacle.
+/// Checks what a dry run does not: the volumes, and free capacity on a Kubernetes node. A failed
+/// read does not block the replacement.
 async fn obstacle(ctx: &Context, cluster: &Cluster, goes: &Pod, comes: &Pod) -> Option<Obstacle> {
     let spec = comes.spec.as_ref()?;
     let volumes = match volumes(ctx, cluster, goes, spec).await {
@@ -228,7 +230,8 @@ async fn obstacle(ctx: &Context, cluster: &Cluster, goes: &Pod, comes: &Pod) -> 
     })
 }
 
-/// The resource that a Kubernetes node lacks for a pod, given its current pods.
+/// The resource, such as memory, of which a Kubernetes node has too little for a pod, given its
+/// current pods.
 async fn lacking(
     ctx: &Context,
     place: &CandidateNode<'_>,
@@ -244,13 +247,13 @@ async fn pods_on(ctx: &Context, node: &str) -> Option<Vec<Pod>> {
     Some(known(ctx, api.list(&of_node).await)?.items)
 }
 
-/// The value of a read; counts a failure.
+/// The value of a read. A failure is counted in the metrics and gives `None`.
 fn known<T>(ctx: &Context, read: Result<T, kube::Error>) -> Option<T> {
     read.map_err(|error| ctx.failed("trial", &error)).ok()
 }
 
-/// The volumes that a pod mounts, as far as they are bound. A claim that nobody makes keeps a pod
-/// waiting for ever.
+/// The bound volumes that a pod mounts. Fails if a claim does not exist or cannot be bound, because
+/// the pod would stay pending for ever.
 async fn volumes(
     ctx: &Context,
     cluster: &Cluster,
@@ -306,7 +309,8 @@ async fn volumes(
     Ok(found)
 }
 
-/// Why a claim gets no volume. Only its Events tell that from a claim that waits for its first pod.
+/// Why a claim cannot be bound to a volume. Only its Events distinguish such a claim from a claim
+/// that waits for its first pod.
 async fn binding_failure(ctx: &Context, claim: &PersistentVolumeClaim) -> Option<String> {
     if claim.spec.as_ref()?.volume_name.is_some() {
         return None;

@@ -1,7 +1,7 @@
 //! Carries out a plan's actions and makes no decisions.
 //!
-//! Every write first checks leadership, and every delete names the observed UID. So a
-//! slow or deposed operator destroys nothing.
+//! Every write first checks leadership, and every delete has the observed UID as a precondition. So
+//! a slow or deposed operator destroys nothing.
 
 pub mod dry_run;
 pub mod objects;
@@ -46,8 +46,8 @@ pub struct Applied {
     pub deposed: bool,
 }
 
-/// Carries out the actions in order. Consecutive applies, and consecutive assignments,
-/// run concurrently.
+/// Carries out the actions in order. Consecutive `Apply` actions run concurrently, and so do
+/// consecutive `Assign` actions.
 pub async fn apply(
     ctx: &Context,
     memory: &mut Memory,
@@ -129,7 +129,7 @@ fn note(
         Err(error @ (ApplyError::Node(_) | ApplyError::NoClient(_))) => {
             ("NodeUnreachable".to_owned(), error.to_string())
         }
-        // Only a person can help.
+        // Only an administrator can resolve a name collision.
         Err(ApplyError::Taken(why)) => ("NameTaken".to_owned(), why),
         Err(error @ ApplyError::Certificate(_)) => {
             ("CertificateNotMade".to_owned(), error.to_string())
@@ -250,7 +250,8 @@ async fn carry_out(
             let seen = only(uid, resource_version.as_ref());
             delete_kind(ctx, memory, namespace, *kind, name, seen).await
         }
-        // A scratch pod holds no data, and on a dead machine it would block its name for ever.
+        // Force-delete. A scratch pod holds no data, and on a dead machine it would stay
+        // terminating and block its name for ever.
         Action::DeleteAtOnce { name, uid } | Action::EndScratch { name, uid } => {
             let at_once = only(uid, None).grace_period(0);
             delete(ctx, namespace, name, at_once, Some(&ctx.watches.pods)).await
@@ -289,7 +290,7 @@ async fn carry_out(
             secrets::certificates(ctx, &mut memory.certificates, resource, wanted).await
         }
         Action::SetSecretOwners { seen, owners } => {
-            // Some of these Secrets are those of access.
+            // Some of these Secrets are also in the access cache, which the write makes stale.
             memory.access.expire();
             secrets::set_owners(ctx, &mut memory.certificates, namespace, seen, owners).await
         }

@@ -1,5 +1,5 @@
-//! Applies and deletes a ring's objects, and records the fields that others change. Every deletion
-//! names the UID that was observed.
+//! Applies and deletes a ring's objects, and records the fields that other controllers or users
+//! change. Every deletion has the observed UID as a precondition.
 
 use dynomite_api::annotations::{ANNOTATION_APPLIED_HASH, FIELD_MANAGER};
 use dynomite_planner::{
@@ -20,12 +20,12 @@ use crate::memory::Memory;
 use crate::observation::name_owners::{Holder, holder, watched};
 use crate::watch::cache::Index;
 
-/// The fields of our object that others have changed.
+/// The fields of our object that other controllers or users have changed.
 #[derive(Default)]
 struct Changed {
-    /// Fields that somebody changed since.
+    /// Fields that were changed since our last apply.
     before: Vec<FieldDifference>,
-    /// Fields that were changed in the same write, as a policy does.
+    /// Fields that were changed during our own write, as by a mutating admission policy.
     always: Vec<FieldDifference>,
 }
 
@@ -45,8 +45,8 @@ pub async fn apply_all(
         Action::Apply(o) => watched(ctx, namespace, o.kind(), o.name()).is_none(),
         _ => false,
     };
-    // Two rings may want the same names. The lock lets one ring create all its objects
-    // first, so that neither ends with half of them.
+    // Two rings may want the same names. The lock lets one ring create all its objects first, so
+    // that neither ring ends up with half of them.
     let _turn = if group.iter().any(makes) {
         Some(ctx.turn_to_make(namespace).await)
     } else {
@@ -85,7 +85,8 @@ pub async fn apply_all(
             let replies = &mut memory.tried;
             replies.note_contested(&target, changed.before, false, now);
             replies.note_contested(&target, changed.always, true, now);
-            // The next reconcile leaves the field alone and reports it.
+            // Admission has undone a part of the write. The next reconcile leaves that field alone
+            // and reports it.
             if undone {
                 Err(ApplyError::Outdated)
             } else {
@@ -113,9 +114,8 @@ async fn apply_object(
     }
 }
 
-/// Server-side apply. The answer goes into the index, so that the next reconcile sees
-/// this write. Force is used only for objects observed to be ours; otherwise the API
-/// server reports a conflict.
+/// Server-side apply. The response goes into the cache, so that the next reconcile sees this write.
+/// Force is used only for objects observed to be ours; otherwise the API server reports a conflict.
 async fn patch<K: Namespaced + Serialize>(
     ctx: &Context,
     namespace: &str,
@@ -137,7 +137,8 @@ async fn patch<K: Namespaced + Serialize>(
         .patch(&object.name_any(), &parameters, &Patch::Apply(&object))
         .await;
     let written = applied.map_err(ApplyError::of_write)?;
-    // The version was a precondition, and is no field that another party has changed.
+    // The resource version was only a precondition. Clear it, so that it does not count as a field
+    // that somebody else has changed.
     object.meta_mut().resource_version = None;
     changed.always = differences(&object, &written);
     index.absorb(written);

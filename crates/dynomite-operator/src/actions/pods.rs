@@ -53,7 +53,7 @@ pub async fn evict(
             "more than one PodDisruptionBudget is about this pod, and Kubernetes evicts no such \
              pod. The ring has its own for each token: delete the other one (kubectl get pdb)"
         }
-        // An operator that was upgraded without its Role.
+        // The operator was upgraded, but its Role was not.
         403 if status.message.contains("pods/eviction") => {
             let seen = only(uid, resource_version);
             return delete_kind(ctx, memory, namespace, ObjectKind::Pod, name, seen).await;
@@ -64,8 +64,8 @@ pub async fn evict(
     Err(ApplyError::Outdated)
 }
 
-/// Resizes a running pod, then records the template's resources on it. A final refusal
-/// is remembered, so that the planner finds another way.
+/// Resizes a running pod, then records the template's resources on it. A permanent refusal is
+/// remembered, so that the planner finds another way.
 pub async fn resize(
     ctx: &Context,
     memory: &mut Memory,
@@ -80,7 +80,7 @@ pub async fn resize(
             .map(|(name, resources)| json!({"name": name, "resources": resources}))
             .collect()
     };
-    // With the UID a successor of the same name is left alone.
+    // The UID keeps the patch from changing a replacement pod of the same name.
     let change = json!({
         "metadata": {"uid": uid},
         "spec": {"initContainers": list(&resources.init), "containers": list(&resources.main)},

@@ -43,7 +43,7 @@ pub fn describe(error: &kube::Error) -> DescribedError {
     DescribedError { reason, message }
 }
 
-/// The reason and the message of a refusal with status 403, with the remedy where it is known.
+/// The reason and the message for a 403 response, with the fix where it is known.
 fn forbidden(message: &str) -> (&'static str, String) {
     let short = shortened(message);
     if message.contains("must support resize") {
@@ -93,7 +93,7 @@ fn is_limit(message: &str) -> bool {
     usage || message.contains(" max limit to request ratio per ")
 }
 
-/// Whether the right to do it is missing: `User "operator" cannot patch resource "services"`.
+/// Whether an RBAC permission is missing: `User "operator" cannot patch resource "services"`.
 fn is_role(message: &str) -> bool {
     message.contains("User \"") && message.contains(" cannot ")
 }
@@ -102,7 +102,8 @@ fn is_leaving(message: &str) -> bool {
     message.contains("because it is being terminated")
 }
 
-/// Some messages carry a whole object; its beginning says what is wrong.
+/// The beginning of a message. Some messages quote a whole object, and their beginning says what is
+/// wrong.
 fn shortened(message: &str) -> String {
     let line = message.lines().next().unwrap_or_default();
     line.chars().take(500).collect()

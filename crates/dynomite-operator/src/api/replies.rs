@@ -9,8 +9,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 const WRITTEN_EVENTS_MAX: usize = 64;
 
-/// How long a reverted field is remembered, unless it was reverted so often that the
-/// operator gave it up.
+/// How long the operator remembers that somebody changed one of its fields. A field that was
+/// changed so often that the operator has stopped setting it is remembered without a limit.
 const CONTEST_KEPT: SignedDuration = SignedDuration::from_mins(10);
 
 /// The API server's answers, kept between reconciles.
@@ -79,8 +79,8 @@ impl ApiReplies {
         self.replies.written_events.insert(event);
     }
 
-    /// Records that others changed fields of our object. `always` means within our own
-    /// write, as an admission policy does.
+    /// Records that other controllers or users changed fields of our object. `always` means that
+    /// they were changed during our own write, as by a mutating admission policy.
     pub fn note_contested(
         &mut self,
         object: &str,

@@ -1,4 +1,5 @@
-//! Reads the facts of certificates, and refuses a certificate that an engine could not show.
+//! Reads the facts of certificates, and rejects a certificate that an engine could not present in a
+//! TLS handshake.
 
 use std::net::IpAddr;
 
@@ -17,8 +18,8 @@ use super::{
     value,
 };
 
-/// The facts of a certificate for Redis clients, or why an engine could not show it. All three
-/// arguments are PEM.
+/// The facts of the server certificate for Redis clients, or why an engine could not use it. All
+/// three arguments are PEM.
 pub fn server_facts(
     chain: &[u8],
     key: &[u8],
@@ -54,7 +55,7 @@ pub fn authorities(pem: &[u8]) -> Vec<String> {
     pem_blocks(pem).into_iter().filter(is_usable).collect()
 }
 
-/// Facts about the Secret of the CA, of the nodes or of people, without key material.
+/// Facts about the CA's, the nodes' or the administrators' Secret, without key material.
 pub fn secret_facts(secret: &Secret) -> SecretFacts {
     let first = |entry| certificates(value(secret, entry)?).into_iter().next();
     let (ca, leaf) = (first(KEY_CA), first(KEY_CERTIFICATE));

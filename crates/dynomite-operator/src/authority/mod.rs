@@ -2,13 +2,13 @@
 //!
 //! ```text
 //! CA (10 years) --+-- operator's client certificate (CN dynomite-operator)
-//!                 +-- people's client certificate (CN dynomite-admin)
+//!                 +-- administrators' client certificate (CN dynomite-admin)
 //!                 +-- the certificate that Redis clients see (CN dynomite-server)
-//!                 +-- the nodes' certificate (CN dynomite-node, both ways)
+//!                 +-- the nodes' certificate (CN dynomite-node, client and server)
 //! ```
 //!
-//! A new CA keeps its predecessors in `ca.crt`, newest first: nodes learn of
-//! it at their own pace, and until then they trust each other by the old one.
+//! After a CA rotation, `ca.crt` also keeps the previous CAs, newest first. Nodes receive the new
+//! CA at different times, and until then they trust each other through the old CA.
 
 pub mod inspection;
 
@@ -26,14 +26,15 @@ use rcgen::{
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-/// How long a CA lives, years.
+/// How long a CA is valid, years.
 pub(crate) const CA_YEARS: i64 = 10;
-/// How long a certificate lives, days.
+/// How long a leaf certificate is valid, days.
 const LEAF_DAYS: i64 = 365;
 /// How many CAs `ca.crt` holds at most, the newest included.
 const TRUSTED_CAS_MAX: usize = 3;
 
-/// Common name of the certificate that Redis clients see. No port accepts it as a caller.
+/// Common name of the certificate that Redis clients see. No port accepts it as a client
+/// certificate.
 const CN_SERVER: &str = "dynomite-server";
 
 /// Key of the certificate in a Secret, PEM.
@@ -45,7 +46,7 @@ pub const KEY_CA: &str = "ca.crt";
 /// Key of the CA's private key in the CA's Secret, PEM.
 pub const KEY_CA_PRIVATE: &str = "ca.key";
 
-/// Why certificates could not be made. Never holds key material.
+/// Why certificates could not be issued. Never holds key material.
 #[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
     #[error("making a certificate: {0}")]
@@ -66,7 +67,7 @@ struct Pair {
     key: String,
 }
 
-/// The content of the CA's Secret: a CA, and the operator's certificate by it.
+/// The content of the CA's Secret: a new CA, and the operator's certificate, signed by it.
 ///
 /// `trusted` are the CAs that were trusted before, PEM; they stay trusted.
 pub fn new_ca(
@@ -96,7 +97,8 @@ pub fn new_ca(
     ]))
 }
 
-/// The content of the CA's Secret with a new certificate for the operator, by the CA it holds.
+/// The content of the CA's Secret with a new certificate for the operator, signed by the existing
+/// CA.
 pub fn renew_operator(ca: &Secret, now: Timestamp) -> Result<SecretData, CertificateError> {
     let operator = leaf(CN_OPERATOR, &[], &issuer(ca)?, now)?;
     let mut data = ca.data.clone().unwrap_or_default();
@@ -130,7 +132,8 @@ pub fn new_server(
     now: Timestamp,
 ) -> Result<SecretData, CertificateError> {
     let mut data = with_ca(ca, leaf(CN_SERVER, names, &issuer(ca)?, now)?)?;
-    // Applications must stop trusting an earlier CA once its overlap has ended.
+    // Include only the newest CA, because applications must stop trusting an old CA once the
+    // rotation's overlap period has ended.
     let newest = pem_blocks(value(ca, KEY_CA).unwrap_or_default())
         .into_iter()
         .next();
@@ -200,7 +203,7 @@ fn leaf(
     })
 }
 
-/// Begins a day early, because clocks of Kubernetes nodes differ.
+/// Sets the validity period. It begins a day early, because the clocks of Kubernetes nodes differ.
 fn validity(
     mut params: CertificateParams,
     now: Timestamp,
@@ -216,7 +219,7 @@ fn validity(
     Ok(params)
 }
 
-/// The certificates of a PEM text, each as it stands there, without what is between them.
+/// The certificate blocks of a PEM text, verbatim, without the text between them.
 pub(crate) fn pem_blocks(pem: &[u8]) -> Vec<String> {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----";

@@ -19,18 +19,19 @@ use tokio::time::Instant;
 
 use crate::context::Context;
 
-/// When the Secrets are read again while they are needed.
+/// How often the Secrets are read again while a backup or a restore needs them.
 const FRESH: Duration = Duration::from_secs(10);
-/// When they are read again while only the archive needs them, which it always does.
+/// How often they are read again while only the log archive needs them. The archive needs them all
+/// the time.
 const FRESH_FOR_ARCHIVE: Duration = Duration::from_secs(30);
 /// How often a missing Secret is checked while nothing needs it.
 const CLOSED: Duration = Duration::from_secs(30);
-/// Bytes of a key of encryption.
+/// The length of an encryption key, bytes.
 const KEY_BYTES: usize = 32;
 
 #[derive(Default)]
 pub struct CredentialCache {
-    /// Present only while they are needed.
+    /// Present only while the credentials are needed.
     held: Option<CachedCredentials>,
     checked: Option<Checked>,
 }
@@ -53,7 +54,7 @@ struct CachedCredentials {
     at: Instant,
     /// The spec that named the Secrets.
     spec: BackupSpec,
-    /// For the nodes.
+    /// The credentials that are sent to the nodes.
     credentials: Credentials,
     /// By store: the id of its credentials, or why they could not be read.
     ids: BTreeMap<String, Seen<String>>,
@@ -94,8 +95,8 @@ pub async fn look_at_stores(
     ids
 }
 
-/// The stores with unreadable credentials, and why. Once all are readable, only a new
-/// generation is checked.
+/// The stores with unreadable credentials, and why. Once all are readable, they are checked again
+/// only when the spec changes.
 async fn check(
     ctx: &Context,
     cache: &mut CredentialCache,
@@ -120,7 +121,7 @@ async fn check(
     closed
 }
 
-/// The ids of the keys of encryption that were read, old ones too.
+/// The ids of the encryption keys that were read, including old keys.
 pub fn key_ids(cache: &CredentialCache) -> BTreeSet<String> {
     let held = cache.held.iter();
     let keys = held.flat_map(|held| held.credentials.encryption_keys.keys());
@@ -172,8 +173,9 @@ async fn read(
             (Err(why), ..) | (_, Err(why), _) | (.., Err(why)) => Seen::Unknown(why),
             (Ok((version, mut entries)), Ok((login_version, login)), Ok(key_version)) => {
                 entries.extend(login);
-                // Nodes report ids only. Without the name, a node that has one store would seem to
-                // have every store that shares its Secret.
+                // Include the store's name in the id, because nodes report only ids. Otherwise a
+                // node with the credentials of one store would seem to have them for every store
+                // that shares the Secret.
                 let id = id(&[
                     Some(&store.name),
                     version.as_deref(),

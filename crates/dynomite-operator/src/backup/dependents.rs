@@ -1,5 +1,5 @@
-//! Writes to backups and restores: status, annotations and finalizer. Each write applies
-//! only to the observed version, and fails with [`ApplyError::Outdated`] on another.
+//! Writes to backups and restores: status, annotations and finalizer. Each write applies only to
+//! the observed version, and fails with [`ApplyError::Outdated`] if the object has changed.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ use crate::status::set_status;
 use crate::watch::Watches;
 use crate::watch::cache::Index;
 
-/// A watched resource that names a cluster and carries our finalizer.
+/// A watched resource that refers to a cluster and carries our finalizer.
 pub trait Dependent: Namespaced + Serialize + Send + Sync + 'static {
     const FINALIZER: &'static str;
 
@@ -33,8 +33,8 @@ pub trait Dependent: Namespaced + Serialize + Send + Sync + 'static {
 
     fn is_new(&self) -> bool;
 
-    /// A message that names the data left behind when the resource is deleted after its
-    /// cluster.
+    /// A warning about the stored data that stays behind if this resource is deleted when its
+    /// cluster is already gone.
     fn leaves(&self) -> Option<String>;
 
     /// The resource's next state while its cluster does not exist.
@@ -182,12 +182,13 @@ fn blocked(ctx: &Context, cluster: &ClusterKey, why: &str, now: Timestamp) -> Ve
     blocked_by_spec(backups, restores.iter().map(AsRef::as_ref), why, now)
 }
 
-/// Whether a backup or a restore of a cluster has not begun.
+/// Whether any backup or restore of a cluster has yet to begin.
 pub fn any_pending(ctx: &Context, cluster: &ClusterKey) -> bool {
     !blocked(ctx, cluster, "", Timestamp::MAX).is_empty()
 }
 
-/// Writes into new backups and restores that the spec of their cluster is invalid.
+/// Records in the status of new backups and restores that they are blocked, because the spec of
+/// their cluster is invalid.
 pub async fn block(ctx: &Context, cluster: &ClusterKey, violations: &Violations) {
     let why = format!("the spec of the DynomiteCluster is invalid: {violations}");
     let namespace = &cluster.namespace;

@@ -1,4 +1,5 @@
-//! Backups and restores of a cluster that is gone: removes their finalizers, and writes their failure.
+//! Handles the backups and restores of a deleted cluster: removes their finalizers, and marks
+//! unfinished ones as failed.
 
 use std::time::Duration;
 
@@ -14,8 +15,9 @@ use crate::status::recorder::write_event;
 /// The retry delay for writes to the resources of a deleted cluster.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// Removes the finalizers from the resources of a deleted cluster, so that they never block their
-/// namespace or definition. The resources of an unreadable cluster keep their finalizers.
+/// Removes the finalizers from the resources of a deleted cluster, so that they never block the
+/// deletion of their namespace or CRD. If the cluster exists but cannot be decoded, its resources
+/// keep their finalizers.
 pub async fn release_orphaned<K: Dependent>(ctx: &Context, cluster: &ClusterKey) {
     if ctx.leadership.check().is_err() || !ctx.watches.lacks(cluster) {
         return;
@@ -50,7 +52,8 @@ async fn warn<K: Dependent>(ctx: &Context, about: &K, reason: &str, message: &st
     write_event(ctx, &about, EventType::Warning, reason, message).await;
 }
 
-/// Fails the unfinished objects of a cluster that does not exist. Returns when to look again.
+/// Fails the unfinished objects of a cluster that does not exist. Returns the delay after which to
+/// requeue.
 pub async fn fail_orphaned<K: Dependent>(ctx: &Context, cluster: &ClusterKey) -> Option<Duration> {
     if ctx.leadership.check().is_err() || !ctx.watches.lacks(cluster) {
         return None;

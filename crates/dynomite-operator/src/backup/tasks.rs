@@ -1,7 +1,9 @@
-//! Runs tasks in buckets through nodes, beside the reconcile, which a slow bucket must not delay.
+//! Runs tasks in buckets, through the nodes. They run in the background, because a slow bucket must
+//! not delay the reconcile.
 //!
-//! A task stops when the lease is lost or a plan no longer orders it. Each deletion first waits for
-//! a reconcile that began later and still orders the task, so no deletion rests on a stale view.
+//! A task stops when the lease is lost or the latest plan does not contain it. Before each
+//! deletion, the task waits for a fresh reconcile to confirm that it is still planned. So no
+//! deletion rests on a stale view.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,21 +27,23 @@ const TASK_DEADLINE: Duration = Duration::from_hours(1);
 /// How long a node may take for a read or a small write. Its machine may be gone without having
 /// closed the connection.
 const SMALL_DEADLINE: Duration = Duration::from_mins(5);
-/// How long a deletion waits for a reconcile. After that the task reads the bucket again.
+/// How long a deletion waits for a reconcile to confirm it. After that the task reads the bucket
+/// again.
 const CONFIRM_DEADLINE: Duration = Duration::from_mins(2);
 
 /// The tasks of one cluster. Dropping them stops them.
 pub struct BucketTasks {
     by_id: BTreeMap<String, (TaskState, Option<Attempt>)>,
     slots: Arc<Semaphore>,
-    /// By the name of each store, with the bucket that they describe.
+    /// The cached listings of archive segments, by the name of the backup store, each with the
+    /// bucket that it describes.
     indexes: BTreeMap<String, (Provider, SegmentIndexes)>,
 }
 
-/// The link to a running task. Dropping it stops the task.
+/// The handle of a running task. Dropping it stops the task.
 struct Attempt {
     result: oneshot::Receiver<Result<TaskOutput, TaskError>>,
-    /// The start of the last reconcile that ordered the task.
+    /// The start time of the last reconcile whose plan contained the task.
     confirmed: watch::Sender<Option<Instant>>,
 }
 
@@ -70,7 +74,7 @@ impl BucketTasks {
         states
     }
 
-    /// Confirms the tasks that a reconcile has ordered. Stops and forgets all others.
+    /// Confirms the tasks that are in a reconcile's plan. Stops and forgets all other tasks.
     pub fn confirm(&mut self, ordered: &BTreeSet<String>, reconcile_began: Instant) {
         self.by_id.retain(|id, _| ordered.contains(id));
         for attempt in self
@@ -82,7 +86,7 @@ impl BucketTasks {
         }
     }
 
-    /// What earlier tasks have listed in this place.
+    /// The archive segments that earlier tasks have listed in this backup store.
     pub fn indexes(&mut self, place: &BackupPlace) -> SegmentIndexes {
         self.indexes
             .retain(|store, (provider, _)| *store != place.store || *provider == place.provider);
@@ -91,7 +95,8 @@ impl BucketTasks {
         known.or_insert_with(new).1.clone()
     }
 
-    /// Starts an attempt, unless an attempt runs. `wake` asks for a reconcile.
+    /// Starts an attempt of the task, unless an attempt is already running. `wake` triggers a
+    /// reconcile.
     pub fn start(
         &mut self,
         id: &str,
@@ -137,7 +142,8 @@ impl BucketTasks {
     }
 }
 
-/// A bucket that checks the lease before each request, and the order before each deletion.
+/// A bucket that checks the lease before each request, and checks before each deletion that the
+/// task is still planned.
 struct Guarded<B, W> {
     bucket: B,
     leadership: Leadership,
@@ -167,7 +173,7 @@ impl<B: TaskBucket, W: Fn() + Send> TaskBucket for Guarded<B, W> {
     }
 }
 
-/// A bucket behind the route of a node.
+/// A bucket that is reached through a node's sidecar.
 pub struct NodeBucket {
     pub client: Arc<NodeClient>,
     pub target: Target,
@@ -270,7 +276,7 @@ mod tests {
             let mut trace = start(&mut bucket_tasks, "a", &leadership, false);
             assert_eq!(trace.recv().await, Some(Trace::Woke));
             if !leads {
-                // The term runs out without a notice.
+                // The lease expires without a notification.
                 leadership.extend(Instant::now(), Duration::ZERO);
             }
             bucket_tasks.confirm(&[ordered.to_owned()].into(), earlier);

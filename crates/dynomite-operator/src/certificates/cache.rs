@@ -1,4 +1,5 @@
-//! The Secrets with a ring's certificates: read by name, kept, and watched without the right to list them.
+//! The Secrets with a ring's certificates. They are read by name and cached, and their deletion is
+//! noticed without permission to list or watch Secrets.
 //!
 //! ```text
 //! Secret <ring>-ca -------+
@@ -6,8 +7,9 @@
 //! Secret <ring>-admin-tls +
 //! ```
 //!
-//! When a Secret is deleted, Kubernetes takes it out of the owners of the `ConfigMap`, and the watch
-//! of the `ConfigMap`s tells. The ring is the controlling owner, so the `ConfigMap` itself stays.
+//! When a Secret is deleted, Kubernetes removes it from the owners of this guard `ConfigMap`, and
+//! the watch on `ConfigMap`s reports that change. The ring is the controlling owner, so the
+//! `ConfigMap` itself stays.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,9 +35,10 @@ use crate::nodes::client::NodeClient;
 const EDITED: Duration = Duration::from_hours(1);
 /// How often the Secrets are read while no `ConfigMap` signals their deletion, or the CA is damaged.
 const UNGUARDED: Duration = Duration::from_mins(1);
-/// The pause after a failed read, or after a read that disagrees with the `ConfigMap`.
+/// The retry delay after a failed read, or after a read that disagrees with the `ConfigMap`'s
+/// owners.
 const AGAIN: Duration = Duration::from_secs(2);
-/// When the `ConfigMap` is tried again after it was refused.
+/// The retry delay after the API server has refused the write of the `ConfigMap`.
 const REFUSED: Duration = Duration::from_mins(10);
 
 /// A Secret with its facts, cached because parsing certificates takes longer than a
@@ -95,12 +98,13 @@ pub struct Secrets {
 }
 
 impl Secrets {
-    /// Makes the next pass read the Secrets again.
+    /// Makes the next reconcile read the Secrets again.
     pub(super) fn expire(&mut self) {
         self.is_expired = true;
     }
 
-    /// Whether a Secret has only other owners. Kubernetes may be about to delete it.
+    /// Whether a Secret has owners, but this cluster is not among them. The garbage collector may
+    /// be about to delete such a Secret.
     fn has_foreign(&self, cluster: &Cluster) -> bool {
         self.held()
             .map(ResourceExt::owner_references)
@@ -148,7 +152,7 @@ enum Guard {
     /// All Secrets are owners.
     Stands,
     Missing,
-    /// A Secret is no owner: it was deleted, or it is new.
+    /// A Secret is missing from the owners: it was deleted, or it is new.
     Differs,
 }
 
@@ -323,7 +327,8 @@ impl CertificateCache {
         self.secrets.as_ref()?.ca.as_ref().ok()?.as_ref()
     }
 
-    /// Makes the next reconcile read the Secrets again, and trust none of the old.
+    /// Drops the cached Secrets, so that the next reconcile reads them again and cannot fall back
+    /// to them.
     pub(crate) fn forget_secrets(&mut self) {
         self.secrets = None;
     }
@@ -345,7 +350,9 @@ impl CertificateCache {
             Some(Err(why)) => return Err(format!("the operator's certificate is unknown: {why}")),
             Some(Ok(None)) | None => return Err("there are no certificates yet".to_owned()),
         };
-        // A client keeps only one earlier CA, which a change of the Secret's owners must not push out.
+        // Compare the Secret's data, not its version. A rebuilt client keeps only its direct
+        // predecessor's CA as a fallback, so a rebuild for a mere change of owners would lose the
+        // old CA.
         let content = digest(&secret.data);
         if let Some((made_from, client)) = &self.nodes
             && *made_from == content

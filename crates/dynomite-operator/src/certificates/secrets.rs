@@ -50,7 +50,8 @@ async fn issue(
 ) -> Result<(), ApplyError> {
     let now = ctx.now();
     let name = resource.name_any();
-    // Replace only Secrets that were read: unknown is not absent.
+    // Replace only Secrets that were read successfully: a Secret that could not be read may still
+    // exist.
     let Some(secrets) = &mut cache.secrets else {
         return Err(ApplyError::Outdated);
     };
@@ -154,8 +155,9 @@ pub(crate) fn own_labels(resource: &DynomiteCluster) -> BTreeMap<String, String>
     labels.map(|(key, value)| (key.to_owned(), value)).into()
 }
 
-/// Gets the nodes' new certificate into their pods within seconds. Otherwise kubelet takes up to two
-/// minutes, and after a new CA the nodes refuse the operator for that long.
+/// Annotates the pods, which makes kubelet refresh the mounted certificate within seconds.
+/// Otherwise kubelet takes up to two minutes, and after a CA rotation the nodes would refuse the
+/// operator for that long.
 async fn hurry_kubelets(
     ctx: &Context,
     resource: &DynomiteCluster,

@@ -1,4 +1,5 @@
-//! The home, the lag of other datacenters, and local writes. Figures that the status rounds come from the nodes' reports.
+//! Metrics of the home datacenter, the lag of other datacenters, and local writes. Values that the
+//! status rounds are taken from the nodes' reports instead.
 
 use std::collections::BTreeMap;
 
@@ -51,7 +52,7 @@ const OF_LOCAL_WRITES: &[Figure<LocalWritesStatus>] = &[
         |it| scaled(it.refused, 1)),
 ];
 
-/// The exact figures from the nodes' reports.
+/// The exact values from the nodes' reports.
 #[derive(Default)]
 pub(super) struct Reported {
     /// The lag of each linked datacenter, by its name.
@@ -105,7 +106,7 @@ pub(super) mod tests {
     use crate::cluster_key::ClusterKey;
     use crate::metrics::{Metrics, order};
 
-    /// Shows a home whose follower is away.
+    /// Exports the metrics of a home datacenter whose follower is unreachable.
     pub(in crate::metrics) fn show(metrics: &Metrics, key: &ClusterKey) {
         let status = serde_json::json!({
             "home": {"datacenter": "dc1", "epoch": 1, "role": "Home"},

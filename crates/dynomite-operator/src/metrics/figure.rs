@@ -1,4 +1,5 @@
-//! A metric of a cluster as a row of a table, and the text of its samples.
+//! Defines a cluster's metrics as rows of a table (a `Figure` is one such row), and renders their
+//! samples as text.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -25,7 +26,7 @@ pub(super) fn float(number: impl Into<f64>) -> Option<Value> {
     Some(Value::Float(number.into()))
 }
 
-/// A count in a larger unit.
+/// A count converted to a larger unit, such as milliseconds to seconds.
 #[expect(clippy::cast_precision_loss, reason = "Prometheus keeps floats")]
 pub(super) fn scaled(count: u64, unit: u16) -> Option<Value> {
     float(count as f64 / f64::from(unit))
@@ -34,7 +35,7 @@ pub(super) fn scaled(count: u64, unit: u16) -> Option<Value> {
 pub(super) struct Sample {
     name: &'static str,
     help: &'static str,
-    /// The label that it has beside those of its cluster.
+    /// An extra label, in addition to the labels of its cluster.
     label: Option<(&'static str, String)>,
     value: Value,
 }
@@ -55,7 +56,8 @@ pub(super) fn samples<T>(
     figures.iter().filter_map(sample).collect()
 }
 
-/// The lines of each metric, because the samples of all clusters must stand together.
+/// The lines of each metric. The text format requires the samples of one metric to be adjacent,
+/// across all clusters.
 #[derive(Default)]
 pub(super) struct Page(BTreeMap<&'static str, String>);
 
@@ -65,7 +67,8 @@ impl Page {
         ClusterKey { namespace, name }: &ClusterKey,
         samples: impl IntoIterator<Item = &'a Sample>,
     ) -> fmt::Result {
-        // Thanos and Grafana Cloud overwrite the label `cluster`, so `ring` has the name again.
+        // Thanos and Grafana Cloud overwrite the label `cluster`, so the label `ring` repeats the
+        // name.
         let of_cluster = format!(r#"namespace="{namespace}",cluster="{name}",ring="{name}""#);
         for sample in samples {
             let metric = format!("dynomite_cluster_{}", sample.name);

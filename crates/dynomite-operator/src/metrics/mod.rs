@@ -1,7 +1,7 @@
 //! The metrics at `/metrics`: the operator's work and each cluster's state.
 //!
-//! The operator's own metrics are in a registry. A cluster's samples are replaced as a whole after each
-//! reconcile, so a series ends when its figure has no value any more.
+//! The operator's own metrics are in a registry. A cluster's samples are replaced as a whole after
+//! each reconcile, so a series disappears when its metric has no value any more.
 
 mod datacenters;
 mod figure;
@@ -39,17 +39,17 @@ pub struct Metrics {
     writes: Family<Labels<1>, Counter>,
     leader: Gauge,
     waiting: Gauge,
-    /// `None` while another operator leads, because this operator's figures would go stale.
+    /// `None` while another operator leads, because this operator's values would go stale.
     clusters: Mutex<Option<BTreeMap<ClusterKey, ClusterMetrics>>>,
 }
 
 #[derive(Default)]
 struct ClusterMetrics {
     of_status: Vec<Sample>,
-    /// Figures that change too often for the status.
+    /// Metrics that change too often for the status.
     of_reports: Vec<Sample>,
     elections: Elections,
-    /// The time of its reconciles, by part.
+    /// The time spent in its reconciles: waiting for nodes, and everything else.
     spent: BTreeMap<&'static str, Duration>,
 }
 
@@ -116,7 +116,7 @@ impl Metrics {
         self.watch_errors.get_or_create(&[("kind", kind)]).inc();
     }
 
-    /// Says how many objects of each kind cannot be read.
+    /// Sets how many objects of each kind cannot be decoded.
     pub fn unreadable(&self, counts: Vec<(String, usize)>) {
         for (kind, count) in counts {
             let count = i64::try_from(count).unwrap_or(i64::MAX);
@@ -146,7 +146,8 @@ impl Metrics {
         }
     }
 
-    /// Adds what a reconcile took, and how much of it was waiting for the answers of the nodes.
+    /// Records the duration of a reconcile, and how much of it was spent waiting for the nodes'
+    /// answers.
     pub fn spent(&self, key: &ClusterKey, took: Duration, asking: Duration) {
         self.update(key, |it| {
             *it.spent.entry("own").or_default() += took.saturating_sub(asking);
@@ -283,7 +284,7 @@ mod tests {
         metrics.leads(false);
         let text = metrics.text().expect("text");
         assert!(!text.contains("ring"), "{text}");
-        // A pass that was under way ends a moment later.
+        // A reconcile that was still running finishes a moment later.
         assert!(!show().contains("ring"));
         metrics.leads(true);
         assert!(show().contains("ring-a-0"));

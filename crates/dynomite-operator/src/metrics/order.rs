@@ -1,5 +1,6 @@
-//! Elections and lag. Prometheus scrapes the nodes at different times, so it cannot subtract their
-//! positions. The operator asks all nodes at once.
+//! Metrics of elections and replication lag. Prometheus scrapes the nodes at different times, so it
+//! cannot compute the lag from their log positions. The operator can, because it polls all nodes at
+//! once.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +59,7 @@ pub(super) struct Elections {
 }
 
 impl Elections {
-    /// Counts the new terms.
+    /// Counts each new term as an election, and returns the samples for elections and lag.
     pub(super) fn samples(&mut self, replicas: &[Replica]) -> Vec<Sample> {
         // A deposed leader may not know it yet, so the highest term wins.
         let mut leaders: Vec<&Replica> = replicas.iter().filter(|it| it.leads).collect();

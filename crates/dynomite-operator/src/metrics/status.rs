@@ -13,15 +13,17 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::figure::{Figure, Sample, float, samples, scaled, whole};
 
-/// Sidecars choose the reasons of findings, so their number for a cluster needs a limit.
+/// The most `reason` label values per cluster. Sidecars choose the reasons of findings, so the
+/// cardinality needs a limit.
 const FINDINGS_MAX: usize = 32;
 
-/// `None` without the condition.
+/// Whether a condition is true; `None` if the status does not have it.
 fn is(status: &Status, of: ConditionType) -> Option<bool> {
     Some(condition(&status.conditions, of)?.status == "True")
 }
 
-/// An unknown state must not raise an alert. The finding `NodeUnknown` reports it.
+/// Whether a condition is true or unknown. An unknown state must not raise an alert here, because
+/// the finding `NodeUnknown` reports it.
 pub(super) fn may_be(status: &Status, of: ConditionType) -> Option<bool> {
     Some(condition(&status.conditions, of)?.status != "False")
 }
@@ -38,7 +40,8 @@ fn seconds(time: Option<&Time>) -> i64 {
     time.map_or(0, |it| it.0.as_second())
 }
 
-/// A new or an emptied group serves no keys, so its missing replicas must not page anybody.
+/// The lowest headroom among the tokens that own keys. During a rescale, a new or emptied replica
+/// group serves no keys, so its missing replicas must not page anybody.
 fn headroom(status: &Status) -> Option<i32> {
     let owns = |token| status.ranges.is_empty() || status.ranges.iter().any(|it| it.token == token);
     let owners = status.tokens.iter().filter(|it| owns(it.token));
@@ -97,7 +100,7 @@ const OF_RING: &[Figure<Status>] = &[
         |it| float(it.rescale.is_some())),
 ];
 
-/// Every figure is 0 while the ring keeps its size.
+/// All of these metrics are 0 while no rescale is in progress.
 #[rustfmt::skip]
 const OF_RESCALE: &[Figure<RescaleStatus>] = &[
     ("rescale_progress_ratio", "How much of the data that must move has moved",

@@ -30,17 +30,18 @@ use super::patience::{EXTRA_MAX, Patience};
 use crate::authority::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 use crate::locks::lock;
 
-/// How long a node may take for its report, dialling included.
+/// The timeout for a node's report, including the time to connect.
 pub const REPORT_DEADLINE: Duration = Duration::from_secs(1);
 /// How long a node may take to put a desired document onto its disk.
 pub const ASSIGN_DEADLINE: Duration = Duration::from_secs(3);
 /// The timeout for a request to a backup store through a node, which may have to read a
 /// whole file.
 pub const BUCKET_DEADLINE: Duration = Duration::from_mins(30);
-/// How long the previous certificate is still tried. The kubelet delivers a new CA to
-/// the nodes within two minutes.
+/// How long after a renewal the previous certificates are still tried. The kubelet delivers a new
+/// CA to the nodes within two minutes.
 const EARLIER: Duration = Duration::from_mins(10);
-/// The longest answer a node may give, bytes: a small object, as JSON.
+/// The largest answer a node may give, in bytes. It fits a small bucket object that is encoded as
+/// JSON.
 const ANSWER_MAX: usize = 2 * MAX_SMALL_OBJECT + (1 << 20);
 
 /// The crypto provider, shared by all rings.
@@ -79,7 +80,7 @@ fn seconds(duration: &Duration) -> String {
 #[derive(Debug)]
 pub enum Assigned {
     Accepted,
-    /// The node rejected the document, usually because it holds another than the
+    /// The node rejected the document, usually because it holds a different document than the
     /// operator expected.
     Conflict(String),
 }
@@ -130,7 +131,8 @@ impl NodeClient {
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, key)
             .map_err(|error| NodeError::Certificate(error.to_string()))?;
-        // Tickets hold a certificate chain each, which is too much memory among many rings.
+        // Each TLS session ticket holds a certificate chain, which takes too much memory with many
+        // rings.
         config.resumption = Resumption::disabled();
         Ok(Self {
             tls: TlsConnector::from(Arc::new(config)),
@@ -141,7 +143,7 @@ impl NodeClient {
         })
     }
 
-    /// Falls back to the certificates of `earlier` for nodes that lack the new CA.
+    /// Falls back to the certificates of `earlier` for nodes that have not received the new CA yet.
     #[must_use]
     pub fn after(mut self, earlier: Option<&Self>) -> Self {
         self.earlier = earlier.map(|earlier| (earlier.tls.clone(), Instant::now()));
@@ -150,8 +152,8 @@ impl NodeClient {
 
     /// The node's report; an answer of another pod at the same address is an error.
     ///
-    /// The request goes on after its deadline, to find out whether the node is only slow. A late
-    /// report is dropped, because the operator may have acted since.
+    /// The request keeps running after its timeout, to find out whether the node is only slow. A
+    /// late report is dropped, because the operator may have acted since.
     pub async fn report(self: &Arc<Self>, target: &Target) -> Result<NodeReport, NodeError> {
         let (client, asked) = (Arc::clone(self), target.clone());
         let request = tokio::spawn(async move { client.read_report(&asked).await });
@@ -159,7 +161,7 @@ impl NodeClient {
         self.patiently(target, REPORT_DEADLINE, answer).await
     }
 
-    /// Like [`within`], with the extra time of a slow node.
+    /// Like [`within`], but a node that is known to be slow gets a longer timeout.
     async fn patiently<T>(
         &self,
         target: &Target,
@@ -241,7 +243,8 @@ impl NodeClient {
         serde_json::from_slice(&body).map_err(unreadable)
     }
 
-    /// Closes all connections: each takes more memory than the rest of its node.
+    /// Closes all connections. An open connection takes more memory than everything else that the
+    /// operator keeps for a node.
     pub fn rest(&self) {
         self.keep_only(&HashSet::new());
     }
@@ -326,7 +329,7 @@ impl NodeClient {
         let (sender, connection) = handshake(TokioIo::new(stream))
             .await
             .map_err(|_| NodeError::Broken)?;
-        // It ends when its sender is dropped or the node closes it.
+        // The task exits when its sender is dropped or the node closes the connection.
         tokio::spawn(connection);
         Ok(sender)
     }

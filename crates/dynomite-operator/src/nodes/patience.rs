@@ -1,18 +1,20 @@
-//! The extra time that slow nodes get for their answers.
+//! Adaptive timeouts: the extra time that slow nodes get for their answers.
 //!
-//! A reconcile waits for all nodes, so a dead node must cost it little. But a starved node that is
-//! never heard never gets its configuration. So only an answer earns a node more time.
+//! A reconcile waits for all nodes, so the timeout must be short when a node is dead. But a node
+//! that is starved of CPU and always times out would never get its configuration. So a node gets a
+//! longer timeout only after it has actually answered slowly.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The reports of the other nodes age while a reconcile waits, so the extra time has a limit.
+/// The limit on the extra time. While a reconcile waits for one node, the reports of the other
+/// nodes grow stale.
 pub(super) const EXTRA_MAX: Duration = Duration::from_secs(7);
-/// A faster answer earns no extra time.
+/// A node gets extra time only if an answer took at least this long.
 const SLOW: Duration = Duration::from_millis(500);
-/// How long a slow answer counts.
+/// How long a node keeps its extra time after a slow answer.
 const REMEMBERED: Duration = Duration::from_mins(2);
 
 /// The extra time and when it was earned, by pod UID.
@@ -33,7 +35,8 @@ impl Patience {
         }
     }
 
-    /// The node loses its extra time, unless it has answered an earlier request since `asked`.
+    /// Records a timeout. The node loses its extra time, unless it has answered an earlier request
+    /// since `asked`.
     pub(super) fn note_timeout(&mut self, pod_uid: &str, asked: Instant) {
         self.0.retain(|uid, (_, at)| uid != pod_uid || *at > asked);
     }

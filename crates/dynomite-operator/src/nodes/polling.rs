@@ -10,9 +10,9 @@ use dynomite_planner::Seen;
 use dynomite_protocol::backoff::doubled;
 use tokio::time::Instant;
 
-/// The pause after the first time a node did not answer.
+/// The backoff after a node's first timeout.
 pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(250);
-/// The longest pause between two tries.
+/// The longest backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -85,7 +85,7 @@ impl Pauses {
     }
 }
 
-/// The pause after `tries` earlier failures: doubled each time, with a limit.
+/// The backoff after `tries` earlier failures: doubled each time, with a limit.
 pub fn pause(tries: u32) -> Duration {
     doubled(PAUSE_MIN, tries, PAUSE_MAX)
 }
@@ -115,7 +115,7 @@ mod tests {
             }
             now += Duration::from_millis(50);
         }
-        // 0.25 + 0.5 + 1 + 2 + 4 seconds, then one each five seconds.
+        // Backoffs of 0.25 + 0.5 + 1 + 2 + 4 seconds, then one poll every five seconds.
         assert!((14..=18).contains(&asked), "{asked}");
         assert_eq!(pauses.reason("uid", HERE, now).as_deref(), Some("silent"));
         let elsewhere = IpAddr::V4(Ipv4Addr::BROADCAST);
@@ -174,7 +174,8 @@ mod tests {
                 );
             }
         }
-        // One ring in need among thousands that are well is looked at as if it were alone.
+        // One unhealthy ring among thousands of healthy rings is reconciled as often as if it were
+        // alone.
         assert_eq!(next_look(false, long, crowd(5000, 1, true)), LOOK_STUCK);
     }
 }

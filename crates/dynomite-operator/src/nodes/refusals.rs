@@ -1,7 +1,7 @@
-//! Decides when a node's rejections of its desired document reach the status.
+//! Decides when a node's rejections of its desired document are reported in the status.
 
-/// How many rejections of a desired document in a row reach the status. One or two only
-/// mean that another write came first.
+/// After this many rejections of a desired document in a row, the status reports them. One or two
+/// only mean that another write came first.
 const REFUSED_MAX: u32 = 3;
 
 /// Consecutive rejections of a desired document by one pod.

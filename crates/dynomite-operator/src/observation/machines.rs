@@ -57,7 +57,8 @@ fn finds_no_place(pod: &Pod) -> bool {
     pod_status::condition(pod, "PodScheduled").is_some_and(|it| it.status == "False")
 }
 
-/// The single nodes a volume is bound to; none when it can also be used elsewhere.
+/// The individual Kubernetes nodes that a volume is pinned to; empty if the volume can also be used
+/// elsewhere.
 fn facts(volume: &PersistentVolume) -> VolumeFacts {
     let affinity = volume.spec.as_ref().and_then(|s| s.node_affinity.as_ref());
     let required = affinity.and_then(|affinity| affinity.required.as_ref());

@@ -39,7 +39,8 @@ pub async fn holder(
     let (kind, name) = (object.kind(), object.name());
     let namespace = cluster.id.namespace.as_str();
     if kind == ObjectKind::PersistentVolumeClaim {
-        // Claims are only marked, never created; the planner names the UID that it saw.
+        // The operator only patches claims, and never creates them. The planner supplies the UID
+        // that it saw.
         return Ok(Holder::Us(object.metadata().uid.clone()));
     }
     let there = match watched(ctx, namespace, kind, name) {
@@ -125,7 +126,8 @@ pub async fn add_strangers(
     let namespace = cluster.id.namespace.as_str();
     for name in cluster.object_names() {
         for kind in NAMED {
-            // Unpacking the ring's own objects again would cost much, and add nothing.
+            // Skip the ring's own objects: decompressing them from the cache again is expensive,
+            // and adds nothing.
             if is_shown(observed, kind, &name) {
                 continue;
             }
@@ -142,7 +144,7 @@ pub async fn add_strangers(
     }
 }
 
-/// Claims that other rings have left under names that nodes of this one would use.
+/// Adds the claims that other rings have left under names that this ring's nodes would use.
 fn add_foreign_claims(ctx: &Context, cluster: &Cluster, observed: &mut Observed) {
     if !cluster.has_volumes() {
         return;

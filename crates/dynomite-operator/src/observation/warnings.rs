@@ -14,12 +14,13 @@ use tokio::time::Instant;
 use crate::context::Context;
 use crate::memory::Memory;
 
-/// How often the Events are read again.
+/// The shortest interval between two reads of the Events.
 const PAUSE: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_mins(5);
 /// The age from which a pod without volumes or a network counts as stuck.
 const SETUP: SignedDuration = SignedDuration::from_secs(15);
-/// How many pods and claims of a ring are looked up at a time. More of them share their cause.
+/// The most stuck pods and claims of a ring whose Events are read at a time. Any further ones have
+/// the same cause.
 const STUCK_MAX: usize = 16;
 const EVENTS_MAX: u32 = 100;
 /// How many characters of a warning reach the status. A failed mount quotes its whole output.
@@ -45,7 +46,7 @@ pub async fn look(
         memory.warnings = None;
         return BTreeMap::new();
     }
-    // The longer the status is unchanged, the longer the pause.
+    // The longer the status is unchanged, the longer the polling interval.
     let unchanged = memory.pace.unchanged_for(now);
     let pause = (unchanged / 4).clamp(PAUSE, PAUSE_MAX);
     match &memory.warnings {
@@ -72,7 +73,8 @@ pub async fn look(
     found
 }
 
-/// Without Events, the status says that the cause is unknown.
+/// Lists Events. After an error the list is empty, and the status then says that the cause is
+/// unknown.
 async fn list(ctx: &Context, namespace: &str, fields: &str) -> Vec<Event> {
     let api: Api<Event> = ctx.api(namespace);
     let selection = ListParams::default().fields(fields).limit(EVENTS_MAX);
@@ -133,15 +135,17 @@ fn current_warning(events: &[Event]) -> Option<String> {
     let (event, message) = events
         .iter()
         .filter(|event| event.type_.as_deref() == Some("Warning") && time(event) > since)
-        // The pod has found a Kubernetes node since then.
+        // Scheduling failures are outdated, because the pod has been scheduled since.
         .filter(|event| reason(event) != "FailedScheduling")
         .filter_map(|event| Some((event, event.message.as_deref()?)))
-        // The kubelet's summary of all volumes names no cause.
+        // Prefer other warnings to the kubelet's summary of unmounted volumes, which gives no
+        // cause.
         .max_by_key(|(event, message)| (!message.contains("unmounted volumes="), time(event)))?;
     Some(format!("{}: {}", reason(event), shortened(message)))
 }
 
-/// Keeps both ends, because the error of a mount follows its long command line.
+/// Shortens a message in the middle, because the error of a failed mount comes after its long
+/// command line.
 fn shortened(message: &str) -> String {
     let mut letters: Vec<char> = message.trim().replace('\n', " ").chars().collect();
     if letters.len() > MESSAGE_MAX {

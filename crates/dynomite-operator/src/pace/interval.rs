@@ -1,4 +1,5 @@
-//! How often a cluster is reconciled when nothing wakes it, and how many rings keep their connections.
+//! The resync intervals: how often a cluster is reconciled without a watch event. Also decides how
+//! many rings keep their connections.
 
 use std::time::Duration;
 
@@ -7,22 +8,25 @@ use crate::queue::Priority;
 /// The reconcile interval of a cluster that is changing.
 const LOOK_MOVING: Duration = Duration::from_millis(300);
 
-/// The reconcile interval of an unsettled cluster without a change for [`PATIENCE`].
+/// The reconcile interval of a cluster that does not match its spec, and whose status has not
+/// changed for [`PATIENCE`].
 pub(crate) const LOOK_STUCK: Duration = Duration::from_secs(2);
 
-/// The reconcile interval of a settled cluster.
+/// The reconcile interval of a settled cluster, for which the plan has nothing to do or to wait
+/// for.
 const LOOK_SETTLED: Duration = Duration::from_secs(5);
 
 /// The reconcile interval of a cluster without a node to poll. The watches report all
 /// other changes.
 const LOOK_UNHEARD: Duration = Duration::from_secs(20);
 
-/// The limit on periodic reconciles a second. With more clusters the intervals grow, so
-/// the idle cost stays constant.
+/// The limit on periodic reconciles per second. With more clusters the intervals grow, so the idle
+/// cost stays constant.
 pub(crate) const LOOKS_A_SECOND: u32 = 10;
 
-/// How many rings keep their connections open. A connection takes more memory than the rest of its
-/// node, and after an outage all rings are in need at once.
+/// How many rings keep their connections open. A connection takes more memory than everything else
+/// that the operator keeps for a node. The limit applies to unhealthy rings too, because after an
+/// outage all rings are unhealthy at once.
 const CONNECTED_RINGS_MAX: usize = 50;
 
 /// After this long without a change, an unsettled cluster is reconciled less often.
@@ -32,9 +36,9 @@ const PATIENCE: Duration = Duration::from_mins(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Crowd {
     pub rings: usize,
-    /// The number of clusters that are not as declared.
+    /// The number of clusters that do not match their spec.
     pub in_need: usize,
-    /// Whether a node of this cluster can be asked.
+    /// Whether this cluster has a node that can be polled.
     pub asks: bool,
 }
 
@@ -48,23 +52,25 @@ impl Crowd {
         rings <= CONNECTED_RINGS_MAX
     }
 
-    /// Stretches the pause of an unhealthy cluster to leave time for the others.
+    /// Lengthens the requeue delay of an unhealthy cluster when there are many, so that all of them
+    /// get reconciled.
     pub fn pause(self, pause: Duration) -> Duration {
         pause.max(share(self.in_need))
     }
 }
 
-/// The shortest interval for each of so many clusters.
+/// The shortest interval per cluster that keeps this many clusters within [`LOOKS_A_SECOND`].
 fn share(clusters: usize) -> Duration {
     Duration::from_secs(1) * u32::try_from(clusters).unwrap_or(u32::MAX) / LOOKS_A_SECOND
 }
 
-/// The pause before a cluster's next periodic reconcile.
+/// The delay before a cluster's next periodic reconcile.
 pub fn next_look(settled: bool, unchanged_for: Duration, crowd: Crowd) -> Duration {
     match (settled, unchanged_for > PATIENCE) {
         (true, _) => LOOK_SETTLED.max(share(crowd.rings)),
         (false, _) if !crowd.asks => crowd.pause(LOOK_UNHEARD),
-        // A node that copies or starts is asked often, within a limit for the processor.
+        // Poll often while a node copies or starts, but limit the CPU cost when many clusters do
+        // so.
         (false, false) => LOOK_MOVING.max(share(crowd.in_need) / 4),
         (false, true) => crowd.pause(LOOK_STUCK),
     }

@@ -1,4 +1,4 @@
-//! Decides when a cluster is reconciled next, from the result of its last reconcile.
+//! Decides a cluster's requeue delay from the outcome of its last reconcile.
 
 pub mod interval;
 
@@ -9,21 +9,21 @@ use tokio::time::Instant;
 
 use self::interval::{Crowd, next_look};
 
-/// How many reconciles with actions may follow each other without backoff. Provisioning
-/// needs fewer; more means a loop.
+/// How many reconciles with actions may follow each other without backoff. Even provisioning needs
+/// fewer, so more than this indicates a hot loop.
 pub(crate) const HURRIED_MAX: u32 = 12;
 
-/// The pause after a reconcile that acted.
+/// The requeue delay after a reconcile that carried out actions.
 const HURRY: Duration = Duration::from_millis(20);
 
-/// The longest pause of a cluster that cannot be reconciled at all.
+/// The longest backoff of a cluster that cannot be reconciled at all.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// The longest pause after a failed or repeated action. Nodes are polled at least this often,
+/// The longest backoff after a failed or repeated action. Nodes are polled at least this often,
 /// even if the API server rejects writes.
 const FAILED_MAX: Duration = Duration::from_secs(5);
 
-/// The result of a reconcile, which decides when the next one runs.
+/// The outcome of a reconcile, which decides when the next reconcile runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Went {
     /// Actions ran, and their effect must be observed.
@@ -37,7 +37,7 @@ pub enum Went {
     Settled,
 }
 
-/// The reconcile interval of one cluster.
+/// The requeue and backoff state of one cluster.
 #[derive(Default)]
 pub struct Pace {
     hurried: u32,
@@ -47,7 +47,7 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Records a reconcile's result and returns the pause before the next reconcile.
+    /// Records a reconcile's outcome and returns the requeue delay.
     pub fn next(
         &mut self,
         went: Went,
@@ -88,7 +88,7 @@ impl Pace {
     }
 }
 
-/// The pause after `tries` earlier failures: doubled each time, with a limit.
+/// The backoff after `tries` earlier failures: doubled each time, with a limit.
 pub fn backoff(tries: u32) -> Duration {
     doubled(Duration::from_millis(250), tries, PAUSE_MAX)
 }

@@ -8,20 +8,21 @@ use clap::{Parser, ValueEnum};
 #[derive(Clone, Debug, Parser)]
 #[command(version, about)]
 pub struct Options {
-    /// The namespaces to serve, separated by commas; all when absent. With
-    /// namespaces given, Roles suffice and no Kubernetes node is read.
+    /// The namespaces to watch, separated by commas; all when absent. If you list namespaces, the
+    /// operator needs only Roles and reads no Kubernetes nodes.
     #[arg(long, env = "OPERATOR_NAMESPACES", value_delimiter = ',')]
     pub namespaces: Vec<String>,
-    /// Whether Kubernetes nodes may be read; only asked when all namespaces are served.
+    /// Whether the operator may read Kubernetes nodes. Applies only when it watches all namespaces.
     #[arg(long, env = "OPERATOR_WATCH_NODES", default_value_t = true, action = clap::ArgAction::Set)]
     pub watch_nodes: bool,
-    /// The image of the sidecar: the operator's own.
+    /// The image of the sidecar. Set it to the operator's own image.
     #[arg(long, env = "OPERATOR_IMAGE", default_value = "")]
     pub image: String,
-    /// The image of the engine where a cluster names none; the operator's own when absent.
+    /// The image of the engine for clusters that do not set one; the operator's own image when
+    /// absent.
     #[arg(long, env = "OPERATOR_ENGINE_IMAGE")]
     pub engine_image: Option<String>,
-    /// `imagePullPolicy` of both.
+    /// The `imagePullPolicy` of the sidecar's and the engine's images.
     #[arg(long, env = "OPERATOR_IMAGE_PULL_POLICY")]
     pub image_pull_policy: Option<PullPolicy>,
     /// Where `/metrics`, `/livez` and `/readyz` are served.
@@ -40,7 +41,7 @@ pub struct Options {
     /// This process' name in the Lease and in Events; the host name when absent.
     #[arg(long, env = "POD_NAME")]
     pub identity: Option<String>,
-    /// The form of the log.
+    /// The log format.
     #[arg(long, env = "OPERATOR_LOG_FORMAT", value_enum, default_value = "text")]
     pub log_format: LogFormat,
     /// The log level, or a filter such as `info,dynomite_operator=debug`.
@@ -48,12 +49,12 @@ pub struct Options {
     pub log_level: String,
 }
 
-/// The form of the log.
+/// The log format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -63,7 +64,7 @@ pub enum LogFormat {
 pub enum PullPolicy {
     /// Pulled at each start.
     Always,
-    /// Pulled when the node lacks it.
+    /// Pulled if the Kubernetes node does not have the image.
     IfNotPresent,
     /// Never pulled.
     Never,

@@ -21,7 +21,7 @@ struct Shared {
     watches: Arc<Watches>,
 }
 
-/// Listens at `address`; where IPv6 is switched off, at the same port of IPv4.
+/// Listens at `address`. If that is `[::]` and IPv6 is disabled, listens at the same port on IPv4.
 pub async fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
     match TcpListener::bind(address).await {
         Ok(listener) => Ok(listener),

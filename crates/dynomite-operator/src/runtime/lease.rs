@@ -1,4 +1,5 @@
-//! Leader election by a Lease: taken when free or expired, renewed every few seconds, given back at the end.
+//! Leader election with a Lease: acquired when it is free or expired, renewed every few seconds,
+//! and released at shutdown.
 //!
 //! ```text
 //!              free, or not renewed for LEASE
@@ -8,9 +9,8 @@
 //!                     for VALIDITY
 //! ```
 //!
-//! Whether a lease has expired is judged by this machine's clock alone: it has
-//! when nothing about it changed for its whole duration. Clocks of different
-//! machines are never compared.
+//! Expiry is judged by this machine's clock alone: a lease has expired when this operator has seen
+//! no change to it for its whole duration. Clocks of different machines are never compared.
 
 use std::time::Duration;
 
@@ -24,19 +24,19 @@ use tokio_util::sync::CancellationToken;
 use crate::api::errors::{describe, is_conflict};
 use crate::leadership::Leadership;
 
-/// How long a lease lasts that is not renewed.
+/// How long a lease lasts without a renewal.
 const LEASE: Duration = Duration::from_secs(15);
-/// How long after asking for a renewal its holder may write; the rest of
-/// [`LEASE`] is for writes that were already on their way.
+/// How long the holder may write after it has sent a renewal. The rest of [`LEASE`] is a margin for
+/// writes that are still in flight.
 const VALIDITY: Duration = Duration::from_secs(10);
-/// Between two renewals.
+/// The interval between two renewals.
 const RENEW_EVERY: Duration = Duration::from_secs(3);
 /// The polling interval while another operator holds the lease, or after a failure.
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 /// How long one call may take.
 const CALL_DEADLINE: Duration = Duration::from_secs(3);
 
-/// Takes part in the election until `stop`, then gives the lease back.
+/// Takes part in the leader election until it is stopped, then releases the lease.
 pub struct Election {
     api: Api<Lease>,
     name: String,
@@ -91,7 +91,8 @@ impl Election {
         self.give_back().await;
     }
 
-    /// One read and at most one write; returns the pause before the next round.
+    /// One attempt to acquire or renew the lease, with at most one read and one write. Returns the
+    /// delay before the next attempt.
     async fn round(&mut self) -> Duration {
         let why = match timeout(CALL_DEADLINE, self.try_round()).await {
             Ok(Ok(pause)) => {
@@ -165,7 +166,7 @@ impl Election {
         });
     }
 
-    /// The lease as it is when held by us; `old` gives the version to replace.
+    /// The Lease object with this operator as its holder; `old` gives the version to replace.
     fn lease(&self, old: Option<&Lease>) -> Lease {
         let now = MicroTime(Timestamp::now());
         let spec = old.and_then(|lease| lease.spec.clone()).unwrap_or_default();
@@ -192,7 +193,7 @@ impl Election {
         }
     }
 
-    /// Lets a successor take over at once.
+    /// Releases the lease, so that a successor can take over at once.
     async fn give_back(&mut self) {
         let Some(seen) = &self.seen else { return };
         if holder(&seen.lease) != self.me {

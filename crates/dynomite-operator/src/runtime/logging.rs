@@ -1,4 +1,4 @@
-//! The log: for people or as JSON, to standard error.
+//! Logging to standard error, as text or JSON.
 
 use std::io::IsTerminal;
 
@@ -6,12 +6,11 @@ use tracing_subscriber::EnvFilter;
 
 use super::flags::LogFormat;
 
-/// Begins to log. A filter that cannot be read is an error, so that a typing
-/// mistake does not silence the operator.
+/// Starts logging. An invalid filter is an error, so that a typo does not silence the operator.
 pub fn start(format: LogFormat, filter: &str) -> Result<(), String> {
-    // The queue opens a span around every reconcile, which would repeat on each
-    // line what the line itself says.
-    // The client logs each error that it also returns.
+    // kube's `Controller` opens a span around every reconcile, which would repeat on each line what
+    // the line itself says. kube's client logs each error that it also returns, which would log the
+    // error twice.
     let directives =
         format!("{filter},kube_runtime::controller=warn,kube_client::client::builder=off");
     let filter = EnvFilter::try_new(directives)

@@ -27,7 +27,7 @@ use crate::watch::cache::Scope;
 
 /// The name of the operator in Events.
 const NAME: &str = "dynomite-operator";
-/// How long the API server may take for an answer to anything but a watch.
+/// The timeout for connecting and writing to the API server, and for the request for its version.
 const API_DEADLINE: Duration = Duration::from_secs(20);
 
 #[derive(Debug, thiserror::Error)]
@@ -118,14 +118,14 @@ pub async fn run(options: Options) -> Result<(), RunError> {
     ));
     tokio::select! {
         () = reconcile_all(&reconciler, stop) => {}
-        // Without its watches, the operator would go on acting on a frozen view.
+        // Exit, because without its watches the operator would keep acting on a stale cache.
         Err(error) = &mut watching => return Err(RunError::Watches(error)),
     }
 
     watching.abort();
     election_stop.cancel();
     if let Some(election) = election {
-        // It logs its own failures.
+        // The election task logs its own failures.
         let _ = election.await;
     }
     http_stop.cancel();
@@ -155,7 +155,8 @@ pub async fn reconcile_all(reconciler: &Reconciler, stop: CancellationToken) {
                 let leading = *leads.borrow_and_update();
                 ctx.metrics.leads(leading);
                 if leading {
-                    // What has kept the lease away may also have frozen the watches.
+                    // This operator has lost and regained leadership. The outage that blocked the
+                    // lease renewal may also have stalled the watches, so restart them.
                     if std::mem::replace(&mut has_led, true) {
                         ctx.watches.restart();
                     }
@@ -181,12 +182,11 @@ async fn client() -> Result<Client, RunError> {
     let mut config = Config::infer()
         .await
         .map_err(|error| RunError::Config(error.to_string()))?;
-    // Watches are ended by the server earlier than this; the client applies
-    // its read timeout to silence, not to the whole answer.
+    // Set no read timeout: it limits the time without data, so it would cut off idle watches.
     config.write_timeout = Some(API_DEADLINE);
     config.connect_timeout = Some(API_DEADLINE);
-    // A write that is tried again later must be checked again: the right to
-    // write may have ended meanwhile. The next reconcile tries again.
+    // Turn off the client's own retries: they would skip the leadership check, and the lease may
+    // have been lost meanwhile. The next reconcile retries instead.
     config.default_retry = false;
     config.headers.push((
         header::USER_AGENT,

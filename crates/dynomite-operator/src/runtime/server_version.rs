@@ -1,4 +1,4 @@
-//! The version of the API server, on which the form of Services depends.
+//! The version of the API server, which decides the traffic distribution that Services may use.
 
 use std::time::Duration;
 
@@ -7,8 +7,9 @@ use tokio::time::{sleep, timeout};
 
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Asks until the server answers, because a wrong guess would change the Service of every ring. A server that
-/// keeps its version to itself counts as too old.
+/// Whether the API server supports `PreferSameZone`. Retries until the server answers, because a
+/// wrong guess would change the Service of every ring. A server that refuses to report its version
+/// counts as too old.
 pub(super) async fn knows_same_zone(client: &Client, deadline: Duration) -> bool {
     loop {
         match timeout(deadline, client.apiserver_version()).await {

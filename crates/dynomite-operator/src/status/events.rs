@@ -25,25 +25,27 @@ pub enum EventReason {
     NodeReturned,
     /// A node copies a replica.
     WarmingUp,
-    /// A node has gone on from its own files, without a copy.
+    /// A node has resumed from its own files, without a full copy.
     NodeResumed,
     /// A node has copied a replica. The message says why it could not resume.
     NodeCopied,
     /// Warning: a node failed a step, or found no donor for a minute (normal for a planned copy).
     NodeFailed,
-    /// Warning: a finding begins (normal for a planned copy).
+    /// Warning: a node has a new problem, which the status lists as a finding (normal for a planned
+    /// copy).
     NodeFinding,
-    /// A finding ends.
+    /// A node's problem (finding) is resolved.
     NodeFindingOver,
-    /// Warning: a node restarted a hung or killed process, moved files aside, or evicted most of a copy.
+    /// Warning: a node repaired itself: it restarted a hung or killed process, moved files aside,
+    /// or evicted most keys of a copy.
     NodeRemedy,
     /// Warning: a token cannot be served (normal while the ring joins a home, or is detached).
     Unavailable,
     /// Every token is served again.
     AvailableAgain,
-    /// Warning: the operator needs a person, or the API server refuses the status.
+    /// Warning: the operator needs an administrator, or the API server rejects the status.
     Stalled,
-    /// The stall is over.
+    /// The operator is no longer stalled, and continues.
     GoesOn,
     /// Warning: a remote datacenter's URL does not answer.
     RemoteUnanswered,
@@ -51,23 +53,26 @@ pub enum EventReason {
     RemoteAnswers,
     /// A datacenter has become the home.
     HomeChanged,
-    /// Warning: the datacenters are no longer in step. The message says why.
+    /// Warning: the datacenters are out of sync. The message says why.
     DatacentersApart,
-    /// The datacenters are in step.
+    /// The datacenters are in sync.
     DatacentersLevel,
-    /// Warning: this ring had writes that a datacenter lacked when it was promoted by force.
+    /// Warning: another datacenter was promoted by force before it had received all of this ring's
+    /// writes.
     WritesUndelivered,
     /// Warning: both sides of a partition wrote the same keys at `DC_ONE`, and one side's writes are lost.
     WritesConflicted,
-    /// Warning: writes were given up. Use `DC_QUORUM` for important data.
+    /// Warning: writes were discarded. Use `DC_QUORUM` for important data.
     WritesDropped,
     /// Warning: acknowledged writes may be lost. The message says why.
     WritesPossiblyLost,
-    /// Warning: the spec puts the keys of databases 1 to 15 out of reach.
+    /// Warning: the spec makes the keys of databases 1 to 15 inaccessible to clients.
     KeysHidden,
-    /// Warning: the ring refuses requests that a single server would take. The message names the commands.
+    /// Warning: the ring refuses requests that a single server would accept. The message lists the
+    /// commands.
     RequestsRefused,
-    /// Warning: the archive has a break. Later times can be restored from the next backup on.
+    /// Warning: the log archive has a gap. Point-in-time restores are possible again from the next
+    /// backup on.
     RestoreWindowEnded,
     /// Warning: a new ring serves without a password and TLS, or a ring has lost one of them.
     RingOpen,
@@ -113,7 +118,8 @@ impl EventReason {
 pub struct StatusEvent {
     pub reason: EventReason,
     pub message: String,
-    /// It belongs to a step that a person has asked for, and needs no attention.
+    /// Whether the Event belongs to a step that an administrator has requested, and so needs no
+    /// attention.
     pub is_planned: bool,
 }
 
@@ -218,7 +224,7 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
     }
     // A ring that has never served cannot lose availability, and a hibernation is no outage.
     if new.served_since.is_some() && !new.hibernates() && has_been(old, ConditionType::Available) {
-        // `Unknown` raises no alarm, and an outage that follows it does.
+        // `Unknown` raises no Event, but a change from `Unknown` to `False` does.
         let is_out = |status: &DynomiteClusterStatus| {
             condition(&status.conditions, ConditionType::Available)
                 .is_some_and(|c| c.status == "False")
@@ -228,7 +234,8 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
             (Some(false), Some(true), words) => tell(EventReason::AvailableAgain, words),
             _ => {}
         }
-        // While a ring comes up its nodes become ready for the first time.
+        // While a new ring starts, its nodes become ready for the first time. Do not report that as
+        // `NodeReturned`.
         let returns = has_been(old, ConditionType::Ready);
         let news =
             nodes(old, new).filter(|(reason, _)| returns || *reason != EventReason::NodeReturned);
@@ -239,7 +246,7 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
     events
 }
 
-/// The warnings of `kubectl apply`, for people who never see its output.
+/// Events that repeat the warnings of `kubectl apply`, for users who never see its output.
 fn unsafe_settings(
     old: &DynomiteClusterStatus,
     new: &DynomiteClusterStatus,
@@ -270,11 +277,12 @@ fn unsafe_settings(
     open.into_iter().chain(risk)
 }
 
-/// The message for a window of restorable times that no longer grows.
+/// The message if the open window for point-in-time restores has stopped growing.
 fn ended_window(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Option<String> {
     condition(&new.conditions, ConditionType::LogArchived)?;
     let was = old.backup.as_ref()?.windows.iter().find(|it| it.open)?;
-    // Retention moves the start of a window, so a window is recognised by its overlap.
+    // Retention moves the start of a window, so find the same window by its overlap with the old
+    // one.
     let mut windows = new.backup.as_ref()?.windows.iter();
     let what = match windows.rfind(|it| it.from <= was.until && it.until >= was.from) {
         Some(is) if is.open => return None,
@@ -330,8 +338,8 @@ fn datacenters(
     events
 }
 
-/// Whether a condition has been true at least once since the ring serves. Its nodes become ready
-/// one by one just after it was opened.
+/// Whether a condition has been true at least once since the ring began to serve. That is not so at
+/// first, because the nodes become ready one by one just afterwards.
 fn has_been(status: &DynomiteClusterStatus, of: ConditionType) -> bool {
     let Some(since) = &status.served_since else {
         return false;
@@ -358,7 +366,7 @@ fn nodes<'a>(
 /// The warm-up that a node has finished since the last status.
 fn warm_up(was: &NodeStatus, is: &NodeStatus) -> Option<(EventReason, String)> {
     let last = is.last_warm_up.as_ref()?;
-    // The API server keeps whole seconds.
+    // Compare whole seconds, because the API server drops fractions.
     let second = |node: &NodeStatus| node.last_warm_up.as_ref().map(|it| it.at.0.as_second());
     let reason = if last.reason == REASON_RESUMED {
         EventReason::NodeResumed
@@ -368,12 +376,12 @@ fn warm_up(was: &NodeStatus, is: &NodeStatus) -> Option<(EventReason, String)> {
     (second(was) != second(is)).then(|| (reason, format!("node {} {}", is.name, last.message)))
 }
 
-/// The remedies that a node has applied since the last status.
+/// The automatic repairs that a node has made since the last status.
 fn remedies<'a>(
     was: &'a NodeStatus,
     is: &'a NodeStatus,
 ) -> impl Iterator<Item = (EventReason, String)> + 'a {
-    // The API server keeps whole seconds.
+    // Compare whole seconds, because the API server drops fractions.
     let key = |it: &'a RemedyStatus| (it.at.0.as_second(), &it.message);
     let is_fresh = move |it: &&'a RemedyStatus| was.remedies.iter().all(|old| key(old) != key(it));
     let fresh = is.remedies.iter().filter(is_fresh);
@@ -752,7 +760,7 @@ mod tests {
         again.racks[0].nodes[0].remedies.push(remedy(61));
         assert_eq!(reasons(&new, &again), [EventReason::NodeRemedy]);
         assert!(reasons(&again, &again).is_empty());
-        // A replacement pod has no remedies yet.
+        // A replacement pod has made no repairs yet.
         assert!(reasons(&again, &old).is_empty());
     }
 
@@ -764,7 +772,7 @@ mod tests {
         assert!(reasons(&old, &new).is_empty());
         new.served_since = Some(Time(Timestamp::UNIX_EPOCH));
         assert!(reasons(&old, &new).is_empty());
-        // Its nodes become ready one by one after it was opened.
+        // The nodes become ready one by one after the ring has begun to serve.
         old.served_since.clone_from(&new.served_since);
         old = with(old, ConditionType::Available, false);
         let opened = Timestamp::UNIX_EPOCH + SignedDuration::from_hours(1);
@@ -776,13 +784,14 @@ mod tests {
     fn a_node_returns_only_to_a_ring_that_was_complete() {
         let mut old = status(&[("x", false, NodePhase::Held)]);
         let new = status(&[("x", true, NodePhase::Serving)]);
-        // Two racks of three serve, and the third comes up: it was never away.
+        // Two racks of three serve, and the third starts for the first time, so it has not
+        // "returned".
         let ready = |c: &&mut Condition| c.type_ == ConditionType::Ready.name();
         let first = old.conditions.iter_mut().find(ready).expect("it is there");
         first.status = "False".to_owned();
         first.last_transition_time = Time(Timestamp::UNIX_EPOCH);
         assert_eq!(reasons(&old, &new), [EventReason::Ready]);
-        // It was complete, and a node went.
+        // All nodes were ready once, and then a node failed.
         let flipped = old.conditions.iter_mut().find(ready).expect("it is there");
         flipped.last_transition_time = Time(Timestamp::UNIX_EPOCH + SignedDuration::from_hours(1));
         assert_eq!(

@@ -1,7 +1,8 @@
 //! Writes the status if it has changed, then the Events for the change.
 //!
 //! If the status cannot be written, the plan's actions have run already and the nodes keep serving.
-//! Only a refusal has an Event. The reconcile fails, and `error_policy` repeats it with backoff.
+//! The reconcile fails, and `error_policy` retries it with backoff. An Event reports the failure
+//! only if the API server has rejected the status permanently.
 
 pub mod events;
 pub mod recorder;
@@ -64,7 +65,7 @@ pub async fn publish(
     ctx.leadership.check()?;
     *written = Some(now);
     let api: Api<DynomiteCluster> = ctx.api(&resource.namespace().unwrap_or_default());
-    // With the UID a successor of the same name cannot be given a foreign status.
+    // The UID keeps this status from being written to a recreated cluster of the same name.
     let metadata = json!({"name": resource.name_any(), "uid": resource.uid()});
     let version = resource.resource_version().unwrap_or_default();
     match Box::pin(set_status(&api, metadata, &version, json!(status))).await {
@@ -98,7 +99,8 @@ fn refusal(error: &kube::Error) -> StatusEvent {
     }
 }
 
-/// Makes `status` the whole status of the object that `metadata` names, and that was seen in `version`.
+/// Sets `status` as the entire status of the object in `metadata`, which was observed at resource
+/// version `version`.
 ///
 /// An apply cannot remove a field that another manager owns, as after `kubectl edit`. Such a field
 /// stays, or makes every apply invalid. The status is then replaced as a whole.
@@ -132,7 +134,8 @@ pub(crate) async fn set_status<K: Namespaced + Serialize>(
     ]));
     let replace = Patch::<()>::Json(operations.map_err(kube::Error::SerdeError)?);
     match api.patch_status(name, &patch_parameters(), &replace).await {
-        // The Events of the applied change must not be lost.
+        // The apply succeeded, so report success. Otherwise the caller would not write the Events
+        // for that change.
         Err(_) if applied.is_ok() => applied,
         replaced => replaced,
     }
@@ -152,9 +155,9 @@ fn has_surplus(written: &Value, wanted: &Value) -> bool {
     }
 }
 
-/// Whether something changed that somebody may wait for: a condition, the
-/// phase, how many nodes are ready, or the generation that was seen. A cluster
-/// that settles changes one of them with its last step.
+/// Whether something changed that a user or a tool may wait for: a condition, the phase, the number
+/// of ready nodes, or the observed generation. The last step before a cluster settles always
+/// changes one of them, so the final status is not delayed.
 fn is_urgent(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> bool {
     fn heads(status: &DynomiteClusterStatus) -> impl PartialEq {
         let conditions: Vec<(String, String)> = status
@@ -176,7 +179,7 @@ fn is_urgent(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> bool {
     heads(old) != heads(new)
 }
 
-/// Whether two statuses say the same, compared as they are written.
+/// Whether two statuses are equal once serialised.
 fn same(a: &DynomiteClusterStatus, b: &DynomiteClusterStatus) -> Result<bool, serde_json::Error> {
     let written = |status| -> Result<Value, serde_json::Error> { serde_json::to_value(status) };
     Ok(a == b || written(a)? == written(b)?)

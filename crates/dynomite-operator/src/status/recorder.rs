@@ -6,10 +6,10 @@ use kube_runtime::events::{Event, EventType};
 
 use crate::context::Context;
 
-/// The API server refuses a note of more bytes.
+/// The longest `note` of an Event that the API server accepts, in bytes.
 const NOTE_BYTES: usize = 1024;
 
-/// The message, cut at a character so that the API server accepts it.
+/// The message, truncated at a character boundary so that the API server accepts it.
 fn note(message: &str) -> String {
     const CUT: &str = "...";
     if message.len() <= NOTE_BYTES {
@@ -33,8 +33,8 @@ pub async fn write_event(
         reason: reason.to_owned(),
         note: Some(note(message)),
         action: "Reconcile".to_owned(),
-        // Two Events of one reason are counted as one, and only the first message is kept, unless
-        // they also name different second objects.
+        // The recorder merges Events of the same reason and keeps only the first message, unless
+        // their secondary objects differ. So put a digest of the message into the secondary object.
         secondary: Some(ObjectReference {
             field_path: Some(event_digest(reason, message)),
             ..about.clone()

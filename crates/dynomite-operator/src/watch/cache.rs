@@ -453,7 +453,7 @@ mod tests {
                 .handle(&None, Event::Apply(object("a", "x", "1", 5)))
                 .is_empty()
         );
-        // A successor counts its versions on; only its UID tells it apart.
+        // A recreated object can have any resource version. Only its UID tells it apart.
         assert_eq!(
             index
                 .handle(&None, Event::Apply(object("a", "x", "2", 6)))
@@ -479,7 +479,7 @@ mod tests {
         };
         index.handle(&None, Event::Apply(object("a", "x", "1", 1)));
         index.handle_unread(&None, Event::Apply(unread("1", 3)));
-        // The late answer to a write that came before it.
+        // The late response to a write that came before the undecodable version.
         index.absorb(object("a", "x", "1", 2));
         assert!(index.hides(&ring));
         index.handle(&None, Event::Init);

@@ -16,7 +16,8 @@ pub(crate) const LEVEL: i32 = 1;
 const SAMPLES: usize = 6;
 /// The largest dictionary, in bytes.
 const DICTIONARY_MAX: usize = 32 << 10;
-/// The longest text that is unpacked, bytes. An API server takes no object of more than 3 MB.
+/// The longest text that is decompressed, in bytes. An API server accepts no object of more than 3
+/// MB.
 const TEXT_MAX: usize = 16 << 20;
 
 #[derive(Clone, Debug)]
@@ -59,7 +60,8 @@ impl Packer {
         let length = text.len();
         if let Some(dictionary) = &self.dictionary {
             let packed = lock(&dictionary.packer).compress(&text);
-            // Copied, not shrunk in place: that leaves a hole in the heap behind every object.
+            // Copy into an exact allocation. Shrinking the buffer in place would leave a hole in
+            // the heap behind every object.
             if let Ok(bytes) = packed.map(|bytes| Box::<[u8]>::from(&bytes[..]))
                 && bytes.len() < length
             {
@@ -94,7 +96,7 @@ impl Packer {
 }
 
 impl Packed {
-    /// The text.
+    /// The decompressed text.
     ///
     /// # Errors
     /// When the memory was damaged.

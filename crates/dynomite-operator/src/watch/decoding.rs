@@ -1,5 +1,5 @@
-//! Decodes each watched object separately, so that one undecodable object does not stop
-//! the whole watch. It freezes only its own ring.
+//! Decodes each watched object separately, so that one undecodable object does not stop the whole
+//! watch. It only stops the reconciles of its own ring.
 //!
 //! The API server accepts values that this program cannot decode: a time out of range,
 //! or a value that only a newer operator writes.

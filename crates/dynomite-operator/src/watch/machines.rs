@@ -6,7 +6,7 @@ use kube::ResourceExt;
 
 /// The label of Kubernetes nodes that names their zone.
 pub(crate) const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
-/// The taint by which a person says that a Kubernetes node is down for good.
+/// The taint with which an administrator declares a Kubernetes node permanently down.
 const TAINT_OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 /// The taints that Kubernetes gives a node that is not Ready.
 const TAINTS_NOT_READY: [&str; 2] = [

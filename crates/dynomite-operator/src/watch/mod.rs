@@ -1,4 +1,5 @@
-//! The watches: one for each kind, shared by all clusters, each change waking the cluster it belongs to.
+//! The watches: one for each kind, shared by all clusters. Each change enqueues the cluster that
+//! the object belongs to.
 
 pub mod cache;
 pub mod compression;
@@ -42,11 +43,11 @@ use decoding::{Decoded, Undecodable, sorted};
 use machines::node_facts;
 use restore_sources::{being_restored, unreadable_restore};
 
-/// How many objects one page of a list holds: a limit on memory at the start.
+/// How many objects one page of a list holds. Paging limits the memory use at startup.
 const PAGE_SIZE: u32 = 50;
 
 pub struct Watches {
-    /// The resources people write.
+    /// The `DynomiteCluster`s.
     pub clusters: Index<DynomiteCluster>,
     pub stateful_sets: Index<StatefulSet>,
     pub services: Index<Service>,
@@ -61,7 +62,7 @@ pub struct Watches {
     /// Kubernetes nodes; `None` when the operator may not read them.
     pub nodes: Option<Index<Node>>,
     pub queue: Queue,
-    /// The clusters that are not as declared, by their last status.
+    /// The clusters that do not match their spec, according to their last status.
     in_need: Mutex<HashMap<ClusterKey, Priority>>,
     /// The facts of the Kubernetes nodes. Cached, because every plan needs them and
     /// heartbeats change the nodes constantly.
@@ -120,8 +121,8 @@ impl Watches {
 
     /// The watches over the given scopes; they never end.
     ///
-    /// Volume claims and pods are selected by a label of the frozen set, the
-    /// others by who made them.
+    /// Volume claims and pods are selected by `app.kubernetes.io/name`, one of the selector labels
+    /// that never change. The ring's other objects are selected by `app.kubernetes.io/managed-by`.
     pub fn start(
         self: &Arc<Self>,
         client: &Client,
@@ -262,8 +263,8 @@ impl Watches {
                 };
                 let complete = matches!(event, Event::InitDone);
                 let changes = watches.take_in(nodes, &None, event.modify(keep_what_matters));
-                // Heartbeats change a node all the time; clusters are woken
-                // only by what they are planned from.
+                // Heartbeats change a node all the time. Requeue the clusters only if a fact that
+                // the planner uses has changed.
                 if watches.note_hosts(&changes) {
                     watches.wake_each(&watches.clusters);
                 }
@@ -361,7 +362,7 @@ impl Watches {
             Event::Init | Event::InitDone => None,
         };
         let changes = index.handle_unread(scope, event);
-        // The cluster may have waited for the undecodable object to go.
+        // The cluster's reconciles may have been blocked by this undecodable object.
         self.wake(cluster);
         changes
     }
@@ -376,14 +377,16 @@ impl Watches {
         }
         let pending = self.progress(scope, |progress| progress.pending -= 1);
         if pending == 0 {
-            // Clusters that were woken before the lists were complete were skipped.
+            // Clusters that were enqueued before the lists were complete were skipped, so enqueue
+            // them again.
             self.wake_each(&self.clusters);
             self.wake_each(&self.backups);
             self.wake_each(&self.restores);
         }
     }
 
-    /// Notes how far a scope is; returns how many of its watches are still awaited.
+    /// Updates the list progress of a scope. Returns how many of its watches have not finished
+    /// their initial list.
     fn progress(&self, scope: &Scope, note: impl FnOnce(&mut ListProgress)) -> usize {
         let mut pending = 0;
         self.scopes.send_modify(|scopes| {
@@ -412,7 +415,7 @@ impl Watches {
         self.wake_each(&self.clusters);
     }
 
-    /// Ends a cluster's reconcile, and schedules the next one after `pause`, if given.
+    /// Ends a cluster's reconcile, and requeues the cluster after the delay, if one is given.
     pub fn look_again(&self, cluster: ClusterKey, pause: Option<Duration>) {
         let need = self.need(&cluster);
         self.queue.end(cluster, pause.map(|pause| (pause, need)));
@@ -441,8 +444,8 @@ impl Watches {
         };
     }
 
-    /// A cluster is in need when its spec has changed, its last status says so, or a pod of it is
-    /// not ready.
+    /// Updates a cluster's queue priority. It is raised when the spec has changed, the last status
+    /// shows a problem, or a pod is not ready.
     fn note_change<K: Resource<DynamicType = ()> + Send + Sync + 'static>(
         &self,
         change: &Change<K>,
@@ -467,20 +470,20 @@ impl Watches {
     }
 }
 
-/// Whether reconciles may begin. A refused scope blocks no other scope, but at least one
-/// scope must be listed.
+/// Whether reconciles may begin. A namespace that the operator may not list does not block the
+/// other namespaces, but at least one scope must be completely listed.
 fn may_begin(scopes: &BTreeMap<Scope, ListProgress>) -> bool {
     let awaited = |scope: &ListProgress| scope.pending > 0 && !scope.refused;
     let listed = |scope: &ListProgress| scope.pending == 0;
     scopes.is_empty() || (!scopes.values().any(awaited) && scopes.values().any(listed))
 }
 
-/// Whether the API server does not let a scope be read, or does not know it.
+/// Whether the API server has permanently refused a list, for example as forbidden or not found.
 fn is_refused(error: &Error) -> bool {
     matches!(error, Error::InitialListFailed(error) if is_final(error))
 }
 
-/// Logs an undecodable object once, with the remedy.
+/// Logs an undecodable object once, with the fix.
 fn tell_of<K: Resource<DynamicType = ()> + Clone>(index: &Index<K>, object: &Undecodable) {
     let meta = &object.metadata;
     let is_same = |known: &Undecodable| known.metadata.uid == meta.uid && known.why == object.why;
@@ -498,7 +501,8 @@ fn tell_of<K: Resource<DynamicType = ()> + Clone>(index: &Index<K>, object: &Und
     );
 }
 
-/// A node's status lists every image it holds; none of that is needed here.
+/// Drops the parts of a Kubernetes node that are not needed here. Its status is large, because it
+/// lists every image on the node.
 fn keep_what_matters(node: &mut Decoded<Node>) {
     if let Ok(node) = &mut node.0 {
         node.status = None;

@@ -1,6 +1,7 @@
-//! A watch that begins again on request.
+//! A watch that can be restarted on request.
 //!
-//! After a partition, an open connection may stay silent for minutes, because TCP backs off.
+//! After a partition, an open connection may deliver nothing for minutes, because TCP
+//! retransmissions back off.
 
 use futures::{Stream, StreamExt as _, stream};
 use tokio::sync::Notify;

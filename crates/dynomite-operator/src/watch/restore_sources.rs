@@ -1,4 +1,5 @@
-//! The backups that open restores and derivations read, and that retention must spare.
+//! The backups that retention must not delete, because unfinished restores or point-in-time replays
+//! read them.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +37,8 @@ pub fn being_restored(watches: &Watches) -> BTreeSet<String> {
     read.filter(|directory| !directory.is_empty()).collect()
 }
 
-/// Names a restore that has begun and cannot be decoded. Its nodes may read any backup.
+/// An error message if a restore has begun and cannot be decoded. Its nodes may then be reading any
+/// backup.
 pub(crate) fn unreadable_restore(watches: &Watches) -> Option<String> {
     let restore = watches
         .restores
@@ -50,7 +52,7 @@ pub(crate) fn unreadable_restore(watches: &Watches) -> Option<String> {
     ))
 }
 
-/// Whether a restore names this backup, which has this directory.
+/// Whether a restore's spec refers to this backup, which has this directory.
 fn names(restore: &DynomiteRestore, backup: &DynomiteBackup, directory: &str) -> bool {
     let from = &restore.spec.from;
     let name = backup.name_any();
@@ -91,7 +93,7 @@ mod tests {
         let read: Vec<String> = being_restored(&watches).into_iter().collect();
         assert_eq!(read, ["shop/ring/uid/monday/"]);
 
-        // It waits for its pods, and has not chosen yet.
+        // This restore waits for its pods, and has not chosen a backup directory yet.
         let waiting = json!({
             "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteRestore",
             "metadata": {"name": "clone", "namespace": "staging", "uid": "clone"},

@@ -1,5 +1,5 @@
-//! Secrets with certificates: their deletion is noticed without a right to list them, and a repair
-//! replaces only what is broken.
+//! Secrets with certificates: their deletion is noticed without permission to list them, and a
+//! repair replaces only what is broken.
 
 use dynomite_operator::authority::new_ca;
 use jiff::{SignedDuration, Timestamp};
@@ -12,7 +12,8 @@ fn guard(server: &Server) -> Value {
     server.objects()[&key].clone()
 }
 
-/// Deletes a Secret, and lets Kubernetes collect it out of the owners of the `ConfigMap`.
+/// Deletes a Secret, and removes it from the owners of the `ConfigMap`, as the garbage collector
+/// would.
 fn delete(server: &Server, name: &str) {
     let key = ("secrets".into(), "db".into(), name.into());
     let uid = server.objects()[&key]["metadata"]["uid"].clone();

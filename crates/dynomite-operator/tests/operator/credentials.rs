@@ -20,7 +20,8 @@ fn make_claim(server: &Server) {
     server.put(CLAIMS, claim);
 }
 
-/// Kubernetes takes deleted owners off an object, and deletes the object with its last owner.
+/// Simulates the garbage collector: removes deleted owners from each object, and deletes an object
+/// whose last owner is gone.
 fn collect_garbage(server: &Server) {
     let before = server.objects();
     let exists = |owner: &Value| {
@@ -52,7 +53,8 @@ fn credentials(server: &Server) -> [String; 2] {
     ["password", "ca.crt"].map(|entry| secret["data"][entry].as_str().expect(entry).to_owned())
 }
 
-/// The claim comes last, so the Secrets begin with the ring as their only owner, as after an upgrade.
+/// A ring with a volume claim. The claim is created last, so the ring is at first the Secrets' only
+/// owner, as after an upgrade.
 async fn ring_with_volume() -> (Server, Operator) {
     let server = server_with(closed_ring());
     let ctx = operator(&server, Leadership::unlimited());
@@ -82,7 +84,8 @@ async fn a_ring_that_is_applied_again_over_its_volumes_keeps_its_credentials() {
         }
         apply_again(&server, &ctx).await;
         assert_eq!(credentials(&server), before);
-        // While a volume is replaced, the new ring holds the Secrets.
+        // While a volume is replaced, the recreated ring owns the Secrets and so keeps them from
+        // being deleted.
         server.remove(CLAIMS, "db", CLAIM);
         collect_garbage(&server);
         make_claim(&server);

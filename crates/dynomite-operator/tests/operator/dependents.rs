@@ -60,7 +60,8 @@ async fn a_status_that_was_decided_from_an_older_one_is_not_written() {
         .expect("it has looked again");
 }
 
-/// So a copy saved by a backup tool has both, or the restore had not begun.
+/// The finalizer and the annotation change in one write. So a copy that a backup tool saves either
+/// has both, or is from before the restore began.
 #[tokio::test(start_paused = true)]
 async fn a_restore_is_marked_in_the_write_that_holds_it_and_in_the_one_that_lets_it_go() {
     let server = Server::default();
@@ -162,7 +163,8 @@ async fn a_mark_is_written_beside_others_and_on_no_successor() {
     assert!(matches!(refused, Err(ApplyError::Outdated)), "{refused:?}");
 }
 
-/// They may be deleted after the operator, and then nothing would remove the finalizer.
+/// Backups and restores may be deleted after the operator is uninstalled, and then nothing would
+/// remove their finalizers.
 #[tokio::test(start_paused = true)]
 async fn dependents_of_a_deleted_cluster_lose_their_finalizers() {
     let server = Server::default();

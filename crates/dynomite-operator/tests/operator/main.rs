@@ -1,5 +1,6 @@
-//! The reconcile against an API server in memory: it settles, survives a crash after every write, and bears trouble.
-//! `manifests` and `nodes` test the shipped files and the calls to sidecars.
+//! Tests the reconcile against an in-memory API server: it converges, survives a crash after every
+//! write, and tolerates API errors. `manifests` and `nodes` test the shipped files and the calls to
+//! sidecars.
 
 mod alerts;
 mod certificates;
@@ -70,7 +71,7 @@ impl std::ops::Deref for Operator {
     }
 }
 
-/// An operator that has just started: it knows nothing.
+/// An operator that has just started, with empty caches.
 fn operator(server: &Server, leadership: Leadership) -> Operator {
     let metrics = Arc::new(Metrics::default());
     let world = Arc::new(Watches::new(false, Arc::clone(&metrics)));
@@ -237,7 +238,7 @@ async fn errors_of_every_kind_delay_and_change_nothing() {
             let _ = look(&server, &ctx).await;
         }
         server.fail(None);
-        // A Secret that could not be read is read again only after a pause.
+        // A Secret that could not be read is read again only after a retry delay.
         sleep(Duration::from_secs(2)).await;
         settle(&server, &ctx).await;
         assert_eq!(shape(&server), shape(&reference), "seed {seed}");
@@ -328,7 +329,7 @@ async fn deleted_objects_come_back() {
     settle(&server, &ctx).await;
     let reference = shape(&server);
     for (plural, namespace, name) in reference.keys() {
-        // Secrets are not watched: they are looked at again after a while.
+        // Skip Secrets, which are not watched but only polled.
         if plural != "dynomiteclusters" && plural != "secrets" {
             server.remove(plural, namespace, name);
             settle(&server, &ctx).await;
@@ -467,7 +468,8 @@ async fn of_two_rings_that_want_one_name_one_gets_it_and_the_other_says_so() {
     }
 }
 
-/// A Secret is no exception, and the status does not waver while it is there.
+/// A foreign Secret is protected like any other foreign object, and the status does not flap while
+/// it exists.
 #[tokio::test(start_paused = true)]
 async fn a_secret_of_somebody_else_is_not_written_over() {
     let server = server_with(cluster());
@@ -543,7 +545,7 @@ async fn two_operators_never_lead_at_once() {
         (first.check().is_ok(), second.check().is_ok()),
         (true, false)
     );
-    // The first freezes: it neither renews nor gives back.
+    // The first operator freezes: it neither renews nor releases the lease.
     running.abort();
     let mut followed = second.follow();
     let mut leads = Box::pin(followed.wait_for(|leads| *leads));
@@ -558,7 +560,7 @@ async fn two_operators_never_lead_at_once() {
     }
     assert!(first.check().is_err());
     assert!(begun.elapsed() < Duration::from_secs(30));
-    // The second ends in order: the next need not wait for the lease to expire.
+    // The second operator shuts down cleanly, so the third need not wait for the lease to expire.
     stop.cancel();
     successor.await.expect("it ends");
     assert!(second.check().is_err());
@@ -674,7 +676,7 @@ async fn a_quota_that_is_exhausted_reaches_the_status_and_stays_there() {
             "lastTimestamp": "2026-01-01T00:00:00Z", "message": "exceeded quota: pods",
             "involvedObject": {"kind": "StatefulSet", "name": "ring-dc1-a"}}),
     );
-    // The first look touches the StatefulSets, the second has no more to do.
+    // The first reconcile patches the StatefulSets, and the second has nothing left to do.
     for _ in 0..2 {
         sleep(Duration::from_secs(6)).await;
         look(&server, &ctx).await.expect("a look");

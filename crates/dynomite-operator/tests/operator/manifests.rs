@@ -1,4 +1,5 @@
-//! Chart and plain manifests against what the program knows of itself: its rights and its settings.
+//! Checks the chart and the plain manifests against the permissions and settings that the
+//! operator's code declares.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -29,7 +30,7 @@ fn object<T: DeserializeOwned>(kind: &str, name: &str) -> T {
     serde_yaml::from_value(found).expect("the kind's fields")
 }
 
-/// Rights one by one: group, resource, verb.
+/// Individual permissions: group, resource, verb.
 type Rights = BTreeSet<(String, String, String)>;
 
 fn granted(rules: Option<Vec<PolicyRule>>) -> Rights {
@@ -102,7 +103,8 @@ fn every_variable_of_the_deployment_is_one_the_program_reads() {
     );
 }
 
-/// Values that are handed on to Kubernetes as they are, and so are one thing.
+/// Chart values that are passed to Kubernetes unchanged, so each counts as one value and not as its
+/// nested keys.
 const WHOLE: [&str; 3] = [
     "containerSecurityContext",
     "podSecurityContext",
@@ -136,7 +138,7 @@ fn the_charts_page_names_every_value_and_no_other() {
     assert_eq!(named, wanted);
 }
 
-/// A webhook that is away keeps everybody from writing.
+/// A webhook that is down would block all writes to the resources.
 #[test]
 fn resources_are_validated_without_a_webhook() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..");

@@ -1,4 +1,4 @@
-//! Many rings at once: the calls, processor time and memory of a starting operator.
+//! Many rings at once: the API calls, CPU time and memory of a starting operator.
 
 use std::time::Duration;
 
@@ -9,18 +9,18 @@ use tokio::time::sleep;
 use super::server::Server;
 use super::{ROUNDS_MAX, look_at, named, operator, show};
 
-/// Rings, and with `DYNOMITE_TEST_LONG` as many as an operator is made for.
+/// The number of rings. With `DYNOMITE_TEST_LONG`, it is as many as one operator is designed for.
 const RINGS: usize = 60;
 const RINGS_LONG: usize = 1000;
 /// The API calls for one ring at the start: its five Secrets, and whether it has a network policy.
 const CALLS: usize = 6;
-/// Processor time for the first look at one ring, without optimisation.
+/// CPU time for the first reconcile of one ring, in an unoptimised build.
 const LOOK: Duration = Duration::from_millis(100);
 /// Memory for one ring, and for what other tests of this process do meanwhile, bytes.
 const HELD: usize = 256 << 10;
 const OTHERS: usize = 64 << 20;
 
-/// The processor time this thread has had.
+/// The CPU time that this thread has used.
 fn spent() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").expect("can be read");
     let nanoseconds = text.split(' ').next().and_then(|word| word.parse().ok());

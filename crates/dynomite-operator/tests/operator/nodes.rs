@@ -69,7 +69,7 @@ struct Node {
     connections: Arc<AtomicUsize>,
 }
 
-/// A node that shows the certificate of `shown` and trusts the CA of `trusts`.
+/// A node that presents the certificate of `shown` and trusts the CA of `trusts`.
 async fn node(shown: &Secret, trusts: &Secret, manner: Manner) -> Node {
     let value = |secret: &Secret, key| authority::value(secret, key).expect(key).to_vec();
     let mut roots = RootCertStore::empty();
@@ -247,7 +247,8 @@ async fn only_a_node_of_this_cluster_is_believed() {
             "{result:?}"
         );
     }
-    // A node's certificate does not make its holder an operator's peer of another name.
+    // A valid node certificate is rejected if it was not issued for the host name that the operator
+    // expects.
     let node = node(&ours.node, &ours.ca, Manner::Answer).await;
     let mut elsewhere = target("pod-1");
     elsewhere.host = "other-a-0.other-nodes.db.svc.cluster.local".into();

@@ -25,7 +25,7 @@ pub(super) fn events(server: &Server, reason: &str) -> Vec<String> {
         .collect()
 }
 
-/// Gives the engines of racks another CPU request than is written.
+/// Changes the engine's CPU request in each rack's StatefulSet, as a mutating policy would.
 fn more_cpu(plural: &str, object: &mut Value) {
     let container = object.pointer_mut("/spec/template/spec/containers/1");
     if let Some(container) = container.filter(|_| plural == "statefulsets") {
@@ -51,7 +51,7 @@ async fn nobody_writes_against_a_policy_and_the_field_is_named() {
         look(&server, &ctx).await.expect("a look");
     }
     assert_eq!(server.writes(), writes);
-    // The next change of the spec arrives.
+    // The next change of the spec is still applied.
     let key = ("dynomiteclusters".into(), "db".into(), "ring".into());
     let mut changed = server.objects()[&key].clone();
     changed["spec"]["store"] = json!({"image": "store:2"});
@@ -132,7 +132,7 @@ async fn a_pod_is_tried_without_being_made() {
     let rights: Words = |_| Some((403, "User \"o\" cannot create resource \"pods\"".to_owned()));
     for (said, hard, expected) in [
         (None, "", "comes"),
-        // The pod that goes frees 160 MiB.
+        // The pod that is replaced frees 160 MiB.
         (Some(quota), "2368Mi", "comes"),
         (Some(quota), "1Gi", "refused"),
         (Some(rights), "", "unknown"),
@@ -187,7 +187,7 @@ async fn a_disruption_budget_is_asked_and_remembered() {
     assert!(replies(&mut memory, &ctx).evictions.is_empty());
 }
 
-/// An operator that was upgraded without its Role goes on as before.
+/// An operator that was upgraded without its Role falls back to deleting pods.
 #[tokio::test(start_paused = true)]
 async fn without_the_right_to_evict_pods_are_deleted() {
     let server = server_with(cluster());

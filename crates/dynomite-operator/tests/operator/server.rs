@@ -1,4 +1,4 @@
-//! An API server in memory: enough of one to reconcile against, and as unreliable as a test wants it.
+//! An in-memory API server. It implements enough for a reconcile, and lets tests inject faults.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 /// Returns an error status for a call, or `None` to carry the call out.
 pub type Fault = Box<dyn FnMut(&Call) -> Option<StatusCode> + Send>;
 
-/// A call as a fault sees it.
+/// The details of a call that a [`Fault`] can inspect.
 #[derive(Clone, Debug)]
 pub struct Call {
     /// Whether it would change something.
@@ -72,7 +72,7 @@ impl Server {
         Client::new(service, "default")
     }
 
-    /// From now on calls meet this fault; `None` heals the server.
+    /// Applies this fault to all later calls; `None` removes the fault.
     pub fn fail(&self, fault: Option<Fault>) {
         self.lock().fault = fault;
     }
@@ -97,7 +97,7 @@ impl Server {
         self.lock().calls
     }
 
-    /// Puts an object there as a person would.
+    /// Creates or replaces an object, as a user would.
     pub fn put(&self, plural: &str, object: Value) {
         let mut state = self.lock();
         let meta = &object["metadata"];
@@ -106,13 +106,13 @@ impl Server {
         state.store(&key, object);
     }
 
-    /// Takes an object away as a person would.
+    /// Deletes an object, as a user would.
     pub fn remove(&self, plural: &str, namespace: &str, name: &str) {
         let key = (plural.to_owned(), namespace.to_owned(), name.to_owned());
         self.lock().objects.remove(&key);
     }
 
-    /// Everything that is there.
+    /// All stored objects.
     pub fn objects(&self) -> BTreeMap<Key, Value> {
         self.lock().objects.clone()
     }
@@ -216,7 +216,8 @@ impl State {
                 Ok(self.write(&key, patched))
             }
             (_, Some(held)) if stale(&held, &body["metadata"]) => conflict,
-            // Server-side apply makes what is missing, unless it must be a certain one.
+            // Server-side apply creates a missing object, unless the request is for a subresource
+            // or for a certain UID.
             (_, None) if target.subresource.is_some() => Err((StatusCode::NOT_FOUND, "NotFound")),
             (_, None) if !body["metadata"]["uid"].is_null() => conflict,
             (&Method::PUT, _) => {
@@ -265,12 +266,12 @@ impl State {
     }
 }
 
-/// Deep for maps; everything else is replaced.
+/// Merges maps recursively, and replaces all other values.
 fn merge(into: &mut Value, from: &Value) {
     match (into, from) {
         (Value::Object(into), Value::Object(from)) => {
             for (key, value) in from {
-                // Of a patch of the status nothing else of the object is taken.
+                // Fields that the patch does not have keep their values.
                 merge(into.entry(key.clone()).or_insert(Value::Null), value);
             }
         }

@@ -1,4 +1,4 @@
-//! An operator with its own watches, where not everything can or may be read.
+//! An operator with real watches, when some objects cannot be decoded or may not be listed.
 
 use dynomite_operator::runtime::main_loop::reconcile_all;
 use dynomite_operator::watch::cache::Scope;
@@ -6,10 +6,10 @@ use futures::future::join_all;
 
 use super::*;
 
-/// Longer than an operator needs for a ring, and than its watches wait between two tries.
+/// Longer than an operator needs to create a ring, and longer than the backoff of its watches.
 const WHILE: Duration = Duration::from_mins(2);
 
-/// Lets an operator that has just started look after these namespaces during a test.
+/// Runs a freshly started operator for these namespaces during a test.
 async fn operate(ctx: &Operator, namespaces: &[&str], test: impl Future<Output = ()>) {
     let scopes = namespaces.iter().map(|name| Some((*name).to_owned()));
     let scopes: Vec<Scope> = scopes.collect();
@@ -33,7 +33,7 @@ fn has_racks(server: &Server, namespace: &str) -> bool {
     server.objects().contains_key(&made)
 }
 
-/// A restore to a time that the API server knows and this program does not.
+/// A restore to a time that the API server accepts, but that the operator cannot decode.
 fn unreadable_restore(cluster: &str) -> Value {
     json!({
         "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteRestore",
@@ -46,7 +46,7 @@ fn unreadable_restore(cluster: &str) -> Value {
 async fn an_object_that_cannot_be_read_stops_no_other_ring_and_loses_nothing() {
     let server = server_with(cluster());
     server.put("dynomiterestores", unreadable_restore("ring"));
-    // As a newer operator may have written it, with all that belongs to it.
+    // A cluster as a newer operator may have written it, together with its objects.
     let mut broken = named("broken", &["dc1-a"]);
     broken["spec"]["nodesPerRack"] = json!({"dc1-a": 2});
     broken["metadata"]["finalizers"] = json!([dynomite_api::annotations::FINALIZER]);
@@ -77,8 +77,8 @@ async fn an_object_that_cannot_be_read_stops_no_other_ring_and_loses_nothing() {
     assert_eq!(counts, [one("DynomiteCluster"), one("DynomiteRestore")]);
 }
 
-/// Without it the operator would take the ring for one that nobody restores, and let half of the
-/// nodes serve the new data and half the old.
+/// If the operator ignored the restore, it would treat the ring as not being restored, and let half
+/// of the nodes serve the new data and half the old.
 #[tokio::test(start_paused = true)]
 async fn a_ring_with_an_unreadable_running_restore_stays_unchanged() {
     let server = server_with(cluster());
@@ -91,7 +91,7 @@ async fn a_ring_with_an_unreadable_running_restore_stays_unchanged() {
     assert_eq!(named_like(&server, "db", "ring"), before);
 }
 
-/// A namespace that is deleted takes the operator's Role with it.
+/// Deleting a namespace also deletes the operator's Role in it.
 #[tokio::test(start_paused = true)]
 async fn a_namespace_that_may_not_be_read_keeps_no_other_waiting() {
     let server = server_with(cluster());
