@@ -26,6 +26,10 @@ pub async fn evict(
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
     let api: Api<Pod> = ctx.api(namespace);
+    // Keep the preconditions. A StatefulSet reuses pod names, so an eviction by name alone could
+    // remove the replacement of the pod that the plan observed. With them, the API server answers
+    // 409 instead. kube's `Api::evict` sends no preconditions by default: do not switch to it
+    // without passing `only(uid, resource_version)` as `EvictParams::delete_options`.
     let eviction = json!({
         "apiVersion": "policy/v1", "kind": "Eviction",
         "metadata": {"name": name, "namespace": namespace},
