@@ -1,4 +1,51 @@
-//! The problems of the data volume, and of the store's files on it.
+//! The findings about the data volume, and about the store's files on it.
+//!
+//! # The path of a full volume
+//!
+//! A volume that fills up passes two independent thresholds. Despite its name, the flag
+//! `is_nearly_full` in other crates belongs to `VolumeFull`, not to `VolumeNearlyFull`.
+//!
+//! | reason | threshold | effect |
+//! |---|---|---|
+//! | `VolumeNearlyFull` | 80 % of this volume's space or inodes are used; it clears below 75 % | only a warning |
+//! | `VolumeFull` | too many replicas have less free space than the *reserve*: a tenth of the volume, and at most 4 GiB | writes that add data are refused |
+//!
+//! ```text
+//!            VolumeNearlyFull          VolumeFull
+//!
+//! measures   sidecar: volume_task      server: volume_watch, by statfs
+//!                 │                    engine: Kvrocks' INFO
+//!                 │ Event::VolumeUsed       │ is_nearly_full: free < reserve
+//!                 ▼                         ▼
+//! decides    lifecycle: DataVolume     order: View::refuses_growth ◀── the other replicas' flags
+//!                 │                         │                 │ on the leader
+//! refuses         │                         │                 └─▶ engine: answers OOM
+//!                 │                         │ OrderFacts::refuses_growth
+//!                 ▼                         ▼
+//! reports    lifecycle: this file      lifecycle: this file ──▶ planner: condition Stalled
+//! ```
+//!
+//! For the warning, the sidecar measures the volume every second, and `DataVolume` compares the
+//! result with the threshold. Writes are refused in four steps:
+//!
+//! 1. The engine's process measures the volume in `dynomite-server/src/volume_watch.rs`, and sets
+//!    `is_nearly_full` while less than the reserve is free. With Kvrocks, the engine also derives
+//!    that flag from the store's `INFO`. `dynomite-protocol/src/store/volume.rs` defines the reserve.
+//! 2. Each replica announces its flag to the other replicas of its token, and decides in
+//!    `dynomite-order/src/view.rs`. Growth is refused if a volume is flagged, and the reachable
+//!    replicas without the flag are no majority. With one or two replicas, a single replica without
+//!    the flag is enough. So one flagged volume of three refuses nothing: its replica only stops
+//!    being fit to lead.
+//! 3. The leader passes that decision to `dynomite-engine/src/store/own/mod.rs`, which answers each
+//!    write that may add data with `OOM`. Reads and deletions still run. A ring without leaders has
+//!    no such step, so it keeps no reserve.
+//! 4. The sidecar reads the decision from the engine's `OrderFacts`. This file then raises
+//!    `VolumeFull`, in place of `VolumeNearlyFull`. The planner asks for larger volumes in
+//!    `dynomite-planner/src/capabilities/provisioning/volume_claims.rs`, unless they are already
+//!    being resized.
+//!
+//! So a node can report `VolumeFull` although its own volume has space. With Kvrocks, a node whose
+//! own volume is down to the reserve also reports `StoreFull`: see `store_errors.rs`.
 
 use std::time::Duration;
 
