@@ -1,4 +1,5 @@
-//! What the peers were last told, and which news cannot wait for the next tick.
+//! What this replica last told its peers in a heartbeat, and which changes must be sent before the
+//! next tick.
 
 use dynomite_protocol::order::LogIndex;
 
@@ -9,18 +10,20 @@ use crate::message::PeerState;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Announced {
     state: PeerState,
-    /// The last answered entry that has caused a heartbeat.
+    /// The last committed and applied entry for which an early heartbeat was sent.
     answered: LogIndex,
 }
 
 impl Announced {
-    /// Returns whether the state is news.
+    /// Records the state to announce. Returns whether it differs from the state that was announced
+    /// last.
     pub(crate) fn note_state(&mut self, state: PeerState) -> bool {
         std::mem::replace(&mut self.state, state) != state
     }
 
-    /// Returns whether the answered entries are news. The peers keep entries until they hear of them, so with
-    /// ticks alone their memory would grow with the rate of writes.
+    /// Returns whether enough entries were committed and applied to justify an early heartbeat.
+    /// Peers keep entries in memory until a heartbeat reports that progress. With heartbeats only
+    /// at ticks, their memory would grow with the write rate.
     pub(crate) fn note_progress(&mut self, log: &Log, applied: LogIndex) -> bool {
         let answered = log.committed().min(applied);
         // A log that was replaced may be shorter.

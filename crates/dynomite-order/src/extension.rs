@@ -1,9 +1,9 @@
-//! The seam for a layer above the consensus.
+//! The interface for a layer on top of the consensus, such as local writes.
 //!
 //! An extension may answer operations itself, and use the store between two batches. It cannot vote, commit
 //! or change a role, because it sees the consensus only through the read-only [`View`].
 //!
-//! The consensus carries four kinds of data for its extension, and looks into none of them:
+//! The consensus carries four kinds of data for its extension, and treats all of them as opaque:
 //!
 //! | data | leaves as | comes back as |
 //! |---|---|---|
@@ -25,19 +25,22 @@ use crate::request::{Pending, Submission};
 use crate::store::{Outcomes, Ticket};
 use crate::view::View;
 
-/// A replica creates its extension when a home is first named, or when a peer's extension sends a message.
-/// So a ring of one datacenter runs none of the extension's code.
+/// A replica creates its extension when a home datacenter is first configured, or when a peer's
+/// extension sends a message. So a ring with a single datacenter runs none of the extension's code.
 pub(crate) trait Extension<S>: Default {
     fn handle(&mut self, cx: &mut Context<S>, event: Event);
-    /// Gives the operation back, unless the extension answers it or submits it later.
+    /// Offers the extension an operation. Returns the operation, unless the extension answers it or
+    /// submits it later.
     fn intercept(&mut self, cx: &Context<S>, new: Submission) -> Option<Submission>;
-    /// Whether the store must get neither entries nor another role now.
+    /// Whether the extension is using the store, which must then neither get entries nor change its
+    /// role.
     fn holds_store(&self, cx: &Context<S>) -> bool;
     /// Lets the extension use the leader's store before the next batch. Returns false while that batch must wait.
     fn precede_batch(&mut self, cx: &mut Context<S>) -> bool;
-    /// Sees the entry of each batch before the log does. Returns how many of the extension's writes it has.
+    /// Lets the extension amend the entry of each batch before it is appended. Returns how many of
+    /// the extension's writes the entry has.
     fn complete_entry(&mut self, entry: &mut Entry) -> usize;
-    /// The entry after which the log must keep its entries.
+    /// The log must not compact the entries after this index.
     fn needed_entry(&self) -> Option<LogIndex>;
     /// Whether all intercepted operations are answered.
     fn is_at_rest(&self) -> bool;
@@ -53,17 +56,19 @@ pub(crate) struct Context<'a, S> {
 }
 
 pub(crate) enum Event {
-    /// The settings name a home datacenter.
+    /// The settings specify a home datacenter.
     HomeNamed,
     Tick,
     /// The extension's step in [`Replica::advance`](crate::Replica::advance).
     Turn(Feed),
-    /// With its sender, and the milliseconds to add to that sender's expiry times.
+    /// A message from another replica's extension, with its sender and the milliseconds to add to
+    /// that sender's expiry times.
     Message(Recipient, i64, Arc<AnyValue>),
     /// A connection to a peer has changed, so messages may have been lost.
     Reconnected,
     FileJobDone(Arc<AnyValue>),
     Transacted(Ticket, Outcomes),
-    /// The store has other data, or is about to undo entries. Its open transactions do not count.
+    /// The store's data was replaced, or the store is about to undo entries. Its unfinished
+    /// transactions are void.
     StoreRewound,
 }

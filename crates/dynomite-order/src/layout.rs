@@ -1,7 +1,10 @@
-//! Where the host keeps its keys: the epoch of its ring map, and the group with its further databases.
+//! How the host distributes keys over groups: the epoch of its ring map, and which group holds the
+//! databases other than 0.
 //!
-//! No vote and no commit depends on this. A replica passes the layout on to the archive in the stamps of
-//! entries, and to linked rings in its heartbeats. Effects without a stamp tell the archive that it cannot go on.
+//! No vote and no commit depends on this. A replica reports the layout to linked rings in its
+//! heartbeats, and to the archive in *stamps*: a stamp is the time and the layout, attached to an
+//! entry. If an entry has effects but no stamp, the archive knows that it cannot continue past that
+//! entry.
 
 use std::time::Duration;
 
@@ -17,7 +20,7 @@ use crate::store::EffectFormat;
 pub(crate) struct Layout {
     /// `None` while keys may move between groups.
     map_epoch: Option<u64>,
-    /// When an entry without effects is stamped again.
+    /// The earliest time at which an entry without effects gets a stamp again.
     next_stamp: Duration,
 }
 
@@ -37,7 +40,7 @@ impl Layout {
         self.map_epoch.is_none()
     }
 
-    /// See [`Stamp::layout`]; `None` while nothing is stamped.
+    /// The value for [`Stamp::layout`]; `None` while entries get no stamps.
     fn number(&self, config: &Config) -> Option<u64> {
         let desired = config.desired.as_ref().filter(|it| it.archives)?;
         Some(self.map_epoch? << 1 | u64::from(desired.first_group.is_some()))
@@ -74,7 +77,7 @@ impl Layout {
     }
 }
 
-/// The note for a replica of the own datacenter.
+/// The layout information in a heartbeat to a replica of the same datacenter.
 pub(crate) fn note(config: &Config) -> LayoutNote {
     LayoutNote {
         knows_databases: true,
@@ -83,7 +86,8 @@ pub(crate) fn note(config: &Config) -> LayoutNote {
     }
 }
 
-/// The note for another datacenter, from the notes of all peers. A peer that is not heard has none.
+/// The layout information in a heartbeat to another datacenter, combined from all peers. An
+/// unreachable peer is `None` in `peers`.
 pub(crate) fn beacon_note(
     config: &Config,
     mut peers: impl Iterator<Item = Option<LayoutNote>>,

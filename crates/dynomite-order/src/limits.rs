@@ -1,116 +1,145 @@
-//! The waits and sizes of the order. No wait here makes an entry count as committed.
+//! The timeouts and size limits of the order. No timeout decides whether an entry is committed.
 //!
-//! Silence is counted in ticks, not in time: a process that was stopped sees one tick, and reads
-//! its input before it gives a replica up.
+//! Heartbeat timeouts are counted in ticks, not in elapsed time. A process that was frozen sees
+//! only one tick, and so reads its waiting messages before it declares a peer unreachable.
 
 use std::time::Duration;
 
 /// How often to call [`Replica::tick`](crate::Replica::tick).
 pub const TICK: Duration = Duration::from_millis(50);
 
-/// Ticks of silence after which a replica is not heard any more.
+/// The heartbeat timeout: ticks without a message after which a peer counts as unreachable.
 pub(crate) const SILENT: u32 = 10;
-/// The same during a slow or large request, and after many elections.
+/// The longest heartbeat timeout. It applies during a slow or large request, and after many
+/// elections.
 pub(crate) const MOST_PATIENCE: u32 = 4 * SILENT;
-/// Ticks without leader or majority after which a replica goes on alone, at `DC_ONE`.
+/// Ticks without a leader or a majority after which a replica continues without them, at `DC_ONE`
+/// only.
 pub(crate) const ALONE: u32 = 20;
-/// Ticks in which a process that was stopped reads the heartbeats that have waited for it.
+/// Ticks for which a process that was frozen delays its candidacy, to read the heartbeats that have
+/// queued up.
 pub(crate) const OLD_HEARTBEATS: u32 = 2;
 /// Ticks in a second.
 pub const SECOND: u32 = 20;
-/// Ticks for which the preferred replica must have followed before it leads again.
+/// Ticks for which the preferred replica must have been a follower before leadership is transferred
+/// back to it.
 pub(crate) const HAND_BACK: u32 = 30 * SECOND;
 
-/// Ticks for which a candidate waits for votes while a replica saves its hard state, and at most.
+/// The longest election timeout, in ticks. A candidate waits this long for votes while a replica is
+/// saving its hard state.
 pub(crate) const SLOW_VOTE: u32 = 10 * SECOND;
-/// Ticks between two serials of a busy, durable replica. A copy of its volume is exposed from this age on.
+/// Ticks between two new hard state serials of a busy, durable replica. Peers detect a restored
+/// snapshot of its volume that is older than this.
 pub(crate) const NEW_SERIAL: u32 = 5 * SECOND;
-/// Ticks for which a peer may read its backlog.
+/// Ticks for which a replica waits for entries that it has requested from a peer.
 pub(crate) const FETCH: u32 = 5 * SECOND;
-/// Ticks for which a node that resumes with the best files leaves the election to the other replicas.
+/// Ticks for which a restarted node with the best files waits for the other replicas to elect a
+/// leader without it.
 pub(crate) const NO_MAJORITY: u32 = 5 * SECOND;
-/// Ticks without progress after which a node that resumes copies instead.
+/// Ticks without progress after which a node stops resuming from its own files, and copies a donor
+/// instead.
 pub(crate) const RESUME: u32 = 15 * SECOND;
 /// Ticks for which a replica waits for a leader that can merge its writes.
 pub(crate) const MERGE: u32 = 60 * SECOND;
-/// Ticks for which a copy of an unelected leader waits for that leader, before it may lead itself.
+/// Ticks for which a replica that has copied an unelected leader waits for that leader's earlier
+/// entries, before it may lead itself.
 pub(crate) const EARLIER_ENTRIES: u32 = 5 * SECOND;
 
-/// The elections that a takeover skips, so that it outranks any term of a voter that it has given up.
+/// The number of terms that an election skips when it gives up on a missing voter (a *takeover*).
+/// The new term then outranks any term that this voter may have reached.
 pub(crate) const TAKEOVER: u64 = 256;
 
 /// Ticks between two heartbeats to another datacenter.
 pub(crate) const BEACON: u32 = 5;
-/// Ticks of silence after which a replica there is not heard any more, and after which its channel ends.
+/// Ticks without a message after which a replica in another datacenter counts as unreachable, and
+/// after which its channel is closed.
 pub(crate) const SILENT_CHANNEL: u32 = 3 * SILENT;
 pub(crate) const DEAD_CHANNEL: u32 = 5 * SECOND;
 
-/// A leader acknowledges `DC_ONE` writes at once only if a majority has heard it within this time.
-/// It is shorter than [`SILENT`], so a leader that was stalled waits instead of writing an uncommitted suffix.
+/// A leader acknowledges `DC_ONE` writes at once only if a majority has echoed a heartbeat that is
+/// at most this old. This is shorter than [`SILENT`], so a leader that was stalled, and may be
+/// deposed, waits instead of writing an uncommitted suffix.
 pub(crate) const RECENTLY_HEARD: Duration = Duration::from_millis(350);
 /// A follower that has not been in sync for this long answers no reads.
 pub(crate) const LAGGING: Duration = Duration::from_secs(1);
-/// A shorter delay never makes a replica slow, however quick its peers are.
+/// A delay below this threshold never makes a replica count as slow, however fast its peers are.
 pub(crate) const NOTABLE_DELAY: Duration = Duration::from_millis(10);
-/// How long entries stay that all replicas have: a request that is sent again finds its answer.
+/// How long the log keeps entries that all replicas have, so that a retried request still finds its
+/// answer.
 pub(crate) const ENTRY_KEPT: Duration = Duration::from_secs(1);
 /// How long the last request id of a coordinator is remembered.
 pub(crate) const ORIGIN_KEPT: Duration = Duration::from_mins(10);
-/// After so long without a stamp, an entry without effects gets one.
+/// An entry without effects gets a timestamp for the archive if no entry has had one for this long.
 pub(crate) const STAMP_PAUSE: Duration = Duration::from_secs(1);
 /// Clocks that differ by less count as equal, so that replicas store the same expiry times.
 pub(crate) const CLOCK_TOLERANCE_MS: u64 = 1000;
 
-/// A log keeps its beginning while it has fewer entries, and none has an effect.
+/// A new log is not compacted while it has fewer entries than this, and no entry has an effect.
 pub(crate) const FIRST_ENTRIES: u64 = 32;
-/// Bytes of entries that are kept for a replica that is away, beside the largest entry.
+/// Bytes of entries that the log keeps for a replica that is down, not counting the largest entry.
 pub(crate) const LOG_BYTES: u64 = 64 << 20;
 /// Bytes of entries that are kept although all replicas have them.
 pub(crate) const SPARE_LOG_BYTES: u64 = 4 << 20;
-/// Bytes of answered entries after which a heartbeat does not wait for its tick.
+/// Bytes of newly committed and applied entries after which a heartbeat is sent before the next
+/// tick.
 pub(crate) const ANNOUNCED_BYTES: u64 = SPARE_LOG_BYTES / 2;
 /// Bytes that a follower may lag before the leader waits for it.
 pub(crate) const WINDOW_BYTES: u64 = 16 << 20;
-/// Bytes from which a request, its answer or its effects keep the replicas busy for a while.
+/// From this size on, a request, its answer or its effects count as large: they keep the replicas
+/// busy for a while.
 pub const LARGE_BYTES: usize = 8 << 20;
-/// Bytes of answers in the log: of one answer, of all answers, and of an answer that always fits.
+/// Limits on the answers in the log, in bytes: for one answer, for all answers together, and the
+/// size up to which an answer is always logged.
 pub(crate) const LOGGED_ANSWER_BYTES: usize = 4 << 20;
 pub(crate) const LOGGED_ANSWERS_BYTES: u64 = 16 << 20;
 pub(crate) const SMALL_ANSWER_BYTES: usize = 128;
-/// Bytes of entries or requests in one message, unless one of them is larger.
+/// Limit on the bytes of entries or requests in one message. A single larger entry or request is
+/// still sent.
 pub const MESSAGE_BYTES: usize = 1 << 20;
-/// Keys that one repair carries; a store that needs more is copied.
+/// The most keys in one repair. A store that needs more gets a full copy.
 pub(crate) const REPAIR_KEYS: usize = 100_000;
-/// After reading the values for a repair entry, a leader serves its clients so many times as long. So a replica
-/// that no commit waits for takes about a tenth of the leader's time, however often its store rejects.
+/// After reading the values for a repair entry, a leader waits this many times as long before the
+/// next repair. So a replica that no commit waits for uses about a tenth of the leader's time,
+/// however often its store rejects effects.
 pub(crate) const REPAIR_REST: u32 = 9;
-/// A leader that was frozen in a repair would otherwise rest for many times as long.
+/// Limit on the backoff between two repairs. A leader that was frozen during a repair would
+/// otherwise wait many times as long as the freeze.
 pub(crate) const LONGEST_REPAIR_REST: Duration = Duration::from_secs(15);
 
-/// Infallible entries that a store must execute in a row, without a read, before its follower confirms on receipt.
-/// The end of a run costs one exchange with the store, so a mixed load is quicker without runs. Safety does not
-/// depend on this number, and the schedules of this crate's tests are too short for it.
+/// How many infallible entries a store must execute in a row, without a read, before its follower
+/// confirms on receipt. Leaving that mode costs a round trip to the store, so a mixed workload is
+/// faster if it never enters the mode. Safety does not depend on this number. It is 0 in this
+/// crate's tests, whose schedules are too short to reach it.
 pub(crate) const INFALLIBLE_RUN: u64 = if cfg!(test) { 0 } else { 16 };
-/// For how long, and up to how many bytes, such entries are collected for one batch of the store.
+/// For how long, and up to how many bytes, entries that were confirmed on receipt are collected
+/// into one batch for the store.
 pub(crate) const FEED_PAUSE: Duration = Duration::from_millis(2);
 pub(crate) const FEED_BYTES: u64 = 256 << 10;
-/// A store that is behind by more time or more bytes stops the confirmations on receipt.
+/// A follower stops confirming on receipt if its store lags by more than this time, or by more than
+/// these bytes.
 pub(crate) const OVERDUE_STORE: Duration = Duration::from_millis(50);
 pub(crate) const UNAPPLIED_BYTES: u64 = SPARE_LOG_BYTES;
 
-/// Local requests and builds of overlays in a store at a time, and writes in one delivery.
+/// The most local requests and overlay builds that a store has in flight, and the most writes in
+/// one delivery to the home.
 pub(crate) const LOCAL_TRANSACTIONS: usize = 256;
 pub(crate) const DELIVERED_WRITES: usize = 1024;
-/// Ticks without progress after which pending writes are delivered again, and by every replica.
+/// Ticks without progress after which pending local writes are sent to the home again, by every
+/// replica.
 pub(crate) const REDELIVERY: u32 = 2 * SECOND;
-/// For how long a journal keeps delivered writes while the home serves, and so saves them.
+/// For how many seconds a journal keeps delivered writes, so that the home can save them. Only
+/// seconds in which the home serves count.
 pub(crate) const DELIVERED_KEPT_SECONDS: usize = 60;
-/// For how long a power cut is likely to lose them: a late sync, and the time to notice that the home is gone.
+/// For how many seconds a power cut at the home is likely to lose delivered writes: a late sync,
+/// plus the time to notice that the home is down.
 pub(crate) const UNSAVED_SECONDS: usize = 5;
-/// How long before its old expiry time a key with a pending extension is rescued.
+/// If a pending write has extended a key's TTL, the key's value is saved for the home (*rescued*)
+/// this long before the old expiry time.
 pub(crate) const RESCUE_AHEAD_MS: u64 = 1000;
 
-/// A follower whose clock is further behind its leader's sends all reads to the leader.
+/// A follower whose clock is behind its leader's clock by more than this sends all reads to the
+/// leader.
 pub(crate) const LATE_CLOCK_MS: i64 = 20;
-/// For this time, and up to twice as long, the reads of a key that was written go to the leader.
+/// After a key was written, its reads go to the leader for at least this time, and at most twice as
+/// long.
 pub(crate) const RECENT_WRITE: Duration = Duration::from_millis(5);

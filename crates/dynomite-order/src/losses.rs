@@ -1,5 +1,5 @@
-//! The last losses of acknowledged writes. Replicas tell each other of them, so that a record outlasts the
-//! process that has made it.
+//! Records of the latest losses of acknowledged writes. Replicas exchange them, so that a record
+//! survives the process that has created it.
 
 use bytes::Bytes;
 use dynomite_protocol::order::{Loss, LossCause};
@@ -7,10 +7,12 @@ use dynomite_protocol::order::{Loss, LossCause};
 use crate::interface::{NodeId, Now, identify};
 use crate::wire::{Field, Sink};
 
-/// The operator reads the records long before so many runs of engines have lost writes.
+/// How many records are kept. The operator reads them long before this many engine processes have
+/// lost writes.
 const KEPT: usize = 16;
 
-/// An empty rack stands for the own rack, which a replica does not know.
+/// The known records of losses. An empty rack name means this replica's own rack, whose name it
+/// does not know.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Losses {
     last: Vec<Loss>,
@@ -18,7 +20,7 @@ pub(crate) struct Losses {
 }
 
 impl Losses {
-    /// Counts further writes that this run of the own engine has lost.
+    /// Counts further writes that this engine process has lost.
     pub(crate) fn add(&mut self, now: Now, own: NodeId, cause: LossCause, writes: u64) {
         let mut loss = Self::record(now, own, cause, "");
         let known = self.last.iter().find(|it| it.id == loss.id);
@@ -26,7 +28,8 @@ impl Losses {
         self.merge(loss);
     }
 
-    /// All peers of an engine that has ended make the same record.
+    /// Records a loss because a peer's engine has exited. All its peers create the same record, so
+    /// the records merge into one.
     pub(crate) fn note_end(&mut self, now: Now, ended: NodeId, rack: &str) {
         self.merge(Self::record(now, ended, LossCause::Ended, rack));
     }
@@ -41,7 +44,7 @@ impl Losses {
         }
     }
 
-    /// Takes in the records that the replica of this rack has sent.
+    /// Merges the records that the replica in this rack has sent.
     pub(crate) fn learn(&mut self, losses: Vec<Loss>, rack: &str) {
         let has_news = self.has_news;
         for loss in losses {

@@ -10,34 +10,36 @@ use crate::interface::{CallerId, CutId, PeerId, Recipient, Reply, Waiter};
 use crate::message::{Body, Message};
 use crate::store::StoreCut;
 
-/// What the host must do for a replica, in polling order.
+/// What the host must do for a replica, in the order in which it polls the outputs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
     /// Send this to a peer, or drop it if the peer is not connected.
     Send(PeerId, Message),
-    /// The same for a message that no client waits for. It may wait a moment, but not be overtaken.
+    /// Like `Send`, but no client waits for the message. The host may delay it briefly, but must
+    /// keep the order of messages.
     Defer(PeerId, Message),
-    /// Send this over a [channel](crate::Replica::open_channel), or drop it if that has ended.
+    /// Send this over a [channel](crate::Replica::open_channel) to another datacenter, or drop it
+    /// if the channel is closed.
     Relay(CallerId, Message),
-    /// End this channel.
+    /// Close this channel.
     HangUp(CallerId),
     /// Pass this to the coordinator that has submitted operations.
     Reply(Waiter, Reply),
     /// The outcome of [`request_cut`](crate::Replica::request_cut); `None` if it has failed.
     Cut(CutId, Option<StoreCut>),
-    /// The order has ended here.
+    /// This replica has left the order, which was switched off.
     Ended(Ending),
     /// Only a replica with a [volume](crate::Replica::open_volume) asks for this.
     Volume(VolumeJob),
 }
 
-/// Where a replica has left an order that ends.
+/// The state of a replica's log when the order was switched off.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ending {
     pub position: OrderPosition,
     /// The store has the last entry of an elected leader, and so every committed write.
     pub is_complete: bool,
-    /// How many entries with effects it has beyond its last known commit.
+    /// How many entries with effects the replica has after its commit index.
     pub uncommitted: u64,
 }
 
@@ -66,7 +68,7 @@ impl Outbox {
         self.push(Output::Relay(over, Message::new(body)));
     }
 
-    /// A replica sends nothing to itself.
+    /// Sends to a peer or over a channel. A message to this replica itself is dropped.
     pub(crate) fn send_to(&mut self, recipient: Recipient, body: Body) {
         match recipient {
             Recipient::Peer(peer) => self.send(peer, body),
@@ -93,10 +95,11 @@ pub enum VolumeJob {
     Backlog(BacklogJob),
 }
 
-/// The outcome of a [`VolumeJob`], or news of the volume.
+/// The outcome of a [`VolumeJob`], or a change of the volume's condition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum VolumeEvent {
-    /// No later start can find an earlier hard state, even after a power cut. It may find none.
+    /// The hard state is synced: no restart can find an older hard state, even after a power cut. A
+    /// restart may still find none at all.
     HardStateSaved,
     Read(BacklogPiece),
     Changed(VolumeCondition),
@@ -107,6 +110,7 @@ pub enum VolumeEvent {
 pub struct VolumeCondition {
     /// Less than the [reserve](dynomite_protocol::store::volume::reserve) is free.
     pub is_nearly_full: bool,
-    /// The error of a write that has failed although there was room, until the volume takes writes again.
+    /// The error of a write that has failed although there was free space. It stays set until the
+    /// volume accepts writes again.
     pub failure: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! The frame of everything that a replica writes to its volume.
+//! The record format, with a checksum, of everything that a replica writes to its volume.
 //!
 //! ```text
 //!   format │ length of the content │ content │ checksum of the three
@@ -15,7 +15,7 @@ use crate::wire::{Field, Sink};
 
 /// `tests/recorded/` has a sample of each file in this format.
 const FORMAT: u64 = 1;
-/// Strings from this length on are not copied.
+/// Byte strings of at least this length are referenced instead of copied.
 const SHARED_BYTES: usize = 64 << 10;
 
 #[derive(Default)]
@@ -54,7 +54,7 @@ pub(crate) fn length(pieces: &[Bytes]) -> u64 {
     pieces.iter().map(|it| it.len() as u64).sum()
 }
 
-/// The record of `content`, in pieces.
+/// Encodes `content` as a record, in pieces that the caller writes one after the other.
 pub(crate) fn seal(content: &impl Field) -> Vec<Bytes> {
     let mut sink = Pieces::default();
     content.put(&mut sink);
@@ -65,7 +65,7 @@ pub(crate) fn seal(content: &impl Field) -> Vec<Bytes> {
     pieces
 }
 
-/// Takes the next record; `None` if it is torn, damaged, or of a later release.
+/// Decodes the next record; `None` if it is torn, corrupt, or from a newer release.
 pub(crate) fn unseal<T: Field>(from: &mut Bytes) -> Option<T> {
     let whole = from.clone();
     let (format, mut content) = <(u64, Bytes)>::take(from)?;

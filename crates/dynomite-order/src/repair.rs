@@ -6,10 +6,11 @@
 //!                                  and sends 4' to 7' with the present values of those keys
 //! ```
 //!
-//! The replica changes log and store only when it has all of that. If it took the entries first,
-//! it could confirm a write without having its value.
+//! The replica changes its log and its store only when it has both the entries and the values. If
+//! it appended the entries first, it could confirm a write without having its value.
 //!
-//! A suffix with a definition is merged like any other. But no value undoes a definition, so the replica is then copied.
+//! A suffix that changes a *definition*, such as a search index, is merged like any other. But
+//! restoring values cannot undo that change, so the replica then needs a full copy.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +29,8 @@ fn units<'a>(
     entries.flat_map(|entry| format.units(&entry.effects))
 }
 
-/// The keys that these entries change; `None` if they are too many, or all.
+/// The keys that these entries change; `None` if there are too many, or if the entries may change
+/// any key, as a flush does.
 pub(crate) fn keys_of<'a>(
     format: &'static dyn EffectFormat,
     entries: impl Iterator<Item = &'a Entry>,
@@ -53,7 +55,8 @@ pub(crate) fn has_definition<'a>(
     units(format, entries).any(|it| !it.definitions.is_empty())
 }
 
-/// Calls `intact` for each unit that has no `damaged` key. The other units damage all their keys.
+/// Calls `intact` for each unit that has no `damaged` key. For every other unit, all its keys are
+/// added to `damaged`.
 fn spread(
     damaged: &mut BTreeSet<Bytes>,
     units: impl Iterator<Item = Unit>,
@@ -62,8 +65,8 @@ fn spread(
     units.filter(|unit| !unit.spreads(damaged)).for_each(intact);
 }
 
-/// The keys whose values the leader sends: those of the suffix, and all that its own later entries
-/// have mixed with them.
+/// The keys whose values the leader sends: the keys of the suffix, and all keys that the leader's
+/// later entries have combined with them, as `RENAME` does.
 pub(crate) fn damaged_keys(
     format: &'static dyn EffectFormat,
     log: &Log,
@@ -72,7 +75,8 @@ pub(crate) fn damaged_keys(
     let mut damaged = join.keys.iter().cloned().collect();
     for entry in log.after(join.common.number) {
         let units = format.units(&entry.effects);
-        // The follower leaves such units out, so its store cannot notice that one has lost its key.
+        // The follower skips units with damaged keys, so its store cannot notice that an effect has
+        // omitted a key. So add the requests' keys too.
         if units.filter(|unit| unit.spreads(&mut damaged)).count() > 0 {
             damaged.extend(entry.request_keys());
             spread(&mut damaged, format.units(&entry.effects), drop);
@@ -90,7 +94,8 @@ pub(crate) fn replay(
 ) -> BytesMut {
     let mut commands = BytesMut::new();
     for unit in units(format, log.after(common)) {
-        // The leader sends the values of damaged keys. A flush also concerns all other keys.
+        // Skip the writes to damaged keys, whose values the leader sends. A flush must still run,
+        // because it also affects all other keys.
         if unit.spreads(&mut damaged) {
             unit.write_keyless(&mut commands);
             unit.write_messages(&mut commands);

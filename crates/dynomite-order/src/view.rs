@@ -42,7 +42,7 @@ pub(crate) struct View<'a> {
     pub health: StoreHealth,
     pub is_leader_pinned: bool,
     pub applied: LogIndex,
-    /// The same or a later entry, which was confirmed on receipt.
+    /// The last confirmed entry: `applied`, or a later entry that was confirmed on receipt.
     pub confirmed: LogIndex,
     pub deviates: bool,
     /// The store has rejected an effect, and its keys are not repaired yet.
@@ -65,7 +65,7 @@ impl View<'_> {
         self.life.log().map_or(0, Log::history)
     }
 
-    /// Whether it takes the operations of coordinators.
+    /// Whether this replica accepts operations from coordinators.
     pub(crate) fn is_available(&self) -> bool {
         let is_left_behind =
             || self.is_held_by_volume() && self.group.states().any(|it| it.leads().is_some());
@@ -77,12 +77,13 @@ impl View<'_> {
             && !awaits_repair
     }
 
-    /// Whether it can follow or lead.
+    /// Whether this replica serves, and can follow or lead.
     pub(crate) fn is_active(&self) -> bool {
         self.config.serves && self.may_follow()
     }
 
-    /// A replica that resumes follows before it serves.
+    /// Whether this replica can follow a leader. A replica that resumes after a restart follows
+    /// before it serves.
     pub(crate) fn may_follow(&self) -> bool {
         let has_store = |log: &Log| match self.phase {
             StorePhase::Detached | StorePhase::Releasing => false,
@@ -101,19 +102,19 @@ impl View<'_> {
         channel.is_some_and(Channel::serves) && self.lag.was_in_sync_within(self.now, patience)
     }
 
-    /// Whether it confirms nothing until it has saved another hard state.
+    /// Whether this replica will confirm nothing until it has saved another hard state.
     pub(crate) fn has_stopped_confirming(&self) -> bool {
         self.role.is_waiting() && !self.may_follow()
     }
 
-    /// Whether the winner of its promised term leads.
+    /// Whether the winner of the promised term is reachable and leads.
     pub(crate) fn hears_leader(&self) -> bool {
         self.group
             .states()
             .any(|it| it.leads() == Some(self.election.promised()))
     }
 
-    /// What it must remember if it ends now.
+    /// The hard state that this replica would need if its process ended now.
     pub(crate) fn hard_state(&self) -> HardState {
         let debt = match *self.admission {
             Admission::Awaited => None,
@@ -133,7 +134,8 @@ impl View<'_> {
         }
     }
 
-    /// A replica neither joins a leader nor wins before this holds.
+    /// Whether the current hard state is saved. Until it is, a replica neither joins a leader nor
+    /// wins an election.
     pub(crate) fn has_saved_state(&self) -> bool {
         self.volume
             .is_none_or(|it| it.hard_state().holds(self.hard_state()))
@@ -143,7 +145,8 @@ impl View<'_> {
         self.volume.is_some_and(|it| it.hard_state().is_saving())
     }
 
-    /// Whether it has been unable to vote or confirm for a second, because its hard state is not saved.
+    /// Whether this replica has been unable to vote or confirm for a second, because its hard state
+    /// is not saved yet.
     pub(crate) fn is_held_by_volume(&self) -> bool {
         let Some(volume) = self.volume.filter(|it| it.saving_ticks() >= ALONE) else {
             return false;
@@ -166,8 +169,9 @@ impl View<'_> {
         self.health.is_nearly_full || self.condition().is_some_and(|it| it.is_nearly_full)
     }
 
-    /// Whether writes that add data would fill a volume that the group needs. One full volume of three only
-    /// costs its replica, and one of two still leaves `DC_ONE`.
+    /// Whether writes that add data must be refused, because too few voters have free space. With
+    /// three racks, one full volume only takes its replica out. With two racks, the other volume
+    /// still serves `DC_ONE`.
     pub(crate) fn refuses_growth(&self) -> bool {
         let voters = self.group.voters().filter_map(Peer::heard);
         let active = voters.filter(|it| it.state.is_active());
@@ -183,7 +187,8 @@ impl View<'_> {
         full > 0 && with_room < needed
     }
 
-    /// Earlier sidecars do not ask for this, and would put the applied position into backups.
+    /// Whether the store keeps an applied position. Sidecars of older releases do not ask for this,
+    /// and would put the position into backups.
     pub(crate) fn saves_position(&self) -> bool {
         self.volume.is_some()
             && self
@@ -192,7 +197,7 @@ impl View<'_> {
                 .is_some_and(|it| matches!(it.backlog, BacklogSize::OnVolume(_)))
     }
 
-    /// Whether the store's files are to be the replica's synced log.
+    /// Whether the ring is durable, so that the store's files serve as the replica's synced log.
     pub(crate) fn recovers_from_disk(&self) -> bool {
         self.config.is_durable() && self.saves_position()
     }
@@ -201,7 +206,7 @@ impl View<'_> {
         self.volume.map_or(0, |it| it.hard_state().saved().data_id)
     }
 
-    /// The data id of the store's applied position; `None` if the store can have no exact one.
+    /// The data id of the store's applied position; `None` if the store can have no exact position.
     pub(crate) fn data_id(&self) -> Option<u64> {
         // Before the first commit, the history may still change.
         let is_lasting = self
@@ -224,8 +229,10 @@ impl View<'_> {
             && !self.awaits_earlier_entries()
     }
 
-    /// A copy of an unelected leader first gets that leader's earlier entries. Without them, it could not merge
-    /// the writes of a replica that has copied a moment before. A leader that only ends the order takes no writes.
+    /// Whether a replica that has copied an unelected leader must wait for that leader's earlier
+    /// entries before it leads. Without them, it could not merge the writes of a replica that has
+    /// copied a moment before. There is no wait if the order is ending, because the leader then
+    /// accepts no writes.
     fn awaits_earlier_entries(&self) -> bool {
         let lacks =
             |log: &Log| log.committed() < log.first() && !log.term_at(log.first()).is_elected();
@@ -237,7 +244,8 @@ impl View<'_> {
     }
 
     pub(crate) fn is_fit(&self) -> bool {
-        // While all volumes are nearly full, each replica leads as well as any other.
+        // A nearly full volume makes a replica unfit only while enough other replicas have free
+        // space. Otherwise all lead equally well.
         let lacks_room = self.is_nearly_full() && !self.refuses_growth();
         !self.health.cannot_save
             && !lacks_room
@@ -289,8 +297,8 @@ impl View<'_> {
         self.election.ticks_without_majority() >= ALONE + self.patience() && !self.has_quorum()
     }
 
-    /// Whether the requests of the ring's usual levels fail here, or are about to. A coordinator then turns to a
-    /// replica that serves, if it reaches one.
+    /// Whether requests at the ring's usual consistency levels fail here, or are about to. A
+    /// coordinator then fails over to a replica that serves, if it can reach one.
     pub(crate) fn fails_requests(&self) -> bool {
         let needs_majority = self.config.reads_at_leader || self.config.writes_at_quorum;
         let lacks_majority = self.election.ticks_without_majority() >= ALONE && !self.has_quorum();
@@ -298,7 +306,8 @@ impl View<'_> {
         self.role.reader().is_none() && (needs_majority && lacks_majority || lacks_leader)
     }
 
-    /// Ticks of silence after which another replica is not heard any more.
+    /// The current heartbeat timeout: ticks without a message after which a peer counts as
+    /// unreachable.
     pub(crate) fn patience(&self) -> u32 {
         if self.workload.needs_patience(self.now) {
             MOST_PATIENCE
@@ -307,8 +316,9 @@ impl View<'_> {
         }
     }
 
-    /// Ticks for which a candidate waits for votes, and a new leader for its followers. With a fixed wait,
-    /// a slow network would never finish an election.
+    /// The election timeout: ticks for which a candidate waits for votes, and a new leader for its
+    /// followers. It grows with the round-trip time, because a slow network would never finish an
+    /// election within a fixed timeout.
     pub(crate) fn election_ticks(&self) -> u32 {
         let round_trip = self.group.round_trip_to_majority(RoundTrips::shortest);
         let ticks = u32::try_from(3 * round_trip.as_millis() / TICK.as_millis());
@@ -321,7 +331,8 @@ impl View<'_> {
         self.workload.timed_out_before(self.now, timeout)
     }
 
-    /// Whether the own store has a slow or large request, or its entry is on the way to a follower.
+    /// Whether this replica's store works on a slow or large request, or a large entry is in flight
+    /// to a follower.
     pub(crate) fn is_busy(&self) -> bool {
         let sends = self
             .role
@@ -341,10 +352,11 @@ impl View<'_> {
         }
     }
 
-    /// The entries that the store has executed.
+    /// The position of the last entry that the store has executed.
     pub(crate) fn position(&self) -> Option<OrderPosition> {
         let log = self.life.based_log()?;
-        // A former leader still answers reads, but its last writes await their merge until it has joined.
+        // A former leader still answers reads, but does not count as in sync until it has joined
+        // and its last writes are merged.
         let awaits_merge =
             log.unconfirmed() > 0 && self.role.follower().is_some_and(|it| !it.has_joined());
         Some(OrderPosition {

@@ -1,6 +1,7 @@
 //! The encoding of messages: numbers are eight bytes, and strings and lists begin with their length.
 //!
-//! A reader ignores unknown messages and further bytes at the end, so later releases may add both.
+//! A receiver ignores unknown messages and extra bytes at the end of a message, so newer releases
+//! may add both.
 
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ pub trait Sink {
     /// Appends a string that may be large, so the buffer should keep it without a copy.
     fn share(&mut self, bytes: &Bytes);
 
-    /// Appends the letter with which a message begins.
+    /// Appends the type letter with which a message begins.
     fn letter(&mut self, letter: u8) -> &mut Self
     where
         Self: Sized,
@@ -162,13 +163,14 @@ impl<T: Field> Field for Box<T> {
     }
 }
 
-/// Takes a field at the end of a message, which earlier releases do not send.
+/// Decodes a field at the end of a message. Older releases do not send it, and it then has its
+/// default value.
 pub(crate) fn later<T: Field + Default>(from: &mut Bytes) -> T {
     T::take(from).unwrap_or_default()
 }
 
-/// A struct is its fields, in this order. Earlier releases end before the fields in `later`. The fields in
-/// `apart` are not encoded with their struct.
+/// Encodes a struct as its fields, in this order. Messages from older releases end before the
+/// fields in `later`. The fields in `apart` are not encoded with their struct.
 macro_rules! fields {
     ($($name:ident { $($field:tt)* } $([later $($later:ident)*])? $((apart $($apart:ident)*))?)*) => {$(
         impl $crate::wire::Field for $name {

@@ -1,7 +1,8 @@
-//! The waits of a token while one of its replicas works on a slow or large request.
+//! Extends a token's timeouts while one of its replicas works on a slow or large request.
 //!
-//! Another leader would be as slow, and the deposed leader might need a copy. So the replicas are more
-//! patient with each other, and the requests behind the slow request do not time out.
+//! Another leader would be just as slow, and the deposed leader might need a full copy. So the
+//! replicas use a longer heartbeat timeout, and the requests behind the slow request do not time
+//! out.
 
 use std::time::Duration;
 

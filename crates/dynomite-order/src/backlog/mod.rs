@@ -1,7 +1,9 @@
-//! A segmented log of the last committed entries: a row of files of which the oldest is removed.
+//! The *backlog*: the latest committed entries on the volume, in segment files of which the oldest
+//! is deleted first.
 //!
-//! It is never synced, and may have gaps: a gap costs a replica a copy, and the archive a new backup. Each
-//! record names the entry that it follows, and a reader gets only records that continue its own last entry.
+//! The backlog is never synced, and may have gaps. After a gap, a lagging replica needs a full copy
+//! of a store, and the archive needs a new backup. Each record identifies the entry that precedes
+//! it, so a reader gets only records that continue from its own last entry.
 
 mod reader;
 
@@ -17,18 +19,19 @@ use crate::interface::{AnyValue, Opaque, Recipient};
 use crate::log::{Cursor, Entry, Run};
 use crate::record;
 
-/// A file is read and sent as a whole.
+/// Size limit of a segment file. Each file is read and sent in one piece.
 const SEGMENT_BYTES: u64 = 4 << 20;
-/// A full backlog has at least so many files, so that removing one leaves most entries.
+/// A full backlog has at least this many files, so that deleting a file keeps most entries.
 const SEGMENTS: u64 = 8;
-/// Files overlap where a replica has resumed. A read tries so many of them.
+/// How many files a read tries. Several files may cover the same entries after a replica has
+/// restarted and resumed.
 const TRIES: usize = 4;
 /// The file for the entries that had not committed when the replica stopped. No reader gets them.
 const UNCOMMITTED: &str = "uncommitted";
 
 /// The directory of a backlog. Its methods may block; the host logs their errors.
 pub trait Files {
-    /// Name and length of each file.
+    /// The name and the length of each file.
     fn list(&self) -> Vec<(String, u64)>;
     /// The bytes that are free on the volume.
     fn free(&self) -> u64;
@@ -40,7 +43,7 @@ pub trait Files {
     fn remove(&mut self, name: &str);
 }
 
-/// Work for [`Backlog::carry_out`]. The host keeps the order of the jobs.
+/// Work for [`Backlog::carry_out`]. The host must run the jobs in the order in which it gets them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BacklogJob(Job);
 
@@ -48,10 +51,11 @@ pub struct BacklogJob(Job);
 pub(crate) enum Job {
     Limit(u64),
     Append(Run),
-    /// Keeps uncommitted entries, until a later start appends a run that follows them.
+    /// Saves uncommitted entries at shutdown. They enter the backlog if the next process appends
+    /// entries that follow them.
     Hold(Run),
     Read(Recipient, Cursor),
-    /// Finds the last record that has a tally.
+    /// Finds the last record that has a tally, which is the running count of writes for reports.
     Recall,
     Extension(Opaque<dyn FileJob>),
 }
@@ -66,7 +70,8 @@ impl BacklogJob {
         Self(job)
     }
 
-    /// The memory that it keeps. A host whose volume is too slow may drop a job with more than 0 bytes.
+    /// The memory that the job occupies. If the volume is too slow, the host may drop any job for
+    /// which this is above 0.
     pub fn bytes(&self) -> usize {
         match &self.0 {
             Job::Append(run) | Job::Hold(run) => run
@@ -79,7 +84,7 @@ impl BacklogJob {
     }
 }
 
-/// What a job has found.
+/// The result of a job that reads from the backlog's directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BacklogPiece(Finding);
 
@@ -99,7 +104,7 @@ pub(crate) enum Finding {
 struct Segment {
     serial: u64,
     history: u64,
-    /// The number before its first entry.
+    /// The index of the entry that precedes the segment's first entry.
     first: LogIndex,
     bytes: u64,
 }
@@ -114,7 +119,7 @@ impl Segment {
         }
     }
 
-    /// The oldest first.
+    /// The segments in a directory listing, oldest first.
     fn all_in(listing: Vec<(String, u64)>) -> Vec<Self> {
         let mut segments: Vec<_> = listing.into_iter().filter_map(Self::parse).collect();
         segments.sort_unstable();
@@ -137,7 +142,7 @@ impl Segment {
     }
 }
 
-/// The files that may continue `after`, the most likely first.
+/// The files that may have the entries that follow `after`, the most likely file first.
 fn candidates<'a>(
     segments: impl IntoIterator<Item = &'a Segment>,
     after: Cursor,
@@ -153,11 +158,13 @@ pub(crate) fn runs_in(mut content: Bytes) -> impl Iterator<Item = Run> {
     std::iter::from_fn(move || record::unseal(&mut content))
 }
 
-/// The index of a backlog. The host keeps it apart from the replica, where it may wait for the volume.
+/// The index of a backlog's files. The host keeps it separate from the replica, in a place that may
+/// block on disk IO.
 #[derive(Debug, Clone)]
 pub struct Backlog {
     segments: VecDeque<Segment>,
-    /// Where the last segment ends. A segment of an earlier start may be torn, and is not continued.
+    /// Where the last segment ends. A segment from before a restart may be torn, so nothing is
+    /// appended to it.
     end: Option<Cursor>,
     limit: u64,
     /// Whether the file of uncommitted entries exists.
@@ -165,7 +172,7 @@ pub struct Backlog {
 }
 
 impl Backlog {
-    /// Takes over the files of earlier starts.
+    /// Opens the backlog with the files that earlier processes have left.
     pub fn open(files: &impl Files) -> Self {
         Self {
             segments: Segment::all_in(files.list()).into(),
@@ -175,7 +182,8 @@ impl Backlog {
         }
     }
 
-    /// Returns what a job has read, for [`VolumeEvent::Read`](crate::VolumeEvent::Read).
+    /// Runs a job. Returns what the job has read, for
+    /// [`VolumeEvent::Read`](crate::VolumeEvent::Read).
     pub fn carry_out(&mut self, job: BacklogJob, files: &mut impl Files) -> Option<BacklogPiece> {
         let finding = match job.0 {
             Job::Limit(bytes) => {
@@ -202,12 +210,14 @@ impl Backlog {
         Some(BacklogPiece(finding))
     }
 
-    /// Gives room back as the volume fills up. The host calls it every second without a job.
+    /// Deletes old files as the volume fills up. The host calls this every second in which there is
+    /// no job.
     pub fn trim(&mut self, files: &mut impl Files) {
         self.make_room(0, files);
     }
 
-    /// The store needs the volume more, so the backlog never takes more than it leaves free.
+    /// Deletes the oldest files until `bytes` more fit, and returns whether they do. The store has
+    /// priority on the volume, so the backlog never uses more space than it leaves free.
     fn make_room(&mut self, bytes: u64, files: &mut impl Files) -> bool {
         let mut held: u64 = self.segments.iter().map(|it| it.bytes).sum();
         let room = self.limit.min(held.midpoint(files.free()));
@@ -220,8 +230,9 @@ impl Backlog {
         bytes <= room
     }
 
-    /// The held entries have committed if a committed entry follows them. They are in the store's files
-    /// but in no log, so a reader that lacks them would otherwise need a copy.
+    /// Appends the uncommitted entries that were saved at shutdown, if a committed entry follows
+    /// them: that proves that they have committed too. They are in the store's files but in no log,
+    /// so a replica that misses them would otherwise need a full copy.
     fn release_held(&mut self, committed: Cursor, files: &mut impl Files) {
         if !std::mem::take(&mut self.holds) {
             return;

@@ -10,17 +10,18 @@ use crate::record;
 /// What a backlog has after a cursor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Continuation {
-    /// The next entries in one file; at least one.
+    /// The next entries, all from one file. The list is never empty.
     Entries(Vec<ArchivedEntry>),
     /// The backlog ends at the cursor.
     End,
-    /// The backlog is empty, or may still reach the cursor.
+    /// The backlog is empty or ends before the cursor, and may still reach the cursor later.
     Behind,
-    /// The backlog has gone on without continuing the cursor. Another replica's backlog may continue it.
+    /// The backlog has moved past the cursor, but has no entry that follows it. Another replica's
+    /// backlog may have that entry.
     Broken,
 }
 
-/// The files of one listing. Later files need a new reader.
+/// Reads the files of one directory listing. Create a new reader to see later files.
 #[derive(Debug)]
 pub struct BacklogReader<F> {
     segments: Vec<Segment>,
@@ -28,14 +29,16 @@ pub struct BacklogReader<F> {
 }
 
 impl<E, F: Fn(&str) -> Result<Bytes, E>> BacklogReader<F> {
-    /// `listing` has the name and the length of each file. `read` gives no bytes for a file that is gone.
-    /// Any other failure must be an error, or it would pass for a gap.
+    /// `listing` has the name and the length of each file. `read` must return no bytes for a
+    /// deleted file, and an error for any other failure. Otherwise that failure would look like a
+    /// gap in the backlog.
     pub fn new(listing: Vec<(String, u64)>, read: F) -> Self {
         let segments = Segment::all_in(listing);
         Self { segments, read }
     }
 
-    /// Only the newest file still grows. Cutting it at its listed length lets all reads see the same end.
+    /// The records of a segment. The newest file still grows, so it is cut at its listed length,
+    /// and all reads see the same end.
     fn runs(&self, segment: &Segment) -> Result<impl Iterator<Item = Run> + use<E, F>, E> {
         let mut content = (self.read)(&segment.name())?;
         if self.segments.last() == Some(segment) {
@@ -44,7 +47,7 @@ impl<E, F: Fn(&str) -> Result<Bytes, E>> BacklogReader<F> {
         Ok(runs_in(content))
     }
 
-    /// The entries that continue `cursor`, or why there are none.
+    /// The entries that follow `cursor`, or the reason why there are none.
     pub fn after(&self, cursor: Cursor) -> Result<Continuation, E> {
         for segment in candidates(&self.segments, cursor) {
             let (mut found, mut end) = (Run::empty(cursor), None);
@@ -77,7 +80,8 @@ impl<E, F: Fn(&str) -> Result<Bytes, E>> BacklogReader<F> {
         Ok(None)
     }
 
-    /// The last stamped entry; `None` if a gap or effects without a stamp follow it.
+    /// The last entry with a timestamp for the archive. `None` if a gap, or effects without a
+    /// timestamp, follow that entry.
     pub fn newest_stamp(&self) -> Result<Option<(Cursor, Stamp)>, E> {
         let mut expected = None;
         for segment in self.segments.iter().rev().take(TRIES) {
@@ -99,14 +103,16 @@ impl<E, F: Fn(&str) -> Result<Bytes, E>> BacklogReader<F> {
     }
 }
 
-/// Elected terms only grow along a log, but an unelected term may stand anywhere.
+/// Whether a log that ends at `end` can still grow to `cursor`. Elected terms never decrease along
+/// a log, but an unelected term may appear anywhere.
 fn may_lead_to(end: Cursor, cursor: Cursor) -> bool {
     end.history == cursor.history
         && end.entry.number < cursor.entry.number
         && (end.entry.term <= cursor.entry.term || !cursor.entry.term.is_elected())
 }
 
-/// The name and the content of a backlog's file with these entries, for the tests of a reader's users.
+/// The name and the content of a backlog file with these entries, for tests of code that uses a
+/// [`BacklogReader`].
 pub fn sample_file(serial: u64, after: Cursor, entries: &[ArchivedEntry]) -> (String, Vec<u8>) {
     let entry = |it: &ArchivedEntry| {
         let mut entry = it.repairs.map_or_else(Entry::default, |count| {

@@ -1,4 +1,5 @@
-//! Keeps the [`AppliedPosition`] in the store in step with the entries that the store is sent.
+//! Keeps the [`AppliedPosition`] up to date: the marker in the store's data that says which log
+//! entries the data includes.
 
 use bytes::Bytes;
 use dynomite_protocol::applied_position::{AppliedPosition, Bound, Claim};
@@ -8,12 +9,12 @@ use crate::interface::{Protection, Protections};
 use crate::log::{Log, Span};
 use crate::store::Marking;
 
-/// All of an applied position that does not move with each entry.
+/// The parts of an applied position that do not change with each entry.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Label {
     pub data_id: u64,
     pub claim: Option<Claim>,
-    /// The term of [`Bound::Term`].
+    /// The term in which this replica leads, if the bound is [`Bound::Term`].
     pub led: Option<Term>,
     pub protections: Protections,
 }
@@ -42,37 +43,40 @@ impl Label {
         }
     }
 
-    /// The text for files that have more than the entries up to `entry`; `None` if they must have no position.
+    /// The position to store while the files have the entries up to `entry` and possibly further
+    /// writes. `None` if the position must be removed instead.
     fn floor_text(self, log: &Log, entry: LogIndex) -> Option<Bytes> {
         (self.claim.is_some() && self.protections.has(Protection::Floor))
             .then(|| self.floor().text(log, entry))
     }
 }
 
-/// The last applied position that the store was sent.
+/// The last applied position that was sent to the store.
 #[derive(Debug, Clone, Copy)]
 struct Sent {
     label: Label,
     entry: LogIndex,
     term: Term,
-    /// The store has this label once it is idle, or beyond this entry.
+    /// Present until the store is known to have saved this label: when it is idle, or has applied
+    /// an entry after this index.
     awaited: Option<LogIndex>,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct PositionWriter {
     sent: Option<Sent>,
-    /// Whether the position is to pass entries without effects.
+    /// Whether the position must be written even if the next entries have no effects.
     is_due: bool,
 }
 
 impl PositionWriter {
-    /// The store has no valid position.
+    /// Records that the store has no valid applied position.
     pub(super) fn forget(&mut self) {
         self.sent = None;
     }
 
-    /// The store was attached at its own position. A claim must be written again, which also syncs the files.
+    /// Records that the store was attached at the position found in its data. In a durable ring,
+    /// the position's [`Claim`] is then written again, which also syncs the files.
     pub(super) fn note_found(&mut self, found: &AppliedPosition) {
         self.sent = Some(Sent {
             label: Label {
@@ -100,7 +104,7 @@ impl PositionWriter {
         self.sent.is_some_and(|it| it.entry == entry)
     }
 
-    /// Whether the store has executed a position with this label.
+    /// Whether the store has saved an applied position with this label.
     pub(super) fn is_stored(&self, label: Label) -> bool {
         self.sent
             .is_some_and(|it| it.label == label && it.awaited.is_none())
@@ -110,12 +114,13 @@ impl PositionWriter {
         self.sent.map(|it| it.label) != wanted
     }
 
-    /// Whether a following store that was sent the entries up to `fed` needs another marking.
+    /// Whether a follower's store, which was sent the entries up to `fed`, needs an update of its
+    /// applied position.
     pub(super) fn is_owed(&self, wanted: Option<Label>, fed: LogIndex) -> bool {
         self.differs_from(wanted) || self.is_due && self.sent.is_some_and(|it| it.entry != fed)
     }
 
-    /// The marking for the next entries.
+    /// The update of the applied position to send together with the next entries.
     pub(super) fn advance(
         &mut self,
         wanted: Option<Label>,
@@ -140,7 +145,8 @@ impl PositionWriter {
         }
     }
 
-    /// The marking for effects after which the store has only the entries up to `entry` for sure.
+    /// The update of the applied position for effects after which only the entries up to `entry`
+    /// are certain to be in the store.
     pub(super) fn lower(&mut self, log: &Log, entry: LogIndex) -> Marking {
         let label = self.sent.map_or_default(|it| it.label);
         let Some(text) = label.floor_text(log, entry) else {

@@ -1,4 +1,5 @@
-//! What a replica knows of its store from a rejection until the repair.
+//! Tracks which entries and keys are in doubt, from the moment that the store rejects an effect
+//! until the repair.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,11 +13,14 @@ use crate::store::EffectFormat;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// It waits for a repair entry, and asks for it again in so many ticks.
+    /// The replica waits for a repair entry from the leader, and repeats its request after this
+    /// many ticks.
     Asking(u32),
-    /// The leader is gone, and the store executes that leader's values for an uncommitted suffix again.
+    /// The leader is gone. The store again executes the values with which that leader has repaired
+    /// an uncommitted suffix.
     Undoing,
-    /// The leader is gone, and the store reads its own values under this ticket.
+    /// The leader is gone, and the store reads its own values of the keys in doubt. The number
+    /// identifies that read.
     Salvaging(u64),
     /// The store executes the repair entry, or the salvaged values.
     Repairing,
@@ -24,7 +28,7 @@ pub(crate) enum Stage {
 
 #[derive(Debug, Clone)]
 pub(crate) struct Damage {
-    /// The entries of which the store has an unknown part.
+    /// The entries in doubt: the store has executed an unknown part of them.
     span: Span,
     keys: BTreeSet<Bytes>,
     stage: Stage,
@@ -71,7 +75,8 @@ impl Damage {
         self.stage = stage;
     }
 
-    /// Whether to send the request now. It is repeated, because a leader keeps it only for its term.
+    /// Whether to send the repair request now. The request is repeated, because a leader forgets it
+    /// when its term ends.
     pub(super) fn take_due_request(&mut self) -> bool {
         let is_due = self.stage == Stage::Asking(0);
         if is_due {

@@ -1,4 +1,5 @@
-//! Keeps the store in step with the log and with the replica's role.
+//! Applies the log to the store, and switches the store between leading and following as the
+//! replica's role changes.
 
 mod applied_position;
 mod damage;
@@ -24,35 +25,43 @@ use crate::output::{Outbox, Output};
 use crate::rejection::shortcut;
 use crate::store::{Dialect as _, Requester, Store, StoreCut, StorePhase};
 
-/// The store, and the work that it has open. That work outlasts a term.
+/// Drives the store, which is Raft's state machine, and tracks its unfinished work. That work can
+/// outlast a term.
 #[derive(Debug, Clone)]
 pub(crate) struct Driver<S> {
     store: S,
-    /// The last entry that the store was sent, and the last that it has executed.
+    /// The last entry that was sent to the store, and the last entry that the store has executed
+    /// (Raft's `lastApplied`).
     fed: LogIndex,
     applied: LogIndex,
     receipts: Receipts,
     confirmed_on_receipt: u64,
 
     applied_position: PositionWriter,
-    /// The last request id of each coordinator that is in the store and not yet in the log.
+    /// For each coordinator, the last request id that was sent to the store and is not yet in the
+    /// log.
     taken: BTreeMap<u64, u64>,
-    /// Cuts that wait for an idle store, and cuts that wait for its answer.
+    /// Requests for a cut (the start of a snapshot): those that wait for the store to be idle, and
+    /// those that wait for its reply.
     waiting_cuts: Vec<CutId>,
     asked_cuts: Vec<CutId>,
-    /// The store's next entries repeat another replica's writes at `DC_ONE`.
+    /// Merged batches that the store is executing: `DC_ONE` writes from the other side of a
+    /// partition.
     repetitions: VecDeque<Repetition>,
-    /// So many of them may lack an effect that the store has refused.
+    /// How many of the first `repetitions` may be incomplete, because the store has refused an
+    /// effect.
     doubted_repetitions: usize,
-    /// Keys that have lost such a write, and the lost writes that are not recorded yet.
+    /// How many keys have lost a write in a merge, and how many lost writes are not yet recorded as
+    /// a loss.
     conflicts: u64,
     unmerged_writes: u64,
-    /// The store may differ from the stores that have the same entries.
+    /// Whether the store's data may differ from that of other stores with the same entries.
     deviates: bool,
     recovery: Recovery,
-    /// The keys of the writes in the store whose effects may lack a key, by coordinator and request id.
+    /// The keys of the writes that the store is executing, by coordinator and request id. Only for
+    /// writes whose effects may omit a key.
     request_keys: BTreeMap<(u64, u64), Vec<Bytes>>,
-    /// The keys of the writes at `DC_ONE` in the store, in their order.
+    /// The key hashes of the `DC_ONE` writes that the store is executing, in request order.
     named_keys: VecDeque<(RequestId, KeyHash)>,
 }
 
@@ -92,12 +101,14 @@ impl<S: Store> Driver<S> {
         self.applied
     }
 
-    /// The last entry for which this replica counts as a holder. The store may still lack it.
+    /// The last entry that this replica confirms to the leader (Raft's `matchIndex`). The store may
+    /// not have executed it yet.
     pub(crate) fn confirmed(&self) -> LogIndex {
         self.receipts.confirmed().unwrap_or(self.applied)
     }
 
-    /// Confirms the infallible entries of `term` on receipt. It must precede each [`steer`](Self::steer).
+    /// Confirms the entries of `term` that cannot fail, before the store executes them. Call this
+    /// before each [`steer`](Self::steer).
     pub(crate) fn take_receipts(&mut self, now: Now, log: &Log, term: Option<Term>) {
         let Some(term) = term else {
             return self.interrupt_receipts(log.last());
@@ -152,7 +163,7 @@ impl<S: Store> Driver<S> {
         self.store.attach(applied);
     }
 
-    /// The store was attached at its own applied position.
+    /// Records that the store was attached at the applied position found in its data.
     pub(crate) fn note_position(&mut self, found: &AppliedPosition) {
         self.applied_position.note_found(found);
     }
@@ -161,7 +172,8 @@ impl<S: Store> Driver<S> {
         self.applied_position.forget();
     }
 
-    /// Entries without effects move the applied position only after this call, so that reads cause few writes.
+    /// Lets the applied position advance over entries without effects. That happens only on this
+    /// call, so that reads cause few writes to the store.
     pub(crate) fn refresh_position(&mut self) {
         self.applied_position.refresh();
     }
@@ -174,7 +186,8 @@ impl<S: Store> Driver<S> {
         self.applied_position.is_stored(label)
     }
 
-    /// Sends a following store its next entries, and an applied position with this `label` or none.
+    /// Sends a follower's store its next entries, with an applied position that has this `label`.
+    /// Without a label, the position is removed.
     fn feed(&mut self, log: &Log, label: Option<Label>) {
         let (effects, last) = self.next_effects(log);
         let after = std::mem::replace(&mut self.fed, last);
@@ -185,8 +198,9 @@ impl<S: Store> Driver<S> {
         self.store.feed(effects, last, marking);
     }
 
-    /// The next effects, and their last entry. The store skips the entries for which a repair entry stands,
-    /// because it would probably reject them too.
+    /// The next effects to apply, and the index of their last entry. The store skips entries that a
+    /// later repair entry replaces: another store has rejected them, so this store would probably
+    /// reject them too.
     fn next_effects(&self, log: &Log) -> (Vec<Bytes>, LogIndex) {
         let here = Span {
             after: self.fed,
@@ -207,7 +221,7 @@ impl<S: Store> Driver<S> {
         (effects, last)
     }
 
-    /// The store follows now, so it has no batch open.
+    /// Records that the store has become a follower, and so has no unfinished batch of requests.
     pub(crate) fn note_attached(&mut self) {
         self.taken.clear();
         self.request_keys.clear();
@@ -225,8 +239,8 @@ impl<S: Store> Driver<S> {
         }
     }
 
-    /// Gives the store its role, and a following store its entries. Returns true when nothing is
-    /// left to give, because the order has ended.
+    /// Promotes or demotes the store as needed, and sends a follower's store its entries. Returns
+    /// true when the log has ended and the store was sent all of it.
     pub(crate) fn steer(&mut self, now: Now, log: &Log, leads: bool, label: Option<Label>) -> bool {
         let owes =
             |own: &Self| own.fed < log.last() || own.applied_position.is_owed(label, own.fed);
@@ -242,7 +256,8 @@ impl<S: Store> Driver<S> {
             }
             StorePhase::Following | StorePhase::Leading if log.has_ended() => return true,
             StorePhase::Following if leads && self.store.is_idle() => self.store.promote(),
-            // Only a following store takes a position without passing it on as an effect.
+            // The store is also demoted to change its applied position: a leading store would
+            // replicate that write as an effect.
             StorePhase::Leading if !leads || self.applied_position.differs_from(label) => {
                 self.store.demote();
             }
@@ -252,7 +267,8 @@ impl<S: Store> Driver<S> {
         false
     }
 
-    /// Executes an operation, unless it was sent again: then its id is in the log, or in the store.
+    /// Executes an operation, unless it is a duplicate. The id of a duplicate is already in the
+    /// log, or was already sent to the store.
     pub(crate) fn execute_once(
         &mut self,
         operation: &Operation,
@@ -288,13 +304,14 @@ impl<S: Store> Driver<S> {
             .execute(operation, Requester::new(operation, from));
     }
 
-    /// The writes at `DC_ONE` of the batch with these answers.
+    /// The keys and retry counts of the `DC_ONE` writes in the batch that has these answers.
     pub(crate) fn take_writes(&mut self, answers: &[(Requester, Bytes)]) -> Option<Writes> {
         let writes = answers.iter().filter_map(|(it, _)| {
             it.retries_at_one()
                 .map(|retries| ((it.origin, it.id), retries))
         });
-        // Batches end in their order, and a store may leave requests unanswered.
+        // Batches finish in order, and a store may leave requests unanswered. So all keys up to the
+        // last answered write are taken.
         let (last, _) = writes.clone().next_back()?;
         let named = &mut self.named_keys;
         let first = named.iter().position(|it| it.0 == last)?;
@@ -319,7 +336,8 @@ impl<S: Store> Driver<S> {
         }
     }
 
-    /// This replica has written an entry. A store that still follows is sent it like any other.
+    /// Records that this replica has appended an entry as leader. If the store has not been
+    /// promoted yet, it must still apply that entry.
     pub(crate) fn note_own_entry(&mut self, number: LogIndex) {
         if !matches!(
             self.store.phase(),
@@ -329,7 +347,8 @@ impl<S: Store> Driver<S> {
         }
     }
 
-    /// Takes a following store from an uncommitted suffix after `common` to the end of the log.
+    /// Repairs a follower's store that has an uncommitted suffix after `common`, and brings it to
+    /// the end of the log.
     pub(crate) fn repair(&mut self, log: &Log, common: LogIndex, commands: Bytes, values: Bytes) {
         let last = log.last();
         self.store.rewind_to(common);
@@ -340,7 +359,7 @@ impl<S: Store> Driver<S> {
         self.store.feed(vec![commands, values], last, marking);
     }
 
-    /// Repeats writes from the other side of a partition, in the batches that they had there.
+    /// Executes the writes from the other side of a partition, in the same batches as on that side.
     pub(crate) fn merge(&mut self, merge: Merge) {
         if merge.lost_writes > 0 {
             tracing::warn!(
@@ -361,7 +380,8 @@ impl<S: Store> Driver<S> {
         }
     }
 
-    /// Present if the batch that has just ended was a part of a merge.
+    /// Present if the batch that has just finished replayed writes from the other side of a
+    /// partition.
     pub(crate) fn take_repetition(&mut self) -> Option<Repetition> {
         let mut repetition = self.repetitions.pop_front()?;
         if self.doubted_repetitions > 0 {
@@ -404,7 +424,8 @@ impl<S: Store> Driver<S> {
         self.waiting_cuts.len()
     }
 
-    /// Passes the waiting cuts on, if the store rests at `position`.
+    /// Passes the waiting snapshot requests (cuts) to the store, if the store is idle at
+    /// `position`.
     pub(crate) fn ask_for_cuts(&mut self, position: OrderPosition) {
         let is_settled = matches!(
             self.store.phase(),
@@ -424,12 +445,12 @@ impl<S: Store> Driver<S> {
     }
 }
 
-/// How far the store is with the log.
+/// How far the store has caught up with the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Feed {
     #[default]
     InSync,
-    /// It has executed all that it was sent, and further entries wait.
+    /// The store has executed all entries that it was sent, and further entries wait.
     Due,
     Busy,
 }

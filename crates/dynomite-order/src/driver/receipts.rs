@@ -7,7 +7,8 @@
 //!              └ applied
 //! ```
 //!
-//! The store gets 46 only after it was checked at 45. So a rejection of 46 puts no confirmed entry in doubt.
+//! The store gets entry 46 only after it is known to have executed all entries up to 45. So if it
+//! rejects 46, no confirmed entry is in doubt.
 //! [`rules::receipts`](crate::rules::receipts) says which followers work in this way.
 
 use std::time::Duration;
@@ -22,18 +23,19 @@ use crate::store::EffectFormat;
 pub(super) struct Receipts {
     /// The last entry that was confirmed on receipt, until the store has executed it.
     confirmed: Option<LogIndex>,
-    /// The entries after `run_after`, up to `examined`, are infallible.
+    /// The entries after `run_after`, up to `examined`, are infallible: they succeed whatever their
+    /// keys hold.
     run_after: LogIndex,
     examined: LogIndex,
     /// A confirmed entry, and the time by which the store must have executed it.
     deadline: Option<(LogIndex, Duration)>,
-    /// Until then, confirmed entries are collected for the next batch.
+    /// Until this time, confirmed entries are collected into the next batch for the store.
     next_feed: Duration,
     is_collecting: bool,
 }
 
 impl Receipts {
-    /// For a log that was replaced, and now ends at `last`.
+    /// The state for a log that was replaced, and now ends at `last`.
     pub(super) fn after(last: LogIndex) -> Self {
         let mut new = Self::default();
         new.interrupt(last);
@@ -49,12 +51,14 @@ impl Receipts {
         self.deadline.take_if(|(it, _)| *it <= applied);
     }
 
-    /// Confirms nothing more on receipt, until the store has executed a new run of infallible entries.
+    /// Stops confirming on receipt, until the store has executed a new sequence of infallible
+    /// entries.
     pub(super) fn interrupt(&mut self, last: LogIndex) {
         (self.run_after, self.examined, self.is_collecting) = (last, last, false);
     }
 
-    /// Only the leader of `term` is known to run the release of the own store.
+    /// Checks which of the new entries are infallible. Only entries of `term` qualify, because only
+    /// that term's leader is known to run the same store version as this replica.
     pub(super) fn examine(&mut self, format: &dyn EffectFormat, log: &Log, term: Term) {
         let is_infallible = |it: &Entry| {
             it.id.term == term
@@ -68,7 +72,8 @@ impl Receipts {
         self.examined = log.last();
     }
 
-    /// Confirms the examined log, if the store keeps up and lacks only infallible entries.
+    /// Confirms all examined entries, if the store keeps up and all entries that it has not
+    /// executed are infallible.
     pub(super) fn confirm(&mut self, now: Duration, log: &Log, applied: LogIndex, fed: LogIndex) {
         self.is_collecting = false;
         if self.deadline.is_some_and(|(_, at)| now > at) {
@@ -93,7 +98,8 @@ impl Receipts {
         self.is_collecting.then_some(self.next_feed)
     }
 
-    /// The last entry that the store may get now, if it could reject a later entry.
+    /// The last entry that may be sent to the store now. Present if the store could reject a later
+    /// entry, which would put confirmed entries in doubt.
     pub(super) fn barrier(&self) -> Option<LogIndex> {
         self.confirmed.filter(|it| *it < self.run_after)
     }

@@ -1,4 +1,5 @@
-//! The store from a rejected effect until its repair. [`rejection`](crate::rejection) has the design.
+//! Drives the store from a rejected effect until the repair. See [`rejection`](crate::rejection)
+//! for the design.
 
 use std::time::Duration;
 
@@ -15,23 +16,26 @@ use crate::store::{DumpLimit, EffectFormat, Marking, Store};
 
 const BETWEEN_WARNINGS: Duration = Duration::from_secs(5);
 
-/// All that a driver knows of rejected effects.
+/// The driver's state for effects that the store has rejected.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Recovery {
-    /// Until the damage is repaired, the store gets no further entry and confirms none.
+    /// Until the damage is repaired, the store gets no further entries, and the replica confirms no
+    /// further entries.
     damage: Option<Damage>,
-    /// The leader's values for the keys of an uncommitted suffix, until the store is known to have them. It gets
-    /// no later entry meanwhile, so it may get them again.
+    /// The leader's values for the keys of an uncommitted suffix, kept until the store is known to
+    /// have them. The store gets no later entry meanwhile, so it is safe to send the values again.
     suffix_values: Option<Bytes>,
     counts: Rejections,
-    /// The store has rejected an effect of a newer store.
+    /// The store has rejected an effect, and a peer runs a newer store version, whose commands this
+    /// store may not know.
     cannot_repeat: bool,
-    /// Until then, a further rejection is only counted, and not logged.
+    /// Until this time, further rejections are counted but not logged.
     quiet_until: Duration,
 }
 
 impl Recovery {
-    /// `None` if the damaged keys are unknown.
+    /// Begins to track the damage from the entries in `span`. Returns `None` if the damaged keys
+    /// are unknown.
     fn begin(&mut self, now: Now, format: &dyn EffectFormat, log: &Log, span: Span) -> Option<()> {
         self.counts.commands = Damage::commands(format, log, span);
         let damage = Damage::new(format, log, span)?;
@@ -59,7 +63,7 @@ impl Recovery {
         self.suffix_values = (!values.is_empty()).then(|| values.clone());
     }
 
-    /// The store has executed all that it was sent, and has rejected nothing.
+    /// Records that the store has executed everything that it was sent, and has rejected nothing.
     pub(super) fn note_idle(&mut self) {
         self.suffix_values = None;
     }
@@ -108,7 +112,8 @@ impl<S: Store> Driver<S> {
         &self.recovery
     }
 
-    /// An error says why no repair can help.
+    /// Handles the store's report that it has rejected an effect. An error says why a repair is
+    /// impossible.
     pub(crate) fn note_rejection(&mut self, now: Now, log: &Log) -> Result<(), &'static str> {
         match self.damage().map(Damage::stage) {
             Some(Stage::Undoing | Stage::Repairing) => return Err("also the values of its keys"),
@@ -120,7 +125,8 @@ impl<S: Store> Driver<S> {
         self.recovery
             .begin(now, format, log, span)
             .ok_or("the keys around it are unknown")?;
-        // The hard state that voids the applied position may wait for a slow volume.
+        // The hard state also invalidates the applied position, but saving it may take long on a
+        // slow volume. So the position in the store is lowered or removed at once.
         let marking = self.applied_position.lower(log, after);
         self.store.feed(Vec::new(), last, marking);
         Ok(())
@@ -138,8 +144,8 @@ impl<S: Store> Driver<S> {
         self.feed_values(Stage::Repairing, effects, number);
     }
 
-    /// Sends the damaged store the rest of the log, whose keys are then in doubt too. Returns whether there was
-    /// a rest; `None` if its keys are unknown.
+    /// Sends the damaged store the rest of the log, whose keys are then in doubt too. Returns
+    /// whether any entries were left, or `None` if their keys are unknown.
     pub(crate) fn feed_rest(&mut self, log: &Log) -> Option<bool> {
         let span = self.damage()?.span();
         if span.last == log.last() {
@@ -153,8 +159,9 @@ impl<S: Store> Driver<S> {
         Some(true)
     }
 
-    /// Sends the damaged store the values for an uncommitted suffix again, if it may have rejected them. No entry
-    /// names that suffix any more, so a salvage would miss its keys. Returns whether there were such values.
+    /// Resends the leader's values for an uncommitted suffix, if the store may have rejected them.
+    /// That suffix is gone from the log, so a salvage would miss its keys. Returns whether there
+    /// were values to resend.
     pub(crate) fn begin_undo(&mut self) -> bool {
         let Some(values) = self.recovery.suffix_values.take() else {
             return false;
@@ -189,8 +196,9 @@ impl<S: Store> Driver<S> {
         true
     }
 
-    /// The entry after `checked` now has the store's own `values`. The store executes it like every other
-    /// store, because the values lack what had expired by its clock.
+    /// Sends the store the salvage entry, which follows `checked` and has the store's own `values`.
+    /// This store must execute the entry like any other store, because the values omit data that
+    /// had expired by its clock.
     pub(crate) fn feed_salvaged(&mut self, checked: LogIndex, values: Bytes) {
         self.store.rewind_to(checked);
         self.receipts = Receipts::after(checked + 1);

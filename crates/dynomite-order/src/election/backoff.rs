@@ -1,12 +1,12 @@
-//! Exponential backoff for elections that follow each other. On an overloaded machine every leader seems
-//! silent, and each election adds load, because all open requests are sent again.
+//! Exponential backoff for repeated elections. On an overloaded machine every leader seems
+//! unresponsive, and each election adds load, because all pending requests are sent again.
 
 use crate::limits::{MOST_PATIENCE, SECOND, SILENT};
 
-/// Ticks without an election after which one election is forgotten.
+/// After this many ticks without an election, the backoff goes down by one step.
 const FORGOTTEN: u32 = 10 * SECOND;
-/// For each count of recent elections: the ticks between two elections, and the ticks of silence
-/// after which a replica is not heard any more.
+/// Indexed by the number of recent elections: the minimum ticks between two elections, and the
+/// heartbeat timeout in ticks.
 const STEPS: [(u32, u32); 7] = [
     (0, SILENT),
     (0, SILENT),
@@ -19,7 +19,7 @@ const STEPS: [(u32, u32); 7] = [
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct ElectionBackoff {
-    /// The counter of the last election, and the ticks since then.
+    /// The term counter of the last election, and the ticks since that election.
     term: u64,
     calm: u32,
     recent: usize,

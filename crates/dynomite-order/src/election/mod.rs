@@ -8,31 +8,35 @@ use self::backoff::ElectionBackoff;
 use crate::interface::{NodeId, streak};
 use crate::limits::SILENT;
 
-/// A replica's promise, its candidacy, and the timers of both.
+/// A replica's promised term, its candidacy, and its election timers.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Election {
-    /// Raft's current term and vote in one, because a term names its candidate. It only grows.
+    /// Raft's `currentTerm` and `votedFor` in one value, because a term includes the id of its
+    /// candidate. It never decreases.
     promised: Term,
-    /// Ticks since it began to ask for votes in the promised term.
+    /// Ticks since this replica became a candidate in the promised term; `None` if it is not a
+    /// candidate.
     candidacy: Option<u32>,
-    /// Ticks for which it could have won an election, has had no leader, and no majority.
+    /// Consecutive ticks for which this replica could have won an election, has had no leader, and
+    /// has had no majority.
     electable: u32,
     leaderless: u32,
     without_majority: u32,
-    /// The replica that should lead next, and for how many more ticks that is said.
+    /// The target of a leadership transfer, and for how many more ticks this replica's heartbeats
+    /// announce that target.
     successor: Option<(NodeId, u32)>,
     backoff: ElectionBackoff,
-    /// This start has promised never to vote or confirm again.
+    /// This process is shutting down, and has promised never to vote or confirm again.
     clean_shutdown: bool,
 }
 
-/// What held at one tick.
+/// The conditions at one tick that drive the election timers.
 #[derive(Clone, Copy)]
 pub(crate) struct Outlook {
     pub could_win: bool,
     pub is_leaderless: bool,
     pub has_quorum: bool,
-    /// Ticks after which a candidate gives up.
+    /// The election timeout: ticks after which a candidate withdraws.
     pub vote_ticks: u32,
 }
 
@@ -45,12 +49,12 @@ impl Election {
         self.candidacy.is_some()
     }
 
-    /// Votes for the candidate of a term above the promised one.
+    /// Votes for the candidate of `term`, which must be above the promised term.
     pub(crate) fn vote(&mut self, term: Term) {
         (self.promised, self.candidacy, self.electable) = (term, None, 0);
     }
 
-    /// Asks for votes in a term above the promised one.
+    /// Becomes a candidate in `term`, which must be above the promised term.
     pub(crate) fn campaign(&mut self, term: Term) {
         (self.promised, self.candidacy, self.electable) = (term, Some(0), 0);
     }
@@ -69,9 +73,10 @@ impl Election {
 
     /// Learns of a term that has had a leader, from that leader, from an entry or from a copy.
     ///
-    /// That ends a candidacy, which is for one term and one position. With a later promise, the
-    /// candidate would count the votes for that term's leader as its own. With a later position, it
-    /// could win over a replica that has meanwhile admitted one of its restarted voters.
+    /// That ends a candidacy, which is valid for one term and one log position. With a later
+    /// promised term, the candidate would count the votes for that term's leader as its own. With a
+    /// later position, it could beat a replica that has meanwhile admitted a restarted voter, and
+    /// so win with a vote that this voter has forgotten.
     ///
     /// For example, A is a candidate in (5, A), and gets an entry of (6, B). Its peers promise (6, B), and now
     /// so does A. If A stayed a candidate, it would find a majority for its promise, and lead B's term.
@@ -81,7 +86,7 @@ impl Election {
         }
     }
 
-    /// Counts the promised term as a recent election, once.
+    /// Counts the promised term as a recent election for the backoff. Each term counts only once.
     pub(crate) fn count_term(&mut self) {
         self.backoff.note_term(self.promised.counter);
     }
@@ -94,7 +99,7 @@ impl Election {
         self.backoff.patience()
     }
 
-    /// The replica that this replica has resigned for, or [`NodeId::NONE`].
+    /// The replica to which this replica transfers leadership, or [`NodeId::NONE`].
     pub(crate) fn successor(&self) -> NodeId {
         self.successor.map_or(NodeId::NONE, |(id, _)| id)
     }
@@ -119,7 +124,7 @@ impl Election {
         self.leaderless = 0;
     }
 
-    /// Time on standby does not count as waiting for a leader.
+    /// Resets the timers, because time on standby does not count as waiting for a leader.
     pub(crate) fn restart_waits(&mut self) {
         (self.leaderless, self.without_majority) = (0, 0);
     }
@@ -130,8 +135,9 @@ impl Election {
     }
 
     pub(crate) fn tick(&mut self, outlook: Outlook) {
-        // The best replica keeps its head start through the pause between two elections. Otherwise all replicas
-        // would campaign at its end, and a leader that has handed over could win again and again.
+        // The timer does not run during the election backoff, so the best replica keeps its head
+        // start. Otherwise all replicas would campaign when the backoff ends, and a leader that has
+        // just stepped down could win again and again.
         let is_open = self.may_campaign();
         self.backoff.tick();
         self.candidacy = self

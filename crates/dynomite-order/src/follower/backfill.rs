@@ -1,7 +1,8 @@
-//! A replica that is behind its leader's log fetches committed entries from the backlogs of its peers.
+//! Backfill: if the leader has compacted the entries that a replica needs, the replica fetches them
+//! from the backlogs of its peers.
 //!
-//! Committed entries are the same everywhere, so any peer may give any piece. The replica joins its leader
-//! as soon as the leader's log reaches back to it.
+//! Committed entries are the same everywhere, so any peer may supply any of them. The replica joins
+//! its leader as soon as it has caught up with the first entry in the leader's log.
 
 use dynomite_protocol::order::OrderPosition;
 
@@ -14,20 +15,21 @@ use crate::output::Outbox;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Backfill {
-    /// The peer that owes an answer, and for how many ticks.
+    /// The peer whose reply is outstanding, and for how many ticks.
     asked: Option<(PeerId, u32)>,
-    /// The peers that lack the next entry.
+    /// The peers that do not have the next entry.
     lacking: Vec<PeerId>,
 }
 
 impl Backfill {
-    /// The peer to ask for the next entry. A follower has more time than a leader.
+    /// The peer to ask for the next entry. Followers are preferred, because the leader is busier.
     fn source(&self, group: &Group, log: &Log) -> Option<PeerId> {
         let rank = |peer: &Peer| {
             let status = peer
                 .heard()
                 .filter(|_| !self.lacking.contains(&peer.id()))?;
-            // After a restart, a peer's backlog may go beyond the commits that it knows of, or beyond any log.
+            // A restarted peer's backlog may have more entries than its commit index shows, and the
+            // peer may have no log at all.
             let is_ahead = |at: OrderPosition| at.history == log.history() && at.last > log.last();
             let may_have = status.state.volume.has_backlog && status.position.is_none_or(is_ahead);
             let is_busy = status.state.leads().is_some();

@@ -1,4 +1,5 @@
-//! How far a replica is from its leader. This outlasts a change of leader, but not the log.
+//! How far a replica is behind its leader. This state survives a change of leader, and is reset
+//! when the log is replaced.
 
 use std::time::Duration;
 
@@ -8,25 +9,28 @@ use super::backfill::Backfill;
 use crate::interface::Now;
 use crate::limits::LAGGING;
 
-/// What keeps a replica from following the leaders that it hears.
+/// Why a replica cannot follow the leaders that it can reach.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) enum Gap {
     #[default]
     None,
-    /// A leader's log cannot be joined, and nothing says which side counts. Both go on at `DC_ONE`.
+    /// The logs have diverged and cannot be joined, and nothing decides which side wins. Both sides
+    /// continue at `DC_ONE`.
     Apart,
-    /// It must follow a leader, and only a backlog or a copy gets it there. It may be `apart` from a second leader.
+    /// The replica must follow a leader, but first needs entries from a backlog, or a full copy.
+    /// `apart` says that it has also diverged from a second leader.
     TooFar { apart: bool },
 }
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Lag {
     gap: Gap,
-    /// For how many ticks it has had a gap since it was last in sync with an elected leader.
+    /// Ticks spent with a gap since the replica was last in sync with an elected leader.
     gap_ticks: u32,
-    /// The term of a leader for which the uncommitted suffix is too large.
+    /// The term of a leader that has found this replica's uncommitted suffix too large to repair.
     unrepairable: Option<Term>,
-    /// The end of a suffix that a leader has merged, and that only a copy can undo.
+    /// The last entry of an uncommitted suffix whose writes a leader has merged, but that only a
+    /// full copy can undo in this store.
     merged: Option<EntryId>,
     /// When the store last had all entries of the leader.
     in_sync_at: Option<Duration>,
@@ -49,7 +53,7 @@ impl Lag {
             .saturating_add(self.ticks_out_of_reach().is_some().into());
     }
 
-    /// Present while the log of a leader cannot be joined.
+    /// The ticks spent with a gap. Present only while this replica cannot join a leader's log.
     pub(crate) fn ticks_out_of_reach(&self) -> Option<u32> {
         (!matches!(self.gap, Gap::None)).then_some(self.gap_ticks)
     }
@@ -82,7 +86,8 @@ impl Lag {
         self.in_sync_at = Some(at);
     }
 
-    /// An unelected leader merges nothing for good, so only an elected leader ends the count.
+    /// Resets the ticks spent with a gap. Only an elected leader does that, because a merge by an
+    /// unelected leader is not final.
     pub(crate) fn note_elected_leader(&mut self) {
         self.gap_ticks = 0;
     }

@@ -1,4 +1,4 @@
-//! The follower: joins its leader, takes entries, and confirms them.
+//! The follower: joins its leader, appends the leader's entries, and confirms them.
 
 mod backfill;
 mod lag;
@@ -15,19 +15,22 @@ use crate::log::Log;
 use crate::message::{Body, Join};
 use crate::output::Outbox;
 
-/// Each request to join has a new `attempt`, and all later messages name it. So no message of an
-/// earlier leader, term or connection is mistaken for a present one.
+/// How far a follower has got in joining its leader. Each `Join` has a new `attempt` number, which
+/// all later messages carry. So a late message from an earlier leader, term or connection is never
+/// mistaken for a current message.
 #[derive(Debug, Clone, Copy)]
 enum Stage {
-    /// The store must first follow, and execute the own log.
+    /// Before it joins, the store must become a follower and execute the rest of this replica's
+    /// log.
     Preparing,
-    /// It has asked, at our `sent_at`, for the entries after `common`.
+    /// The follower has asked for the entries after `common`. `sent_at` is the time of that
+    /// request, by its own clock.
     Joining {
         attempt: Attempt,
         sent_at: Uptime,
         common: EntryId,
     },
-    /// The own log is a prefix of the leader's.
+    /// This replica's log is a prefix of the leader's log.
     Joined {
         attempt: Attempt,
         confirmed: Option<LogIndex>,
@@ -39,9 +42,10 @@ pub(crate) struct Follower {
     leader: PeerId,
     term: Term,
     stage: Stage,
-    /// The leader's last entry at some moment. The store was in sync then, once it has this entry.
+    /// The leader's last index at some time, and that time. Once the store has applied this entry,
+    /// it counts as in sync as of that time.
     goal: Option<(LogIndex, Duration)>,
-    /// The leader's last entry at a moment after this replica had joined.
+    /// The leader's last index in its first heartbeat after this replica joined.
     end_after_join: Option<LogIndex>,
     /// The last entry whose confirmation the leader waits for.
     awaited: LogIndex,
@@ -87,7 +91,8 @@ impl Follower {
         matches!(self.stage, Stage::Joined { .. })
     }
 
-    /// The attempt with which it has joined.
+    /// The attempt number of the current session with the leader; `None` until the follower has
+    /// joined.
     pub(crate) fn attempt(&self) -> Option<Attempt> {
         match self.stage {
             Stage::Joined { attempt, .. } => Some(attempt),
@@ -95,7 +100,8 @@ impl Follower {
         }
     }
 
-    /// Whether it takes the entries and answers of a message with this attempt.
+    /// Whether a message with this attempt number belongs to the current session, so that its
+    /// entries and answers are accepted.
     pub(crate) fn accepts(&self, named: Attempt) -> bool {
         self.attempt() == Some(named)
     }
@@ -109,7 +115,7 @@ impl Follower {
         out.send(self.leader, Body::Join(Box::new(join)));
     }
 
-    /// The common entry of the open request to join, if it has this attempt.
+    /// The last common entry in the pending `Join`, if that request has this attempt number.
     pub(crate) fn awaits_welcome(&self, named: Attempt) -> Option<EntryId> {
         match self.stage {
             Stage::Joining {
@@ -126,7 +132,8 @@ impl Follower {
         };
     }
 
-    /// Reads a peer's new status. Returns whether it is the leader's, and admits this replica.
+    /// Handles a peer's heartbeat. Returns whether it comes from the leader and admits this
+    /// replica.
     pub(crate) fn note_status(&mut self, now: Now, peer: &Peer, log: &mut Log) -> bool {
         let status = peer
             .status()
@@ -143,11 +150,12 @@ impl Follower {
                 return status.admits;
             }
             Stage::Joined { .. } => true,
-            // The leader has read all up to the echoed timestamp, so the request or its answer is lost.
+            // The leader has echoed a heartbeat that was sent after the `Join`, and messages arrive
+            // in order. So the `Join` or its reply was lost.
             Stage::Joining {
                 attempt, sent_at, ..
             } => attempt != status.joined && peer.echo() > sent_at,
-            // The leader still serves an earlier attempt.
+            // The leader still has a session for an earlier attempt.
             Stage::Preparing => status.joined != Attempt::NONE && peer.echo() > Uptime(0),
         };
         if is_out_of_step {
@@ -156,13 +164,15 @@ impl Follower {
         false
     }
 
-    /// Whether the store has all that an elected leader had when this replica joined it.
+    /// Whether the leader is elected, and the store has applied all entries that the leader had
+    /// when this replica joined.
     pub(crate) fn has_caught_up(&self, applied: LogIndex) -> bool {
         self.term.is_elected() && self.end_after_join.is_some_and(|end| end <= applied)
     }
 
-    /// Whether an admitted follower knows that the entry `number` is committed: the leader has it
-    /// too, and two replicas are a majority. As in Raft, only entries of the present term are counted.
+    /// Whether an admitted follower can commit the entry `number` by itself: the leader has the
+    /// entry too, and two replicas are a majority. As in Raft, only entries of the current term
+    /// commit by counting replicas.
     pub(crate) fn completes_majority(&self, group: &Group, log: &Log, number: LogIndex) -> bool {
         let both_vote = group.votes() && self.leader_in(group).is_some_and(Peer::votes);
         self.has_joined()
@@ -187,7 +197,8 @@ impl Follower {
         }
     }
 
-    /// Confirms the entries up to `number`, if that is news to the leader.
+    /// Confirms the entries up to `number` to the leader, unless that was already done. This is
+    /// Raft's reply to `AppendEntries`.
     pub(crate) fn confirm(&mut self, number: LogIndex, group: &Group, out: &mut Outbox) {
         let Stage::Joined {
             attempt,

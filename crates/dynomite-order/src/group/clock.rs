@@ -6,7 +6,8 @@ use crate::interface::{Now, millis};
 use crate::limits::{CLOCK_TOLERANCE_MS, LATE_CLOCK_MS};
 use crate::message::Status;
 
-/// A round trip of this many milliseconds measures a clock well enough.
+/// A round trip of up to this many milliseconds gives a precise enough measurement of a peer's
+/// clock.
 const GOOD_ROUND_TRIP: u64 = 250;
 
 /// By how many milliseconds our clock is ahead of a peer's, and the round trip that measured it.
@@ -17,17 +18,20 @@ pub(super) struct Skew {
 }
 
 impl Skew {
-    /// Handles a status that answers a status of ours. A slow answer does not replace a better one.
+    /// Measures the offset from a heartbeat that echoes one of our heartbeats. A slow round trip
+    /// does not replace a better measurement.
     pub(super) fn measure(known: Option<Self>, now: Now, status: &Status) -> Self {
         let round_trip = millis(status.round_trip(now));
-        // The difference includes the way here, so a shifted key never expires early.
+        // The difference includes the heartbeat's travel time, so a shifted expiry time is never
+        // too early.
         let ahead = now.unix_millis.wrapping_sub(status.wall.0).cast_signed();
         known
             .filter(|it| round_trip > it.round_trip.max(GOOD_ROUND_TRIP))
             .unwrap_or(Self { ahead, round_trip })
     }
 
-    /// Whether expiry times are not shifted, and our clock is hardly behind.
+    /// Whether the clocks agree: expiry times need no shift, and our clock is at most
+    /// `LATE_CLOCK_MS` behind the peer's.
     pub(super) fn is_small(self) -> bool {
         self.shift() == 0 && self.ahead >= -LATE_CLOCK_MS
     }
@@ -46,7 +50,7 @@ impl Skew {
     }
 }
 
-/// Whether the own wall clock has jumped between two readings.
+/// Whether this replica's wall clock has jumped between two readings.
 pub(crate) fn has_jumped(before: Now, now: Now) -> bool {
     let passed = millis(now.since_start.saturating_sub(before.since_start));
     (before.unix_millis + passed).abs_diff(now.unix_millis) > CLOCK_TOLERANCE_MS

@@ -1,4 +1,4 @@
-//! The replicas of a group, and what this replica has heard from each.
+//! The Raft group, which is the replicas of one token, and what this replica knows about each peer.
 
 mod clock;
 mod peer;
@@ -24,13 +24,14 @@ use crate::volume::PeerSerial;
 pub(crate) struct Group {
     peers: Vec<Peer>,
     votes: bool,
-    /// Whether a membership has counted this replica since its start.
+    /// Whether this replica has been a voter in a group with peers at any time since the process
+    /// started.
     has_voted: bool,
     size: usize,
     preference: u64,
-    /// Our timestamp when a replica was last seen to lose its data or its votes.
+    /// When a replica was last seen to lose its data or its votes, by our clock.
     last_loss: Uptime,
-    /// The saved serials of racks that no membership has named since this start.
+    /// Saved hard state serials of racks that have not been members since this process started.
     absent: Vec<PeerSerial>,
 }
 
@@ -60,7 +61,7 @@ impl Group {
         self.recall(&[]);
     }
 
-    /// Adds the serials that an earlier start has saved.
+    /// Adds the peers' hard state serials that this replica saved before its restart.
     pub(crate) fn recall(&mut self, saved: &[PeerSerial]) {
         self.absent.extend(saved);
         for peer in &mut self.peers {
@@ -73,7 +74,7 @@ impl Group {
         present.chain(self.absent.iter().copied()).collect()
     }
 
-    /// Whether this replica has lost its vote, because its rack leaves the ring.
+    /// Whether this replica is no longer a voter, because its rack is being removed from the ring.
     pub(crate) fn is_dismissed(&self) -> bool {
         self.has_voted && !self.votes
     }
@@ -119,12 +120,12 @@ impl Group {
         self.peers().position(|peer| peer.caller() == Some(caller))
     }
 
-    /// The state of each peer that is heard.
+    /// The state of each reachable peer.
     pub(crate) fn states(&self) -> impl Iterator<Item = &PeerState> {
         self.peers().filter_map(Peer::heard).map(|it| &it.state)
     }
 
-    /// The state and the end of the log of each peer that is heard and has a log.
+    /// The state and the last log position of each reachable peer that has a log.
     pub(crate) fn with_logs(&self) -> impl Iterator<Item = (&PeerState, &OrderPosition)> {
         self.peers().filter_map(Peer::with_log)
     }
@@ -133,12 +134,14 @@ impl Group {
         self.last_loss = now.uptime();
     }
 
-    /// A peer that had no data before that loss may have got the lost writes, and have counted for them.
+    /// Whether the peer's status is newer than the last loss of data in the group. An older "I have
+    /// no data" proves nothing: the peer may since have received and confirmed the lost writes.
     pub(crate) fn has_spoken_since_last_loss(&self, peer: &Peer) -> bool {
         peer.echo() > self.last_loss
     }
 
-    /// The last entry that all peers have executed and know to be committed, so that they have answered its requests.
+    /// The last entry that all peers have executed and know to be committed. They have answered all
+    /// requests up to that entry.
     pub(crate) fn answered(&self) -> LogIndex {
         let answered = |it: &Status| Some(it.position?.committed.back(it.unapplied));
         self.peers()
@@ -147,7 +150,8 @@ impl Group {
             .unwrap_or(LogIndex::MAX)
     }
 
-    /// The round trip to the farthest voter of the nearest majority; zero if no majority is heard.
+    /// The round-trip time within which a majority of voters replies; zero if no majority is
+    /// reachable.
     pub(crate) fn round_trip_to_majority(&self, pick: fn(RoundTrips) -> Duration) -> Duration {
         let heard = self.voters().filter(|peer| peer.heard().is_some());
         let mut times: SmallVec<Duration, 5> = heard.map(|it| pick(it.round_trips())).collect();
@@ -163,7 +167,7 @@ impl Group {
             .max()
     }
 
-    /// By how many milliseconds the own clock is ahead of most other replicas.
+    /// By how many milliseconds this replica's clock is ahead of most other replicas.
     pub(crate) fn clock_ahead(&self) -> i64 {
         let heard = self.peers().filter(|peer| peer.heard().is_some());
         let shifts = heard.filter_map(Peer::clock_shift);
@@ -175,8 +179,9 @@ impl Group {
             .unwrap_or(0)
     }
 
-    /// A skewed clock makes a replica the last choice: the leader's clock interprets the absolute
-    /// times that clients send.
+    /// This replica's preference as leader; the lowest number leads. A skewed clock makes a replica
+    /// the last choice, because the leader's clock interprets the absolute expiry times that
+    /// clients send.
     pub(crate) fn preference(&self) -> u64 {
         self.preference + if self.clock_ahead() == 0 { 0 } else { 1 << 16 }
     }

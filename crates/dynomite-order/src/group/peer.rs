@@ -1,4 +1,4 @@
-//! A heartbeat failure detector for one other replica: whether it is heard, silent or away.
+//! A heartbeat failure detector for one peer: whether the peer is reachable, unresponsive or down.
 
 use std::time::Duration;
 
@@ -20,28 +20,30 @@ use crate::volume::PeerSerial;
 pub(crate) struct Peer {
     id: PeerId,
     rack: String,
-    /// Whether its rack counts for a majority.
+    /// Whether the peer is a voter.
     votes: bool,
-    /// Whether our connection to it takes messages.
+    /// Whether our outgoing connection to the peer is up.
     connected: bool,
-    /// Its connection to us.
+    /// The peer's incoming connection to us.
     caller: Option<CallerId>,
-    /// Its last status, and our clock at its arrival.
+    /// The peer's last heartbeat, and when it arrived by our clock.
     status: Option<Status>,
     status_at: Uptime,
-    /// The last status from its rack's former address.
+    /// The last heartbeat from the previous address of the peer's rack.
     former: Option<Box<Status>>,
-    /// Ticks since its last bytes, and after how many it is not heard any more.
+    /// Ticks since the last bytes from the peer, and the heartbeat timeout in ticks, after which
+    /// the peer counts as unreachable.
     silent: u32,
     patience: u32,
-    /// Ticks for which it has not been heard, has been saving one hard state, or has had a store that hangs.
+    /// Consecutive ticks for which the peer has been unreachable, has been saving the same hard
+    /// state, or has had a hung store.
     missing: u32,
     skew: Option<Skew>,
     round_trips: RoundTrips,
     starts: Starts,
-    /// Our last timestamp that it has confirmed.
+    /// The latest of our timestamps that the peer has echoed back.
     echo: Uptime,
-    /// Whether it gets our status even if our state is unchanged.
+    /// Whether the peer must get a heartbeat even if our state is unchanged.
     is_owed_status: bool,
 }
 
@@ -68,7 +70,7 @@ impl Peer {
         }
     }
 
-    /// The replica at the other end of a channel.
+    /// A peer for the replica in another datacenter that is connected through this channel.
     pub(crate) fn behind(channel: CallerId) -> Self {
         Self {
             connected: true,
@@ -112,7 +114,7 @@ impl Peer {
         &self.starts
     }
 
-    /// Takes what an earlier start of this replica knew of the peer.
+    /// Restores the peer's serial from the list that this replica saved before its restart.
     pub(super) fn recall(&mut self, saved: &mut Vec<PeerSerial>) {
         let rack = identify_bytes(self.rack.as_bytes());
         if let Some(saved) = saved.extract_if(.., |it| it.rack == rack).next() {
@@ -132,12 +134,12 @@ impl Peer {
         self.silent = 0;
     }
 
-    /// Its last status, however old.
+    /// The peer's last heartbeat, however old.
     pub(crate) fn status(&self) -> Option<&Status> {
         self.status.as_ref()
     }
 
-    /// The last status from its rack, whatever address that had.
+    /// The last heartbeat from the peer's rack, from its current or its previous address.
     pub(crate) fn last_word(&self) -> Option<&Status> {
         self.status().or(self.former.as_deref())
     }
@@ -147,7 +149,7 @@ impl Peer {
     }
 
     pub(crate) fn tick(&mut self, patience: u32, protections: Protections) {
-        // More patience must not revive the old status of a replica that was given up.
+        // A longer timeout must not make a peer that has already timed out look reachable again.
         if self.silent < self.patience {
             self.patience = patience;
         }
@@ -158,7 +160,7 @@ impl Peer {
         self.missing = streak(self.missing, is_missing);
     }
 
-    /// Its status, if messages go both ways.
+    /// The peer's last heartbeat, if the peer is reachable in both directions.
     pub(crate) fn heard(&self) -> Option<&Status> {
         let is_heard = self.connected && self.caller.is_some() && self.silent < self.patience;
         (self.status.as_ref()).filter(|it| is_heard && !it.misses_recipient)
@@ -169,27 +171,31 @@ impl Peer {
         Some((&status.state, status.position.as_ref()?))
     }
 
-    /// Whether it says that it is on standby, or both connections are down. Its process has then probably ended,
-    /// but it may still write behind a partition.
+    /// Whether the peer reports that it is on standby, or both connections are down. In the second
+    /// case its process has probably exited, but it may still execute writes on the other side of a
+    /// partition.
     pub(crate) fn is_away(&self) -> bool {
         let is_gone = !self.connected && self.caller.is_none();
         is_gone || self.heard().is_some_and(|status| status.state.is_away())
     }
 
-    /// Present while it is of no use: it is not heard, or its volume or its store has been silent for a long time.
+    /// For how many ticks the peer has been *missing*: it is unreachable, or its volume or its
+    /// store has been unresponsive for a long time. `None` if it is not missing.
     pub(crate) fn missing_ticks(&self) -> Option<u32> {
         let is_missing = self.heard().is_none() || self.missing >= SLOW_VOTE;
         is_missing.then_some(self.missing.max(self.silent))
     }
 
-    /// Whether it has been missing for `DesiredOrder::wait`. Without that setting, no replica is ever given up.
+    /// Whether the peer has been missing for `DesiredOrder::wait`, so that the group may continue
+    /// without it. Always false without that setting.
     pub(crate) fn is_given_up(&self, config: &Config) -> bool {
         let wait = config.desired.and_then(|desired| desired.wait);
         let both = self.missing_ticks().zip(wait);
         both.is_some_and(|(ticks, wait)| TICK * ticks >= wait)
     }
 
-    /// Whether it counts for the majority of this history.
+    /// Whether the peer counts towards a majority: it is an admitted voter whose log belongs to
+    /// this history.
     pub(crate) fn counts(&self, history: u64) -> bool {
         let is_admitted =
             |it: &Status| it.state.admitted && it.position.is_some_and(|at| at.history == history);
@@ -205,7 +211,8 @@ impl Peer {
             .is_some_and(|it| it.state.follows() == Some(term))
     }
 
-    /// The milliseconds to add to its expiry times; `None` until its clock is measured.
+    /// The milliseconds to add to the peer's expiry times; `None` until its clock offset is
+    /// measured.
     pub(crate) fn clock_shift(&self) -> Option<i64> {
         self.skew.map(Skew::shift)
     }
@@ -236,7 +243,8 @@ impl Peer {
         self.echo = self.echo.max(echo);
     }
 
-    /// Returns whether the status is the first of a new incarnation.
+    /// Records a heartbeat. Returns whether it is the first from a new incarnation (process) of the
+    /// peer.
     pub(crate) fn handle_status(&mut self, now: Now, own_id: NodeId, status: Status) -> bool {
         let is_new = self
             .status()
@@ -251,7 +259,8 @@ impl Peer {
             self.round_trips.note(status.round_trip(now));
             self.skew = Some(Skew::measure(self.skew, now, &status));
         }
-        // A durable replica saves one hard state after the other.
+        // A new serial shows that a save has finished. A replica of a durable ring may be saving
+        // all the time without being stuck.
         if self.status().map(|it| it.state.volume.serial) != Some(status.state.volume.serial) {
             self.missing = 0;
         }
@@ -264,8 +273,8 @@ impl Peer {
         self.is_owed_status = true;
     }
 
-    /// If the peer gets a status now, because one is owed or there is `news`: the clocks in that status, and
-    /// the outline of the `log` that the peer may join.
+    /// Prepares a heartbeat for the peer, if the peer is owed one or there is `news`. Fills in the
+    /// timestamps, and the first index and the terms of the `log` that the peer may join.
     pub(crate) fn next_status(
         &mut self,
         now: Now,

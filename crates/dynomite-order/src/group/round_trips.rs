@@ -1,4 +1,4 @@
-//! The round trips of a peer's last heartbeats, which cover up to a second.
+//! The round-trip times of a peer's last heartbeats, which cover up to a second.
 
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ impl RoundTrips {
         self.0[self.0.len() / 2]
     }
 
-    /// Unlike the median, this does not rise with the heartbeats that arrive together after one stall.
+    /// The shortest round trip. Unlike the median, it does not rise when many heartbeats arrive
+    /// late after a single stall.
     pub(crate) fn shortest(self) -> Duration {
         self.0.into_iter().min().unwrap_or_default()
     }

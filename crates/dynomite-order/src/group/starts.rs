@@ -1,4 +1,5 @@
-//! What a replica remembers of the earlier starts of a peer.
+//! What a replica remembers about the earlier incarnations of a peer. A *start* is one incarnation:
+//! one run of the peer's process.
 
 use dynomite_protocol::order::Term;
 
@@ -8,7 +9,7 @@ use crate::volume::PeerSerial;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Starts {
-    /// The last state of the start that was heard last.
+    /// The state in the last heartbeat of the peer's latest incarnation.
     last: PeerState,
     earlier_serial: u64,
     inherited: Option<Term>,
@@ -16,14 +17,15 @@ pub(crate) struct Starts {
 }
 
 impl Starts {
-    /// What this replica had saved before its own restart.
+    /// Restores what this replica saved about the peer before its own restart.
     pub(super) fn recalled(saved: PeerSerial) -> Self {
         let mut starts = Self::default();
         (starts.last.id, starts.last.volume.serial) = (saved.start, saved.serial);
         starts
     }
 
-    /// `None` until a serial was heard.
+    /// The peer's serial, for this replica's hard state file. `None` until the peer has reported a
+    /// serial.
     pub(super) fn to_save(self, rack: u64) -> Option<PeerSerial> {
         let (start, serial) = match self.last.volume.serial {
             serial if serial > self.earlier_serial => (self.last.id, serial),
@@ -42,7 +44,8 @@ impl Starts {
         if before.id == state.id {
             return;
         }
-        // A start that kept no hard state, as under an earlier release, has outdated any hard state on its volume.
+        // An incarnation that saved no hard state, as with an older release, has made any hard
+        // state on its volume stale.
         let kept_none = before.volume == VolumeState::default();
         let has_outdated = kept_none && self.earlier_serial > 0;
         self.earlier_serial = before
@@ -57,17 +60,19 @@ impl Starts {
             before.id != NodeId::NONE && lacks_votes && !state.admitted && self.inherited.is_none();
     }
 
-    /// Whether a start has ended with votes that nobody may know, and no later start has been admitted.
+    /// Whether the peer has restarted and may have forgotten votes, and has not been admitted
+    /// since.
     pub(crate) fn has_forgotten(&self) -> bool {
         self.has_forgotten
     }
 
-    /// The serial that the hard state of the present start must have had; 0 if none was ever heard.
+    /// The highest hard state serial that the peer's earlier incarnations have reported, or 0. If
+    /// the current incarnation found a lower serial on its volume, that volume is stale.
     pub(crate) fn earlier_serial(&self) -> u64 {
         self.earlier_serial
     }
 
-    /// Whether the present start is the first after a clean shutdown in this term.
+    /// Whether the peer's current incarnation directly follows a clean shutdown in this term.
     pub(crate) fn inherits(&self, term: Term) -> bool {
         self.inherited == Some(term)
     }

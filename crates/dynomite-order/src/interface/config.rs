@@ -1,4 +1,4 @@
-//! What the host tells a replica about its surroundings.
+//! The settings and the membership that the host gives a replica.
 
 use std::time::Duration;
 
@@ -11,17 +11,21 @@ use super::id::PeerId;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Config {
-    /// `None` asks for no order: a leader then writes the last entry.
+    /// The settings of the order. `None` switches the order off: the leader then appends a final
+    /// entry that ends the log.
     pub desired: Option<DesiredOrder>,
-    /// Whether another node says that it does not want the order.
+    /// Whether another node reports that the order is switched off in its settings.
     pub is_opposed: bool,
-    /// How long a coordinator may submit an operation again.
+    /// The request timeout: for how long a coordinator may retry an operation.
     pub timeout: Duration,
-    /// Whether writes may reach the store. A leader that stops serving hands over.
+    /// Whether clients' writes may reach the store. A leader that stops serving transfers its
+    /// leadership.
     pub serves: bool,
-    /// Whether the process ends as soon as the replica is [at rest](crate::Replica::is_at_rest).
+    /// Whether the process is shutting down, and exits as soon as the replica is [at
+    /// rest](crate::Replica::is_at_rest).
     pub leaves: bool,
-    /// Whether reads usually go to the leader. Only then may a follower get entries a moment later.
+    /// Whether reads usually go to the leader. Only then may the leader delay entries to a follower
+    /// briefly, to batch them.
     pub reads_at_leader: bool,
     /// Whether writes usually need a majority.
     pub writes_at_quorum: bool,
@@ -34,17 +38,18 @@ impl Config {
     }
 }
 
-/// The replicas of a group, as one of them sees it.
+/// The members of a Raft group, as one replica sees them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Membership {
     pub datacenter: DatacenterId,
     /// The other replicas.
     pub peers: Vec<Member>,
-    /// Whether this replica counts for a majority.
+    /// Whether this replica is a voter.
     pub votes: bool,
-    /// How many replicas count, including any that are missing from `peers`.
+    /// The number of voters, including any that are not listed in `peers`.
     pub voters: usize,
-    /// Among equal replicas, the lowest number leads. It must be below 65,536.
+    /// Among equally suitable replicas, the replica with the lowest number leads. The number must
+    /// be below 65,536.
     pub preference: u64,
 }
 
@@ -52,9 +57,9 @@ pub struct Membership {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     pub id: PeerId,
-    /// Its name in reports.
+    /// The name of its rack, which identifies the replica in reports.
     pub rack: String,
-    /// Whether it counts for a majority.
+    /// Whether the replica is a voter.
     pub votes: bool,
 }
 
@@ -62,12 +67,15 @@ pub struct Member {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Beginning {
-    /// Other replicas may have other data, although they have as many keys.
+    /// Other replicas may have different data, even if they have the same number of keys.
     pub may_differ: bool,
-    /// With `may_differ`: this store has missed writes, so it leads only if no other can.
+    /// Only with `may_differ`: this store has missed writes, so it leads only if no other replica
+    /// can.
     pub has_missed_writes: bool,
-    /// An engine that is cut off may have distributed writes that this store lacks, and no gap shows them.
+    /// An unreachable engine may have replicated writes without a leader that never arrived here,
+    /// and no gap would reveal them.
     pub lacks_peer: bool,
-    /// The data was copied while the order was wanted, so this replica may have forgotten an election.
+    /// The data was copied when the order was already switched on, so this replica may have voted
+    /// before and forgotten it.
     pub is_late_copy: bool,
 }

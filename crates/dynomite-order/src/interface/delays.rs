@@ -1,19 +1,20 @@
-//! How quick a replica is. These values decide who should lead, never what commits.
+//! Latency measurements of a replica. They decide which replica should lead, never what commits.
 
 use std::time::Duration;
 
 /// The part of a replica that delays requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bottleneck {
-    /// The engine waits for a processor.
+    /// The engine waits for CPU time.
     Engine,
-    /// The store waits for a processor or for its disk.
+    /// The store waits for CPU time or for its disk.
     Store,
     Network,
 }
 
 impl Bottleneck {
-    /// A slow engine also reads its store and its peers late, so the engine is the first suspect.
+    /// All parts, in the order in which they are blamed. The engine is first, because a slow engine
+    /// also makes its store and its peers look slow.
     pub const ALL: [Self; 3] = [Self::Engine, Self::Store, Self::Network];
 
     /// Its name in logs and metrics.
@@ -26,7 +27,7 @@ impl Bottleneck {
     }
 }
 
-/// The percentages of one processor that a replica's processes have lately used.
+/// The recent CPU usage of a replica's processes, in percent of one core.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ProcessorUse {
     pub engine: u32,
@@ -34,14 +35,15 @@ pub struct ProcessorUse {
     pub store: Option<u32>,
 }
 
-/// What a request would have waited for in the last second, had this replica been the leader.
+/// The delays that a request would have had in the last second, if this replica had been the
+/// leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Delays {
-    /// By how much the ticks were late.
+    /// How late the engine's timer ticks were.
     pub engine: Duration,
-    /// How long the store was silent when it owed an answer.
+    /// How long the store was unresponsive while a reply was outstanding.
     pub store: Duration,
-    /// The round trip to a majority.
+    /// The round-trip time to a majority.
     pub network: Duration,
 }
 

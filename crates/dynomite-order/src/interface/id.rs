@@ -1,4 +1,5 @@
-//! Identifiers. The host chooses those of peers, callers and cuts, and the order only compares them.
+//! Identifiers. The host chooses the ids of peers, callers and cuts, and this crate only compares
+//! them.
 
 use siphasher::sip::SipHasher13;
 
@@ -6,15 +7,18 @@ use siphasher::sip::SipHasher13;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PeerId(pub u32);
 
-/// One incoming connection. It delivers in order and without gaps; the next one has another id.
+/// One incoming connection, which delivers messages in order and without gaps. A reconnect gets a
+/// new id.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallerId(pub u64);
 
-/// One request for the point at which a store is copied.
+/// Identifies a request for a *cut*: the log position at which a snapshot of the store is taken for
+/// a copy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CutId(pub u64);
 
-/// One start of one replica: its incarnation number. A restarted replica is another node to its peers.
+/// A replica's incarnation number, which is new each time that its process starts. So peers see a
+/// restarted replica as a new node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NodeId(pub u64);
 
@@ -22,8 +26,9 @@ impl NodeId {
     pub(crate) const NONE: Self = Self(0);
 }
 
-/// One session between a follower and its leader, or between a reader and its source. Each of their messages
-/// names the attempt, so a late message of an earlier term or connection is dropped.
+/// Identifies one session between a follower and its leader, or between a reader in another
+/// datacenter and its source. Each message carries the attempt number, so a late message from an
+/// earlier term or connection is dropped.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Attempt(pub u64);
 
@@ -31,7 +36,7 @@ impl Attempt {
     pub(crate) const NONE: Self = Self(0);
 }
 
-/// The id of this start, and its source of unique numbers.
+/// The id of this run of the process, and a generator of unique numbers.
 #[derive(Debug, Clone)]
 pub(crate) struct Incarnation {
     id: u64,
@@ -47,15 +52,16 @@ impl Incarnation {
         NodeId(self.id)
     }
 
-    /// A number that no replica has used, for an attempt, an unelected term or a base.
+    /// A number that no replica has used before. It serves as an attempt number, the id of an
+    /// unelected term, or a log's `base`.
     pub(crate) fn unique(&mut self) -> u64 {
         self.serial += 1;
         identify(&[self.id, self.serial])
     }
 }
 
-/// A number that differs for different inputs, and is never 0. Engines of all releases compare these
-/// numbers, so the algorithm is fixed.
+/// Hashes numbers into an id that is never 0. Engines of all releases compare these ids, so the
+/// algorithm must not change.
 pub fn identify(numbers: &[u64]) -> u64 {
     let bytes: Vec<u8> = numbers.iter().flat_map(|it| it.to_le_bytes()).collect();
     identify_bytes(&bytes)
@@ -66,7 +72,7 @@ pub fn identify_bytes(bytes: &[u8]) -> u64 {
     SipHasher13::new().hash(bytes).max(1)
 }
 
-/// A replica of the same token.
+/// A replica of the same token: a peer, a replica in another datacenter, or this replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Recipient {
     Peer(PeerId),

@@ -1,8 +1,8 @@
-//! The time as the driver reads it.
+//! The time, which the host reads and passes in.
 
 use std::time::Duration;
 
-/// A moment by both clocks.
+/// The current time, by the monotonic clock and by the wall clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Now {
     /// Monotonic time since an arbitrary start.
@@ -31,7 +31,7 @@ impl Uptime {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct WallTime(pub u64);
 
-/// A time in the unit of the peer protocol.
+/// A duration in milliseconds, the unit of the peer protocol.
 pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

@@ -1,11 +1,12 @@
-//! Type erasure, by which the consensus carries the values of its [extension](crate::extension) without a copy.
+//! Type erasure, which lets the consensus carry the values of its [extension](crate::extension)
+//! without copying them.
 
 use std::any::Any;
 use std::sync::Arc;
 
 pub(crate) type AnyValue = dyn Any + Send + Sync;
 
-/// A value whose type only its author knows. It equals only its own clones.
+/// A value whose type only its creator knows. It equals only its own clones.
 #[derive(Debug)]
 pub(crate) struct Opaque<T: ?Sized>(pub Arc<T>);
 

@@ -6,32 +6,36 @@ use dynomite_protocol::dnode::ExecutionHints;
 use super::id::CallerId;
 use crate::limits::MESSAGE_BYTES;
 
-/// A request that needs a place in the order.
+/// A client's request that goes through the order, as a coordinator submits it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "the format of the message")]
 pub struct Operation {
-    /// The coordinator.
+    /// The id of the coordinator: the engine that has received the request from the client.
     pub origin: u64,
     /// Grows with each request of the coordinator. The leader executes an id at most once.
     pub id: u64,
-    /// Whether its answer waits until its entry is committed. A local write waits for a majority of journals instead.
+    /// Whether the answer waits until the request's entry is committed. A local write waits until a
+    /// majority has it in their journals instead.
     pub quorum: bool,
     /// Whether it may change data.
     pub write: bool,
-    /// The request, in the dialect of the store.
+    /// The request, in the store's own protocol.
     pub payload: Bytes,
-    /// A read that may be executed again, whatever its id: no write of its client follows it.
+    /// A read that is safe to execute again, without the check for duplicates, because no write of
+    /// the same client follows it.
     pub repeatable: bool,
-    /// A following datacenter answers it without the home. Such a write has no guard against duplicates, so
-    /// it goes to another replica only after [`Reply::NOT_EXECUTED`].
+    /// A following datacenter answers this request without the home. Duplicates of a local write
+    /// are not detected, so the coordinator may retry it at another replica only after
+    /// [`Reply::NOT_EXECUTED`].
     pub local: bool,
-    /// A repeatable quorum read that a follower may answer from its own store. Only its coordinator's replica
-    /// sees this.
+    /// A repeatable quorum read that may be a follower read: answered from a follower's own store.
+    /// Only the replica to which the coordinator submits the read sees this flag.
     pub in_rack: bool,
     /// Grows whenever a write at `DC_ONE` is sent again. If both sides of a partition have executed the write, the
     /// higher number shows which side has answered its client.
     pub retries: u64,
-    /// They are for the store. An operation that runs aside is repeatable, and holds up no other operation.
+    /// Hints for the store. An operation that *runs aside*, on a separate store connection, is
+    /// repeatable and blocks no other operation.
     pub hints: ExecutionHints,
 }
 
@@ -41,8 +45,9 @@ impl Operation {
         self.write && !self.quorum
     }
 
-    /// Its coordinator sends it to another replica. That outweighs all retries of the former replica, whose number
-    /// the coordinator does not know.
+    /// Records that the coordinator retries this operation at another replica. The coordinator does
+    /// not know how often the previous replica has retried, so it adds a number that exceeds any
+    /// such count.
     pub fn note_other_replica(&mut self) {
         self.add_retries(1 << 32);
     }
@@ -57,7 +62,7 @@ impl Operation {
 /// Where the replies to a coordinator go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Waiter {
-    /// To the replica's own host.
+    /// To the coordinator in this replica's own process.
     Own,
     /// Back over this connection.
     Caller(CallerId),
@@ -70,16 +75,18 @@ pub enum Reply {
     Answers(Vec<(u64, Bytes)>),
     /// This replica cannot serve: submit all unanswered operations to another.
     Refused,
-    /// There is no order, and no operation after this id was executed, unless another replica was sent it too.
+    /// The order is off, and this replica hands the operations back. No operation after this id was
+    /// executed, unless it was also sent to another replica.
     Returned(u64),
 }
 
 impl Reply {
-    /// The answer to a local operation that this replica will never execute. No store gives an empty answer.
+    /// The answer to a local operation that this replica will never execute. It is unambiguous,
+    /// because no store gives an empty answer.
     pub const NOT_EXECUTED: Bytes = Bytes::new();
 }
 
-/// Cuts requests into lists of a moderate size.
+/// Splits operations into lists of about `MESSAGE_BYTES` each.
 pub fn in_messages(operations: Vec<Operation>) -> impl Iterator<Item = Vec<Operation>> {
     let mut rest = operations.into_iter();
     std::iter::from_fn(move || {

@@ -1,79 +1,98 @@
-//! The rules that a test can take out, one at a time, to show that each is needed.
+//! The safety rules that a mutation test can disable, one at a time, to show that each rule is
+//! needed.
 
 /// A rule of the protocol. `Replica::take_out` exists only with the feature `mutations`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protection {
-    /// A replica that has voted takes no entry of an earlier leader.
+    /// A replica that has voted accepts no entry from the leader of an earlier term.
     Promise,
     /// An entry commits when a majority has it.
     Majority,
-    /// A replica votes only for a candidate that has all its entries.
+    /// Raft's election restriction: a replica votes only for a candidate whose log is at least as
+    /// up to date as its own.
     Replay,
     /// The keys of an uncommitted suffix get the leader's values.
     Repair,
-    /// A restarted replica counts only after enough others have admitted it.
+    /// A restarted replica counts towards a majority only after enough other replicas have admitted
+    /// it.
     Admission,
-    /// The leader executes a request id once.
+    /// The leader executes each request id at most once.
     Duplicates,
-    /// A leader fetches the entries before its log that it needs to merge another replica's writes.
+    /// If a merge of another replica's writes needs entries from before the start of the leader's
+    /// log, the leader fetches them from a follower.
     LentEntries,
     /// A request that both sides of a partition have executed is no conflict.
     SharedRequests,
-    /// A replica passes on all entries of its suffix, and not only the effects that it has acknowledged itself.
+    /// For a merge, a replica sends all entries of its uncommitted suffix, not only the effects
+    /// that it has acknowledged itself.
     WholeSuffix,
-    /// A log that begins after the last commit gets the entries before it.
+    /// A replica whose log begins after the commit index, as after a copy, gets the uncommitted
+    /// entries in between.
     EarlierEntries,
-    /// An entry names the keys of its requests, because an effect may have lost its key.
+    /// An entry lists the keys of its requests, because an effect may omit its key.
     RequestKeys,
-    /// The entry with a store's salvaged values has the ids of the requests behind them.
+    /// The entry with a store's salvaged values has the ids of the requests that produced those
+    /// values.
     SalvagedIds,
-    /// No salvage drops an entry that was confirmed on receipt.
+    /// A salvage never drops an entry that was confirmed on receipt.
     ConfirmedEntries,
-    /// A restarted replica keeps the promise in its hard state.
+    /// A restarted replica honours the vote that is saved in its hard state.
     SavedVote,
-    /// A restarted replica counts only when it has all entries that it may have confirmed.
+    /// A restarted replica counts towards a majority only when it has all entries that it may have
+    /// confirmed before.
     Debt,
-    /// A hard state that is older than a peer remembers admits nobody.
+    /// A replica is not admitted on the basis of a hard state whose serial is lower than a peer
+    /// remembers.
     Serial,
-    /// In a durable ring, a copy counts only once it is in the store's files.
+    /// In a durable ring, a replica that has copied a donor counts only once the copy is in the
+    /// store's files.
     WrittenCopy,
-    /// The files of a leader outrank those of its followers.
+    /// In an election, the files of a former leader outrank the files of its followers.
     LeaderRank,
-    /// Files keep a lower bound of their position inside a large write or a repair.
+    /// During a large write or a repair, the store's files keep a lower bound of their log
+    /// position.
     Floor,
-    /// Whole files have all that their replica has confirmed, so they pay its debt.
+    /// A restarted replica counts at once if its files have every entry that it has confirmed.
     WholeFiles,
-    /// A hard state has the serials of the peers, so that an old volume is exposed after a total outage.
+    /// The hard state includes the peers' serials, so that a stale volume is detected even after
+    /// all replicas were down.
     SavedSerials,
-    /// A follower's answer to a read counts only if no entry up to the read index has written its keys.
+    /// A follower read is valid only if no entry up to the read index has written its keys in the
+    /// meantime.
     ReadConflict,
-    /// The reads behind such a read are repeated with it.
+    /// If a follower read is repeated at the leader, the later reads in its pipeline are repeated
+    /// too.
     ReadOrder,
-    /// A replica that is heard but cannot vote or confirm counts as missing.
+    /// A replica that is reachable but cannot vote or confirm counts as missing.
     UselessVoter,
-    /// A replica of the heir campaigns only if it has the former home's last entry.
+    /// In a switchover, a replica of the next home (the *heir*) campaigns only if it has the former
+    /// home's last entry.
     Seal,
-    /// Every leader after a seal names the same heir.
+    /// Once the home has sealed its log for a switchover, each of its later leaders hands over to
+    /// the same datacenter.
     Heir,
     /// A local quorum write waits for a majority of its datacenter.
     Sharing,
     /// Local writes are kept on the volume.
     Journal,
-    /// The home executes a local write once.
+    /// The home executes each local write at most once.
     VersionVector,
-    /// The home drops a delivery whose predecessor it lacks.
+    /// The home drops a delivery of local writes if it has not received the preceding delivery.
     Sequence,
-    /// A delivered write is kept until the home has saved it.
+    /// A delivered write stays in the journal until the home has saved it.
     Keeping,
-    /// A local write gives way to a later write of another datacenter.
+    /// A local write is dropped if another datacenter has overwritten its key later.
     ConcurrentWrites,
-    /// A late write does not outlive the key that it was meant for.
+    /// A write that is delivered late respects its key's TTL, and does not recreate an expired key
+    /// without one.
     Lifetime,
-    /// The value of a key whose lifetime was extended locally goes to the home.
+    /// If a local write has extended a key's TTL, the key's value is sent to the home, where the
+    /// key may have expired.
     Rescue,
-    /// An overlay is built again after a write that it lacks.
+    /// An overlay is rebuilt after a write that it does not include.
     Overlays,
-    /// A request for the home waits for the pending writes of its keys.
+    /// A request that the home must execute waits until the pending writes of its keys are
+    /// delivered.
     Precedence,
 }
 

@@ -1,4 +1,5 @@
-//! The leader's answers to replicas that ask to follow, with a [`merge`] and a [`repair`] where they are needed.
+//! How the leader answers a `Join`. If the follower has an uncommitted suffix, that takes a
+//! [`merge`] and a [`repair`].
 
 use bytes::Bytes;
 use dynomite_protocol::order::LogIndex;
@@ -15,15 +16,15 @@ use crate::output::Outbox;
 use crate::repair;
 use crate::store::{Dialect as _, DumpLimit, EffectFormat, Failure, Store};
 
-/// A request to join that needs the leader's store.
+/// A `Join` that waits for the leader's store to merge writes or read values.
 #[derive(Debug, Clone)]
 pub(super) struct Repair {
     join: Join,
     peer: PeerId,
-    /// Present until its writes are merged.
+    /// The follower's uncommitted suffix, until its writes are merged.
     suffix: Option<Suffix>,
     awaits_values: bool,
-    /// The leader's last entry when the values were asked for.
+    /// The leader's last index when it asked its store for the values.
     dumped_at: Option<LogIndex>,
 }
 
@@ -48,7 +49,7 @@ impl Leader {
             .push(Progress::new(peer.id(), join.attempt, common));
         self.unanswered
             .insert(Some(peer.id()), std::mem::take(&mut join.unanswered));
-        // A repair may write, and nothing is written after a seal.
+        // A repair may write, and the log takes no writes once it is sealed for a switchover.
         let is_sealed = self.term.heir().is_some();
         let unknown = S::Dialect::error(Failure::UnknownOutcome);
         let suffix = Suffix::take(store.effect_format(), &mut join, shift, &unknown);
@@ -68,7 +69,7 @@ impl Leader {
         }
     }
 
-    /// Handles the values that a merge has asked a joining replica for.
+    /// Handles the values that the leader has requested from a joining replica for a merge.
     pub(crate) fn handle_values(
         &mut self,
         format: &dyn EffectFormat,
@@ -88,8 +89,8 @@ impl Leader {
         }
     }
 
-    /// Takes the next step of each repair. Returns false while requests must wait for a repair: it
-    /// needs a log that has all effects of the store.
+    /// Advances each repair by one step. Returns false while clients' requests must wait, because a
+    /// repair needs an idle store whose effects are all in the log.
     pub(crate) fn prepare_repairs<S: Store>(
         &mut self,
         (now, group): (Now, &Group),
@@ -126,13 +127,15 @@ impl Leader {
             let (attempt, common) = (repair.join.attempt, repair.join.common);
             if driver.store().is_idle()
                 && let Some(mut suffix) = repair.suffix.take()
-                // Without the entries since then, no conflict would be found. The replica is told to copy.
+                // Conflicts can only be found with all entries since `common`. Without them, the
+                // replica is told to make a full copy.
                 && log.reaches(common)
             {
                 match merge::next_step(format, log.after(common.number), &mut suffix, &hints) {
                     Step::Merge(merge) => driver.merge(merge),
                     Step::Ask(keys) => {
-                        // Requests go on meanwhile, so the merge is worked out anew when the values are here.
+                        // Clients' requests continue meanwhile, so the merge is computed again when
+                        // the values arrive.
                         out.send(repair.peer, Body::Wanted(attempt, keys));
                         (repair.suffix, repair.awaits_values) = (Some(suffix), true);
                         continue;
@@ -162,7 +165,8 @@ impl Leader {
         }
     }
 
-    /// Handles the values that the store has read. Returns the repair entry, if they were read for one.
+    /// Handles the values that the store has read. Returns a repair entry if they were read for a
+    /// rejected effect.
     pub(crate) fn handle_dump(
         &mut self,
         now: Now,
@@ -183,7 +187,8 @@ impl Leader {
         None
     }
 
-    /// Sends the entries up to `until`, and the values that the suffix's keys have after them.
+    /// Replies to a `Join` with the entries up to `until`, and the values that the suffix's keys
+    /// have after those entries.
     fn welcome(
         &mut self,
         join: &Join,

@@ -31,16 +31,18 @@ use crate::store::{Requester, Store};
 #[derive(Debug, Clone)]
 struct Queued {
     operation: Operation,
-    /// The attempt of the follower that has forwarded it.
+    /// The session of the follower that has forwarded the operation; `None` if it was submitted
+    /// here.
     from: Option<Attempt>,
     since: Duration,
 }
 
-/// All that a replica keeps only for the term in which it leads.
+/// The state that a replica keeps only while it leads a term: Raft's volatile state on leaders.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Leader {
     term: Term,
-    /// Ticks since the term began, and for how many ticks it waits for its voters to follow.
+    /// Ticks since the term began, and the grace period in ticks within which its voters are
+    /// expected to join.
     age: u32,
     grace: u32,
     /// The term's first entry. Earlier entries commit only together with it.
@@ -49,32 +51,35 @@ pub(crate) struct Leader {
     founders: Vec<NodeId>,
     followers: Vec<Progress>,
     queue: VecDeque<Queued>,
-    /// The requests that only need the next entry, as their read index.
+    /// Follower reads that wait for a read index. They need an entry, but no work from the store.
     index_requests: Vec<Requester>,
     repairs: VecDeque<Repair>,
-    /// The [`Join::unanswered`](crate::message::Join::unanswered) of each peer's last join, and without a peer those of
-    /// this replica when it began to lead.
+    /// The [`Join::unanswered`](crate::message::Join::unanswered) requests of each peer's last
+    /// join. The key `None` has the requests that were unanswered at this replica when it became
+    /// leader.
     unanswered: BTreeMap<Option<PeerId>, Vec<(RequestId, u64)>>,
     repair_requests: RepairRequests,
     /// The last entry with large effects or answers.
     last_large: LogIndex,
-    /// The latest run of entries that have only requests of followers.
+    /// The latest consecutive entries whose requests were all forwarded by followers.
     forwarded: Range<LogIndex>,
-    /// Ticks since a majority last heard it.
+    /// Consecutive ticks in which no majority has recently acknowledged this leader's heartbeats.
     unheard: u32,
-    /// Its age when a handover, or the end of the order, began to wait for open watches.
+    /// The leader's `age` when a leadership transfer, or the end of the order, began to wait for
+    /// clients with an open `WATCH`.
     awaits_watches_since: Option<u32>,
-    /// Ticks since it stopped executing requests, in order to hand over.
+    /// Ticks since the leader stopped executing requests in order to transfer its leadership.
     resigning: Option<u32>,
-    /// The quicker follower for which it resigns.
+    /// The faster follower to which a slow leader transfers its leadership.
     favourite: Option<NodeId>,
-    /// Its age when it last asked a lender for entries.
+    /// The leader's `age` when it last asked a follower for earlier entries that a merge needs.
     borrowed_at: Option<u32>,
-    /// The entry that must commit before a new list of racks is safe.
+    /// The entry that must commit before the latest membership change is safe.
     racks_changed_at: LogIndex,
 }
 
-/// With two or three voters, a follower that counts and has an entry knows it to be committed.
+/// Whether this follower can commit entries by itself. With two or three voters, the leader and one
+/// admitted follower are a majority.
 fn commits_alone(group: &Group, peer: &Peer) -> bool {
     group.majority() <= 2
         && group.votes()
@@ -83,7 +88,8 @@ fn commits_alone(group: &Group, peer: &Peer) -> bool {
 }
 
 impl Leader {
-    /// `before` is the unelected term from which the replica goes straight into this one.
+    /// `before` is this replica's state as an unelected leader, if it goes straight from that role
+    /// into this term.
     pub(crate) fn new(
         term: Term,
         start: LogIndex,
@@ -132,7 +138,9 @@ impl Leader {
         self.resigning = Some(0);
     }
 
-    /// Returns whether the wait goes on. All watches that outlast it are older than a second.
+    /// Delays a planned step-down by up to a second while `has_cause`: clients have an open
+    /// `WATCH`. Returns whether the delay continues. A `WATCH` that is still open afterwards is
+    /// older than a second.
     pub(crate) fn await_watches(&mut self, has_cause: bool) -> bool {
         let since = self.awaits_watches_since.unwrap_or(self.age);
         self.awaits_watches_since = has_cause.then_some(since);
@@ -152,7 +160,8 @@ impl Leader {
         self.favourite == Some(id)
     }
 
-    /// Returns false while the answer to an earlier request may be on its way.
+    /// Whether to ask a follower for earlier entries now. Returns false while the reply to the last
+    /// such request may still arrive.
     pub(crate) fn begin_loan(&mut self) -> bool {
         self.borrowed_at.take_if(|at| self.age >= *at + FETCH);
         let is_due = self.borrowed_at.is_none();
@@ -168,8 +177,9 @@ impl Leader {
         log.committed() >= self.racks_changed_at
     }
 
-    /// Drops the requests from before `timed_out`. A handover waits while the replica `is_busy`,
-    /// because the next leader would execute the slow request again.
+    /// Advances the timers, and drops the requests that were queued before `timed_out`. The timer
+    /// of a leadership transfer stops while the replica `is_busy`, because the next leader would
+    /// execute the slow request again.
     pub(crate) fn tick(
         &mut self,
         now: Now,
@@ -187,18 +197,20 @@ impl Leader {
         }
     }
 
-    /// Whether it executes requests, and answers those at `DC_ONE` without a confirmation.
+    /// Whether the leader may execute requests, and answer those at `DC_ONE` without a follower's
+    /// confirmation.
     ///
-    /// A leader that no majority has heard recently pauses, because it may just have been deposed.
-    /// After [`ALONE`] such ticks, or if all peers are away, it goes on so that `DC_ONE` works in a minority.
+    /// A leader pauses if no majority has acknowledged its recent heartbeats, because it may just
+    /// have been deposed. It continues after [`ALONE`] such ticks, or if all peers are down, so
+    /// that `DC_ONE` works in a minority.
     pub(crate) fn may_execute(&self, now: Now, group: &Group) -> bool {
         self.unheard >= ALONE
             || self.is_recently_heard(now, group)
             || group.peers().all(Peer::is_away)
     }
 
-    /// Whether a majority has heard this leader recently. Another leader is then unlikely. This is no lease,
-    /// because a broken connection allows an election at once.
+    /// Whether a majority has acknowledged a recent heartbeat of this leader. Another leader is
+    /// then unlikely. This is not a lease, because a broken connection allows an election at once.
     fn is_recently_heard(&self, now: Now, group: &Group) -> bool {
         group.is_majority(|peer| self.confirmed_by(peer).is_some() && peer.has_heard_recently(now))
     }
@@ -215,13 +227,14 @@ impl Leader {
         self.progress(peer.id())?.confirmed()
     }
 
-    /// A follower that the leader waits for. A leader that resigns begins no repair, so it waits for none.
+    /// The progress of `peer`, if the leader waits for that follower. A leader that is stepping
+    /// down starts no repair, so it does not wait for a follower that needs a repair.
     pub(crate) fn moving(&self, peer: &Peer) -> Option<&Progress> {
         self.progress(peer.id())
             .filter(|it| it.is_moving(peer) && !(self.is_resigning() && it.awaits_repair()))
     }
 
-    /// The oldest entry that a follower in good health has.
+    /// The lowest `matchIndex` among the followers that the leader waits for.
     fn lowest_followed(&self, group: &Group) -> LogIndex {
         let followers = group.peers().filter_map(|peer| self.moving(peer));
         followers
@@ -237,7 +250,7 @@ impl Leader {
             .all(|it| it.has(number))
     }
 
-    /// The entry after which the log must keep its entries.
+    /// The log must not compact the entries after this index.
     pub(crate) fn needed(&self, group: &Group) -> LogIndex {
         self.lowest_followed(group)
             .min(self.repair_requests.needed())
@@ -257,7 +270,8 @@ impl Leader {
         self.last_large > self.lowest_followed(group)
     }
 
-    /// The peer must join again before it gets entries, and before its confirmations count.
+    /// Ends the peer's session. The peer must join again before it gets entries, and before its
+    /// confirmations count.
     pub(crate) fn forget(&mut self, peer: PeerId) {
         self.followers.retain(|it| it.peer() != peer);
     }
@@ -267,7 +281,8 @@ impl Leader {
             .retain(|it| group.index_of(it.peer()).is_some());
     }
 
-    /// Forgets a follower that has turned away, with its requests: it sends them elsewhere.
+    /// Forgets a peer that has stopped following this term, and drops its queued requests: the peer
+    /// sends them to its next leader.
     pub(crate) fn note_status(&mut self, peer: &Peer) {
         let follows = peer.status().and_then(|it| it.state.follows());
         if follows != Some(self.term)
@@ -283,7 +298,8 @@ impl Leader {
             .is_some_and(|it| self.founders.contains(&it.state.id))
     }
 
-    /// The application of a peer that follows and does not say that it is admitted.
+    /// The state of a follower's admission. `None` if the follower is already admitted, or has not
+    /// confirmed anything yet.
     pub(crate) fn application_of(&self, peer: &Peer) -> Option<Application> {
         let follower = self.progress(peer.id())?;
         let applies = !peer.status()?.state.admitted && follower.confirmed().is_some();
@@ -296,7 +312,8 @@ impl Leader {
         }
     }
 
-    /// Queues operations, of this replica or of the follower with the attempt `from`.
+    /// Queues operations. `from` is the session of the follower that has forwarded them, or `None`
+    /// for this replica.
     pub(crate) fn enqueue(&mut self, now: Now, from: Option<Attempt>, operations: Vec<Operation>) {
         let since = now.since_start;
         self.queue
@@ -319,7 +336,8 @@ impl Leader {
         log.traffic_after(self.lowest_followed(group)) < WINDOW_BYTES
     }
 
-    /// Gives the store the queued operations, as far as commits keep up.
+    /// Sends the queued operations to the store. Quorum operations wait while too many bytes are
+    /// uncommitted.
     pub(crate) fn execute<S: Store>(
         &mut self,
         log: &Log,
@@ -343,8 +361,9 @@ impl Leader {
         }
     }
 
-    /// Gives the last entry as the read index to each follower that is a majority with this leader. No later
-    /// leader can have been elected while both are in this term. Returns whether others need a new entry.
+    /// Answers the read index requests of each follower that forms a majority with this leader: the
+    /// read index is the last entry. No later leader can have been elected while both are in this
+    /// term. Returns whether requests remain, which need a new entry.
     pub(crate) fn give_last_entry(
         &mut self,
         group: &Group,
@@ -377,7 +396,8 @@ impl Leader {
         self.index_requests.drain(..)
     }
 
-    /// Records who waits for an entry: the attempt of a follower, or `None` for this replica.
+    /// Records which replicas have clients that wait for an entry. A sender is a follower's attempt
+    /// number, or `None` for this replica.
     pub(crate) fn note_requests(
         &mut self,
         number: LogIndex,
@@ -409,7 +429,8 @@ impl Leader {
         may_lag: bool,
         out: &mut Outbox,
     ) {
-        // Its clients then need neither the third replica nor another word from the leader.
+        // If followers have forwarded the last requests and can commit by themselves, their clients
+        // wait for neither the third replica nor the leader's commit.
         let is_unawaited = self.forwarded.contains(&log.last())
             && group.peers().all(|it| commits_alone(group, it));
         let awaited = if is_unawaited {
@@ -453,12 +474,13 @@ impl Leader {
         }
     }
 
-    /// Commits what the stores of a majority of admitted voters have executed in this elected term.
+    /// Advances the commit index to the last entry of this term that a majority of admitted voters
+    /// has confirmed.
     ///
-    /// An entry of an earlier term may be on a majority and still be replaced, by a candidate whose
-    /// last term lies between the two. That ends when the majority has this term's first entry.
-    /// For example, the leader of term 4 spreads its entry 7 of term 2, and dies. A replica with another
-    /// entry 7, of term 3, can still win and replace it.
+    /// As in figure 8 of the Raft paper, an entry of an earlier term may be on a majority and still
+    /// be overwritten. It is safe only when the majority has this term's first entry. For example,
+    /// the leader of term 4 replicates its entry 7 from term 2, and dies. A replica with a
+    /// different entry 7, from term 3, can still win and overwrite it.
     pub(crate) fn commit(
         &self,
         group: &Group,

@@ -15,7 +15,8 @@ use crate::output::Outbox;
 pub(crate) enum Application {
     #[default]
     None,
-    /// An entry from after its restart. It is admitted once enough others have this entry.
+    /// The index of an entry that was written after the follower's restart. The follower is
+    /// admitted once enough other replicas have this entry.
     Awaits(LogIndex),
     Granted,
 }
@@ -23,11 +24,12 @@ pub(crate) enum Application {
 /// What a follower must be sent, and how soon.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Delivery {
-    /// A commit is news on its own.
+    /// Whether a new commit index must be sent even without new entries.
     pub(super) tells_commits: bool,
     /// The last entry whose confirmation the leader waits for.
     pub(super) awaited: LogIndex,
-    /// Whether the later entries may wait, unless they have requests of this follower.
+    /// Whether later entries may be delayed for batching, unless they have requests from this
+    /// follower.
     pub(super) may_lag: bool,
 }
 
@@ -35,16 +37,19 @@ pub(super) struct Delivery {
 pub(crate) struct Progress {
     peer: PeerId,
     attempt: Attempt,
-    /// The last entry that it had in common with the leader when it joined.
+    /// The last entry that the follower had in common with the leader when it joined.
     common: LogIndex,
-    /// The last entry that it was sent; `None` while its repair is prepared.
+    /// The last entry that was sent to the follower (`nextIndex` - 1); `None` while its repair is
+    /// being prepared.
     sent: Option<LogIndex>,
-    /// The last entry that its store has executed; `None` before its first confirmation.
+    /// The last entry that the follower has confirmed (`matchIndex`); `None` before its first
+    /// confirmation.
     confirmed: Option<LogIndex>,
     announced_committed: LogIndex,
-    /// The last entry with one of its own requests.
+    /// The last entry with a request that this follower has forwarded.
     awaited: LogIndex,
-    /// Ticks for which it has confirmed nothing although it lags, and ticks since it joined.
+    /// Ticks for which the follower has lagged without confirming anything, and ticks since it
+    /// joined.
     stalled: u32,
     age: u32,
     application: Application,
@@ -76,7 +81,7 @@ impl Progress {
         self.confirmed
     }
 
-    /// The last entry that it no longer needs.
+    /// The last entry that the follower is known to have.
     pub(super) fn matched(&self) -> LogIndex {
         self.confirmed.unwrap_or(self.common)
     }
@@ -85,8 +90,8 @@ impl Progress {
         self.confirmed >= Some(number)
     }
 
-    /// Whether the leader waits for it: it confirms entries, or its store works on them. No client waits
-    /// for a node that resumes.
+    /// Whether the leader waits for this follower: the follower confirms entries, or its store is
+    /// still working on them. Clients never wait for a node that is catching up after a restart.
     pub(super) fn is_moving(&self, peer: &Peer) -> bool {
         peer.heard()
             .filter(|it| !it.state.is_away())
@@ -120,7 +125,7 @@ impl Progress {
         self.stalled = streak(self.stalled, !self.has(last));
     }
 
-    /// Whether the log has dropped the next entry that it needs.
+    /// Whether the log has compacted the next entry that the follower needs.
     pub(super) fn is_left_behind(&self, log: &Log) -> bool {
         self.sent.is_some_and(|sent| sent < log.first())
     }
@@ -129,12 +134,13 @@ impl Progress {
         self.awaited = number;
     }
 
-    /// Sends the entries that fit into its window.
+    /// Sends the entries that fit into the follower's flow control window.
     pub(super) fn send(&mut self, log: &Log, delivery: Delivery, out: &mut Outbox) {
         let (attempt, committed) = (self.attempt, log.committed());
         while let Some(sent) = self.sent {
             let lag = log.bytes_after(self.matched().min(sent)) - log.bytes_after(sent);
-            // A follower that waits for a repair entry confirms nothing before it.
+            // A follower that waits for a repair entry confirms nothing before it gets that entry,
+            // so the window must not hold the entry back.
             let unconfirmed = Span {
                 after: self.matched(),
                 last: sent,

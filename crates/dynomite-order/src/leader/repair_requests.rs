@@ -1,4 +1,4 @@
-//! The leader's side of a [`rejection`]: it turns requests for a repair into repair entries.
+//! The leader's side of a [`rejection`]: turns followers' repair requests into repair entries.
 
 use std::time::Duration;
 
@@ -13,25 +13,26 @@ use crate::output::Outbox;
 use crate::rejection;
 use crate::store::{DumpLimit, Store};
 
-/// The values that the store is reading.
+/// The store's read of the values for one repair request, while that read is in progress.
 #[derive(Debug, Clone, Copy)]
 struct Dump {
     ticket: u64,
     sender: Recipient,
     request: RepairRequest,
-    /// The log's last entry, and the time, when they were asked for.
+    /// The last log index and the time when the read began.
     last: LogIndex,
     since: Duration,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct RepairRequests {
-    /// At most one of each sender.
+    /// The queued requests, at most one from each sender.
     waiting: Vec<(Recipient, RepairRequest)>,
     dump: Option<Dump>,
-    /// Until then, only a repair that a commit waits for begins.
+    /// Until this time, a repair starts only if a commit waits for it.
     pause_until: Duration,
-    /// The values of all entries after this one were too large, so reading them again would only cost time.
+    /// The values for the entries after this index were too large. Requests that reach back as far
+    /// are refused without another read.
     too_large_after: Option<LogIndex>,
 }
 
@@ -39,12 +40,13 @@ impl RepairRequests {
     pub(super) fn push(&mut self, sender: Recipient, request: RepairRequest) {
         self.waiting.retain(|(other, _)| *other != sender);
         self.waiting.push((sender, request));
-        // The oldest goes first, because its repair entry serves the others too.
+        // The request that reaches back furthest goes first, because its repair entry also covers
+        // the other requests.
         self.waiting.sort_by_key(|(_, it)| it.span().after);
     }
 
-    /// Asks the store for the next values. Returns false while operations must wait, so that the values
-    /// are still the present ones when they enter the log.
+    /// Asks the store for the values of the next request. Returns false while operations must wait,
+    /// so that the values are still current when they are appended to the log.
     pub(super) fn prepare(
         &mut self,
         now: Now,
@@ -90,7 +92,7 @@ impl RepairRequests {
         self.dump.is_none()
     }
 
-    /// The entry after which the log must keep its entries.
+    /// The log must not compact the entries after this index.
     pub(super) fn needed(&self) -> LogIndex {
         self.dump.map_or(LogIndex::MAX, |it| it.last)
     }
@@ -115,7 +117,8 @@ impl RepairRequests {
             out.send_to(dump.sender, Body::RepairRefused(dump.request));
             return None;
         };
-        // A key may have expired after its value was read. Entries since then have only such deletions.
+        // A key may have expired after its value was read. Entries since the read have only such
+        // deletions, so they are repeated after the values.
         let mut effects = vec![values];
         effects.extend(log.after(dump.last).map(|it| it.effects.clone()));
         let (after, effects) = (dump.request.span().after, effects.concat().into());

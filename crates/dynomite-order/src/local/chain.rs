@@ -1,7 +1,9 @@
-//! The pending writes of one key, and the lives into which they fall.
+//! The pending writes of one key, grouped into *lives*. A life runs from the key's creation or
+//! replacement until it is deleted, replaced or expires.
 //!
-//! A write is repeated later than it was answered, when an expiry time may have passed. So no write
-//! is repeated with its own expiry time, but with the last one of its life.
+//! The home replays a write some time after the client got its answer, and the key's TTL may have
+//! run out in between. So a write is not replayed with its own expiry time, but with the last
+//! expiry time in its life.
 //!
 //! For example, `SET k v EX 10` and `EXPIRE k 3600` reach the home a minute late. With its own expiry time,
 //! the `SET` would leave no key for the `EXPIRE`.
@@ -22,21 +24,24 @@ const MOST_RESERVED: u64 = 1 << 20;
 pub(super) struct Chain {
     writes: VecDeque<Arc<LocalWrite>>,
     concurrent: ConcurrentWrites,
-    /// The last write that has the whole value.
+    /// The last write that carries the key's complete value.
     last_whole: WriteId,
-    /// The last extension, and the room that its rescue needs.
+    /// The last write that has extended the TTL, and the journal space that is reserved for
+    /// rescuing the key's value.
     reservation: Option<(WriteId, u64)>,
     after_rescue: Option<Box<AfterRescue>>,
     has_had_extension: bool,
 }
 
-/// What concurrent writes have changed while a rescue was pending. The home loses that if it lets the key expire.
+/// The changes by concurrent writes while a rescue was pending. The home loses them if the key
+/// expires there, so the rescue must replay them.
 #[derive(Debug, Clone, Default)]
 struct AfterRescue {
     last_rescue: WriteId,
     changes: Vec<(WriteId, Bytes)>,
     bytes: u64,
-    /// A change has found no room, and the later ones may depend on it.
+    /// A change did not fit into the journal. Later changes may depend on it, so they are not kept
+    /// either.
     is_full: bool,
 }
 
@@ -74,7 +79,8 @@ impl Chain {
         self.reservation() + self.after_rescue.as_ref().map_or(0, |it| it.bytes)
     }
 
-    /// Keeps a concurrent change for the pending rescues, if it fits into `room`. Returns the bytes that it takes.
+    /// Keeps a concurrent change for the pending rescues, if it fits into `room`. Returns the bytes
+    /// that it uses.
     pub(super) fn keep_change(&mut self, entry: LogIndex, command: &[u8], room: u64) -> u64 {
         let bytes = bytes_of_change(command);
         let Some(kept) = self.after_rescue.as_mut().filter(|it| !it.is_full) else {
@@ -94,7 +100,8 @@ impl Chain {
         bytes
     }
 
-    /// The log may be read again, and no change must count twice. Returns the bytes that are free now.
+    /// Drops the kept changes, because the log may be read again and no change must be applied
+    /// twice. Returns the bytes freed.
     pub(super) fn forget_changes(&mut self) -> u64 {
         self.after_rescue.as_mut().map_or(0, |it| {
             (it.changes, it.is_full) = (Vec::new(), false);
@@ -102,7 +109,8 @@ impl Chain {
         })
     }
 
-    /// The same for the changes after one entry; `None` if the chain takes no changes.
+    /// Drops the kept changes after `entry`, and returns the bytes freed. `None` if the chain keeps
+    /// no changes.
     pub(super) fn rewind_changes(&mut self, entry: LogIndex) -> Option<u64> {
         let kept = self.after_rescue.as_mut().filter(|it| !it.is_full)?;
         let start = kept
@@ -117,7 +125,8 @@ impl Chain {
         Some(freed)
     }
 
-    /// The changes that a rescue's value lacks: earlier ones that were on their way from other racks, and those of concurrent writes.
+    /// The changes that are missing from a rescue's value: earlier changes that were still in
+    /// flight from other racks, and concurrent writes.
     pub(super) fn missed_by(&self, rescue: &LocalWrite, life: &Life) -> Vec<Bytes> {
         if rescue.kind != WriteKind::Rescue {
             return Vec::new();
@@ -142,7 +151,8 @@ impl Chain {
 
     pub(super) fn insert(&mut self, write: Arc<LocalWrite>) {
         self.has_had_extension |= write.is_extension();
-        // One very large key must not stop all other writes.
+        // No space is reserved for a very large key, because its reservation would block all other
+        // writes.
         if (1..=MOST_RESERVED).contains(&write.reserves) {
             self.reservation = self.reservation.max(Some((write.id, write.reserves)));
         }
@@ -168,17 +178,19 @@ impl Chain {
         }
     }
 
-    /// Whether this write would be in vain if the home let the key expire first.
+    /// Whether this write extends the TTL, and would be lost if the key expired at the home before
+    /// the write arrives.
     pub(super) fn needs_rescue(&self, write: &LocalWrite) -> bool {
         write.is_extension() && self.last_whole < write.id && !self.concurrent.overwrite(write)
     }
 
-    /// Whether it rescues an extension that the home has kept after all. It must not undo a later shortening.
+    /// Whether this write is a rescue for a TTL extension that the home has kept after all. Such a
+    /// rescue could undo a later, shorter TTL.
     pub(super) fn is_needless(&self, write: &LocalWrite) -> bool {
         write.kind == WriteKind::Rescue && !self.has_had_extension
     }
 
-    /// When the key's present life began; 0 if that was before the pending writes.
+    /// When the key's current life began; 0 if that was before the pending writes.
     pub(super) fn began_at(&self) -> u64 {
         let own = self.last_life().filter(|(it, _)| it.is_own());
         self.concurrent
@@ -186,14 +198,16 @@ impl Chain {
             .max(own.map_or(0, |(it, _)| it.first().time))
     }
 
-    /// The writes that no concurrent write has overwritten, oldest first.
+    /// The lives of the key, oldest first, without the writes that a concurrent write has
+    /// overwritten.
     pub(super) fn lives(&self) -> Vec<Life<'_>> {
         self.lives_from(0)
     }
 
-    /// The last life, and whether it goes on from the home's value.
+    /// The last life, and whether it builds on the home's value of the key.
     fn last_life(&self) -> Option<(Life<'_>, bool)> {
-        // A key that is set again and again must not cost the length of its chain.
+        // Start at the last replacement, so that a key that is set again and again does not cost a
+        // walk of its whole chain.
         let replaces =
             |it: &Arc<LocalWrite>| it.kind == WriteKind::Replace && !self.concurrent.overwrite(it);
         let start = self.writes.iter().rposition(replaces);
@@ -258,13 +272,15 @@ fn has_whole_value(write: &LocalWrite) -> bool {
     matches!(write.kind, WriteKind::Replace | WriteKind::Rescue)
 }
 
-/// The writes of a key from its creation or replacement to its end.
+/// The pending writes of a key from its creation or replacement until it is deleted, replaced or
+/// expires.
 #[derive(Debug)]
 pub(super) struct Life<'a> {
     /// Never empty.
     writes: Vec<&'a LocalWrite>,
     until: Expiry,
-    /// The same by its writes alone, without later news from the home.
+    /// The expiry time by this life's writes alone. Unlike `until`, it ignores later changes at the
+    /// home.
     seen: Expiry,
     expiry_set_at: Option<u64>,
     last_rescue: WriteId,
@@ -288,7 +304,8 @@ impl<'a> Life<'a> {
         life
     }
 
-    /// Two racks may both find the key missing, so that alone begins no life.
+    /// Whether `write` belongs to this life. A write that found the key missing does not always
+    /// begin a new life, because two racks may both find it missing.
     fn goes_on_with(&self, write: &LocalWrite) -> bool {
         let has_expired = write.before == Expiry::ABSENT && self.until.has_passed(write.time);
         let is_deleted = self
@@ -311,7 +328,7 @@ impl<'a> Life<'a> {
         }
     }
 
-    /// Takes an expiry time that another datacenter has set.
+    /// Adopts an expiry time that another datacenter has set.
     fn follow_home(&mut self, concurrent: &ConcurrentWrites) {
         if concurrent.touched_at == 0
             || concurrent.expiry == Expiry::ABSENT
@@ -336,15 +353,17 @@ impl<'a> Life<'a> {
         self.writes[0]
     }
 
-    /// The expiry time with which one of its writes is delivered.
+    /// The expiry time with which a write of this life is delivered to the home.
     ///
-    /// The home uses that of a change only if it has lost the key, and the log does not show when a pop has
-    /// emptied a key. So the times that other datacenters have set do not count, unless a client saw them.
+    /// For a partial change, the home uses this time only if the key no longer exists there. The
+    /// log does not show when a pop has emptied a key, so an expiry time from another datacenter
+    /// may belong to a key that is gone. It counts only if a client here has seen it.
     pub(super) fn until_for(&self, write: &LocalWrite) -> Expiry {
         if write.kind != WriteKind::Change || self.expiry_set_at.is_some() {
             self.until
         } else if self.is_own() {
-            // The home drops a new life that is over, even if its key lives on there.
+            // Use the later time, because the home drops the writes of a new life that has expired,
+            // even if the key still exists there.
             self.until.max(self.seen)
         } else if self.seen == Expiry::NEVER && write.after != Expiry::ABSENT {
             write.after
@@ -353,7 +372,7 @@ impl<'a> Life<'a> {
         }
     }
 
-    /// Whether a pending write has begun it.
+    /// Whether a pending write has begun this life, by creating or replacing the key.
     pub(super) fn is_own(&self) -> bool {
         self.first().kind == WriteKind::Replace || self.first().before == Expiry::ABSENT
     }

@@ -1,7 +1,8 @@
 //! Last-writer-wins between a key's pending writes and the concurrent writes of other datacenters in the log.
 //!
-//! For example, this datacenter answers `SET k` at 10:00 during a partition, and the home deletes `k` at 10:01.
-//! The `SET` arrives at 10:05 and is dropped. Two changes of a part, such as `INCR`, both stay.
+//! For example, this datacenter answers `SET k` at 10:00 during a partition, and the home deletes
+//! `k` at 10:01. The `SET` arrives at 10:05 and is dropped. Two partial changes, such as two
+//! `INCR`s, both take effect.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,8 @@ use super::write::{Author, LocalWrite, WriteId};
 use crate::log::{Entry, Log};
 use crate::store::Outcome;
 
-/// What the home has made of a delivery. It is a part of the delivery's entry.
+/// What the home has done with each write of a delivery. The record is attached to the delivery's
+/// log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct DeliveryRecord {
     pub versions: VersionVector,
@@ -37,29 +39,35 @@ pub(super) struct Row {
     pub kind: WriteKind,
     /// The key's expiry time afterwards.
     pub expiry: Expiry,
-    /// A write with neither flag has come after the end of its key's life, or a rescue has taken its place.
+    /// If neither flag is set, the write arrived after its key had expired, or a rescue has
+    /// replaced it.
     pub is_executed: bool,
     pub is_overwritten: bool,
 }
 
 impl Row {
-    /// Whether a client's write is lost. A rescue that a concurrent write has made needless is no such write.
+    /// Whether a client's write is lost. A rescue that was skipped because of a concurrent write
+    /// does not count.
     pub(super) fn is_loss(&self) -> bool {
         self.is_overwritten && (self.kind != WriteKind::Rescue || self.is_executed)
     }
 
-    /// Handles the outcomes of its write's steps. The last one may be the key's expiry time.
+    /// Handles the outcomes of the steps of this row's write. The last outcome may be the key's
+    /// expiry time.
     pub(super) fn handle_outcomes(&mut self, outcomes: &[Outcome]) {
-        // Mostly another datacenter has given the key a value of another type.
+        // The usual cause of an error is that another datacenter has given the key a value of
+        // another type.
         self.is_overwritten |= outcomes.iter().any(|it| it.error().is_some());
         if let [Outcome::Error(_), ..] = outcomes {
             self.is_executed = false;
-            // What the clients have lost is the extension, and engines of all releases count that.
+            // A failed rescue loses the client's TTL extension. It is recorded as such, because
+            // engines of all releases count that as a loss.
             if self.kind == WriteKind::Rescue {
                 self.kind = WriteKind::Expire;
             }
         }
-        // A key that the write has emptied must not look expired, or a rescue would bring it back.
+        // Do not record a key that the write has emptied as absent: it would look expired, and a
+        // rescue would recreate it.
         if let [.., Outcome::Number(time)] = *outcomes
             && !(self.is_executed && Expiry(time) == Expiry::ABSENT)
         {
@@ -68,10 +76,11 @@ impl Row {
     }
 }
 
-/// An entry of the log, as one datacenter sees it.
+/// An entry of the home's log, decoded to find the writes that are concurrent with one datacenter's
+/// pending writes.
 pub(super) struct ForeignEntry {
     pub(super) record: Option<DeliveryRecord>,
-    /// Empty for a delivery of that datacenter itself.
+    /// Empty if the entry is a delivery from that datacenter itself.
     pub(super) effects: Vec<Effect>,
 }
 
@@ -80,7 +89,7 @@ impl ForeignEntry {
         Self::read_unless(entry, format, |it| it.is_for(own))
     }
 
-    /// Leaves out the effects of a delivery whose record `is_enough`.
+    /// Decodes an entry. For a delivery, skips the effects if `is_enough` accepts its record.
     pub(super) fn read_unless(
         entry: &Entry,
         format: &dyn LocalFormat,
@@ -97,7 +106,8 @@ impl ForeignEntry {
         Self { record, effects }
     }
 
-    /// Its writes without those of a rescue, which repeats changes that the log has shown before.
+    /// The entry's writes, except those of a rescue. A rescue repeats changes that are already in
+    /// earlier entries.
     pub(super) fn new_writes(&self) -> impl Iterator<Item = &KeyWrite> {
         let rows = self.record.iter().flat_map(|it| &it.rows);
         let rescued: BTreeSet<_> = rows
@@ -117,16 +127,18 @@ pub(super) fn written_at(log: &Log, number: LogIndex) -> Option<u64> {
     (tally.writes != log.tally_at(number.back(1)).writes).then_some(tally.written_at)
 }
 
-/// Each time is that of the latest such write, and includes the kinds above it.
+/// When other datacenters last replaced a key, changed its value, or wrote it in any way. Each time
+/// also covers the kinds of write that are listed before it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct ConcurrentWrites {
     pub replaced_at: u64,
     pub changed_at: u64,
     pub touched_at: u64,
-    /// The key's expiry time at the home. An expiry looks like a deletion, and only this tells them apart.
+    /// The key's expiry time at the home. In the log an expiry looks like a deletion, and only this
+    /// time distinguishes them.
     pub expiry: Expiry,
     pub has_expired: bool,
-    /// The last write of the own datacenter that has replaced or emptied the key.
+    /// The last write of this datacenter that has replaced or emptied the key.
     pub ended_by: WriteId,
 }
 
@@ -140,7 +152,8 @@ impl ConcurrentWrites {
     ) -> bool {
         let has_expired =
             expiry == Some(Expiry::ABSENT) && time.is_none_or(|it| self.expiry.has_passed(it));
-        // A change creates a missing key, but the second effect of a client's deletion does not.
+        // A partial change creates a missing key. A client's deletion is logged as two effects, and
+        // the second must not count as creating the key.
         let kept =
             Some(self.expiry).filter(|it| *it != Expiry::ABSENT || kind == WriteKind::Replace);
         self.expiry = expiry.or(kept).unwrap_or(Expiry::NEVER);
@@ -156,10 +169,11 @@ impl ConcurrentWrites {
         self.note(WriteKind::Replace, time.unwrap_or(0));
     }
 
-    /// Handles a delivered write. Those from the datacenter of `own` are not concurrent.
+    /// Handles a delivered write. A write from the same datacenter as `own` is not concurrent.
     pub(super) fn note_row(&mut self, row: &Row, own: Author) {
         let is_own = row.id.author.datacenter() == own.datacenter();
-        // The key that the home has now is that of the pending writes again.
+        // A write from this datacenter has recreated the key at the home, so the earlier expiry no
+        // longer matters.
         if row.is_executed
             && is_own
             && (self.expiry == Expiry::ABSENT || row.kind == WriteKind::Replace)
@@ -228,7 +242,7 @@ mod tests {
         }
     }
 
-    /// Otherwise an overlay takes it for a key that never expires.
+    /// Otherwise an overlay would treat the deleted key as a key without a TTL.
     #[test]
     fn a_deleted_key_stays_absent_until_a_change_creates_it() {
         let mut concurrent = ConcurrentWrites::default();

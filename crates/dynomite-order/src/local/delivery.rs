@@ -1,4 +1,5 @@
-//! Pending writes on their way to the home, and what the home makes of each.
+//! A *delivery* is a batch of pending writes for the home. This module decides how the home
+//! executes each write.
 
 use std::sync::Arc;
 
@@ -10,17 +11,18 @@ use super::versions::VersionVector;
 use super::write::{Author, LocalWrite, WriteId};
 use crate::log::Cursor;
 
-/// A key with less time left may expire between the home's question and its transaction: probably, and at worst.
+/// A key with a shorter TTL may expire between the home's read of its expiry time and the
+/// transaction. The first limit is the likely case, and the second the worst case.
 const EXPIRES_NOW_MS: u64 = 50;
 const EXPIRES_SOON_MS: u64 = 60_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Delivery {
     pub sender: Author,
-    /// The sender's last entry, and its version vector there.
+    /// The last log entry that the sender has read, and the version vector at that entry.
     pub seen: Cursor,
     pub versions: VersionVector,
-    /// The writes of its earlier deliveries, which the home must have first.
+    /// The writes of the sender's earlier deliveries, which the home must have executed first.
     pub after: VersionVector,
     pub items: Vec<Item>,
 }
@@ -31,11 +33,14 @@ pub(super) struct Item {
     pub write: Arc<LocalWrite>,
     pub concurrent: ConcurrentWrites,
     pub until: Expiry,
-    /// The pending write that has begun its life, if one has.
+    /// The pending write that has created or replaced the key, and so begun this write's life, if
+    /// any.
     pub birth: Option<WriteId>,
-    /// A later rescue has the result of this write, or a later value makes this extension needless.
+    /// A later rescue includes the result of this write, or a later complete value makes this TTL
+    /// extension unnecessary.
     pub is_rescued: bool,
-    /// An extension that gets a rescue unless it arrives before this time.
+    /// For a TTL extension: unless it reaches the home before this time, the sender rescues the
+    /// key's value.
     pub deadline: Expiry,
     pub missed: Vec<Bytes>,
 }
@@ -64,7 +69,8 @@ impl Item {
         self.deadline.has_passed(unix_millis + EXPIRES_NOW_MS)
     }
 
-    /// Whether it should have kept a key alive that the home no longer has, and no rescue follows.
+    /// Whether this write extends the TTL of a key that has already expired at the home, and no
+    /// rescue follows.
     pub(super) fn is_lost_extension(&self, found: Expiry, unix_millis: u64) -> bool {
         self.write.is_extension()
             && found == Expiry::ABSENT
@@ -72,7 +78,8 @@ impl Item {
             && !self.until.has_passed(unix_millis)
     }
 
-    /// The steps that execute the write at the home, where its key has this `expiry`. That changes with them.
+    /// The steps that execute the write at the home. `expiry` is the key's expiry time there, and
+    /// is updated to the time after these steps.
     pub(super) fn steps(
         &self,
         concurrent: &ConcurrentWrites,
@@ -92,7 +99,8 @@ impl Item {
         let is_new_life = self.birth.is_some_and(|it| !executed.has(it));
         let run = Step::Run(write.command.clone());
         let set = |time| Step::SetExpiry(write.key.clone(), time);
-        // A key that is gone before its time was emptied, as by a pop, and must stay away.
+        // A key that is gone before its expiry time was emptied, for example by a pop, and must not
+        // be recreated.
         let soon = unix_millis + EXPIRES_NOW_MS;
         let is_ending = expiry.has_passed(soon)
             && (concurrent.has_expired || concurrent.expiry.has_passed(soon));
@@ -105,7 +113,8 @@ impl Item {
             WriteKind::Rescue if is_ending && !is_over => true,
             WriteKind::Rescue => return Vec::new(),
             _ if self.is_rescued && is_ending && !is_new_life => return Vec::new(),
-            // Otherwise the key lives on at the home, because another datacenter has extended its life.
+            // An expired write is skipped, unless the key still exists at the home because another
+            // datacenter has extended its TTL.
             _ if is_over && (is_absent || is_new_life || concurrent.has_expired) => {
                 return Vec::new();
             }
@@ -132,14 +141,16 @@ impl Item {
         if creates {
             *expiry = until;
         }
-        // If the key has expired since the question, the change has created a key that would stay for ever.
+        // If the key has expired since its expiry time was read, the change recreates it without a
+        // TTL. So set the time again.
         if creates && until != Expiry::NEVER || expiry.has_passed(unix_millis + EXPIRES_SOON_MS) {
             steps.push(set(*expiry));
         } else if *expiry != Expiry::NEVER && until != Expiry::NEVER {
-            // The key may be gone all the same: evicted, emptied by an earlier write, or rescued in vain.
+            // The key may still be gone: evicted, emptied by an earlier write, or not restored by
+            // its rescue.
             steps.push(Step::SetMissingExpiry(write.key.clone(), until));
         }
-        // The change has emptied the key, so the next one must not bring the old expiry time back.
+        // This change has emptied the key, so the next change must not restore the old expiry time.
         if write.after == Expiry::ABSENT {
             *expiry = Expiry::NEVER;
         }

@@ -1,4 +1,5 @@
-//! At-least-once delivery: sends the pending writes to the home's leader, and again if they do not come back in its log.
+//! At-least-once delivery: sends the pending writes to the home's leader, and resends them if they
+//! do not appear in its log.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -19,10 +20,11 @@ use crate::rules::reading;
 use crate::state::Role;
 use crate::view::View;
 
-/// Bytes of deliveries that are on their way, unless one write is larger.
+/// Limit on the bytes of deliveries in flight. A single larger write is still sent.
 const WINDOW_BYTES: u64 = 4 << 20;
 
-/// The leader that takes deliveries, if this replica has read its log.
+/// The home's leader, to which deliveries go, and its term. `None` unless this replica is in sync
+/// with that leader's log.
 pub(super) fn leader(view: &View) -> Option<(Recipient, Term)> {
     match view.role {
         _ if !view.has_quorum() || !view.is_in_sync() => None,
@@ -35,7 +37,8 @@ pub(super) fn leader(view: &View) -> Option<(Recipient, Term)> {
     }
 }
 
-/// Nothing but traffic depends on the replicas agreeing about this.
+/// Whether this replica is the preferred sender of deliveries. If replicas disagree about that, it
+/// only costs extra traffic.
 fn is_preferred(view: &View) -> bool {
     let has_better = view
         .group
@@ -48,12 +51,13 @@ fn is_preferred(view: &View) -> bool {
 pub(super) struct Dispatcher {
     leader: Option<(Recipient, Term)>,
     sent: VersionVector,
-    /// The last write and the bytes of each delivery that has not come back.
+    /// The last write and the size of each delivery that has not yet appeared in the log.
     open: VecDeque<(WriteId, u64)>,
-    /// The oldest pending write, and for how many ticks it has been so while a leader was in reach.
+    /// The oldest pending write, and for how many ticks it has been the oldest while a leader was
+    /// reachable.
     oldest: Option<WriteId>,
     stalled: u32,
-    /// Ticks since the last progress or repetition.
+    /// Ticks since the last progress or retry.
     waited: u32,
     refusal: Option<Bytes>,
 }
@@ -71,7 +75,8 @@ impl Dispatcher {
         } else {
             (self.stalled, self.waited, self.refusal) = (0, 0, None);
         }
-        // A large write takes its time to cross the link twice.
+        // Wait longer for a large write, which must cross the link twice: to the home, and back in
+        // the log.
         let messages = self
             .open
             .front()
@@ -99,7 +104,7 @@ impl Dispatcher {
         refusal.or((self.stalled >= 10 * REDELIVERY).then(|| silence.to_owned()))
     }
 
-    /// The leader, if it is this replica's turn to deliver.
+    /// The home's leader, if this replica should send deliveries now.
     pub(super) fn recipient(&self, view: &View, is_awaited: bool) -> Option<Recipient> {
         let steps_in = is_awaited || self.stalled >= REDELIVERY;
         self.leader
@@ -107,7 +112,8 @@ impl Dispatcher {
             .map(|(it, _)| it)
     }
 
-    /// The next writes before `end`, and the writes that must precede them.
+    /// The next delivery: the writes that the home must already have, and the next pending writes
+    /// before `end`.
     pub(super) fn next(
         &mut self,
         journal: &Journal,
@@ -127,7 +133,8 @@ impl Dispatcher {
             let chain = journal.chain(&write.key)?;
             let is_at_risk = chain.needs_rescue(write);
             let is_near = write.before.has_passed(unix_millis + RESCUE_AHEAD_MS / 2);
-            // The wait is bounded, because the key may be gone, or too large for the journal.
+            // Wait for the rescue only for a limited time, because the key may be gone, or too
+            // large for the journal.
             let awaits_rescue = is_at_risk
                 && is_near
                 && unix_millis < write.before.0.saturating_add(RESCUE_AHEAD_MS);

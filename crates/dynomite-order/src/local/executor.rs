@@ -1,4 +1,5 @@
-//! Executes local requests and rescues on the store's overlays, and enters their writes into the journal.
+//! Executes local requests and rescues on the store's overlays, and adds their writes to the
+//! journal.
 //!
 //! A write counts only once it is in the journal. Until then it may be executed again, here or at another replica.
 
@@ -21,7 +22,7 @@ use crate::interface::{NodeId, Now};
 use crate::limits::{LOCAL_TRANSACTIONS, RESCUE_AHEAD_MS};
 use crate::store::{Outcome, Outcomes};
 
-/// What some steps of a transaction are for.
+/// The purpose of one part of a transaction.
 #[derive(Debug, Clone)]
 enum Purpose {
     Reset,
@@ -33,7 +34,8 @@ enum Purpose {
 }
 
 impl Purpose {
-    /// A read may be unknown to the store, which would then refuse the whole transaction.
+    /// Whether this part may share a transaction with other parts. A read may not: the store may
+    /// not know its command, and would then refuse the whole transaction.
     fn may_share(&self) -> bool {
         match self {
             Self::Upkeep | Self::Build(_) => true,
@@ -46,7 +48,7 @@ impl Purpose {
 #[derive(Debug, Clone)]
 struct Part {
     purpose: Purpose,
-    /// The index of its first step, or `None` if it begins its transaction.
+    /// The index of the part's first step, or `None` if the part is the first in its transaction.
     start: Option<usize>,
 }
 
@@ -57,14 +59,16 @@ pub(super) struct Executor {
     overlays: Overlays,
     unsent: Vec<Transaction>,
     open: VecDeque<Part>,
-    /// The room that the open requests need in the journal.
+    /// The journal space that the requests in flight need.
     open_bytes: u64,
-    /// The store has failed to prepare the overlays, so all open transactions fail with this error.
+    /// The store has failed to prepare the overlays, so all transactions in flight fail with this
+    /// error.
     failure: Option<Bytes>,
     obstacle: Option<Bytes>,
     last_rejection: Option<Gist>,
     rescues: BTreeSet<Bytes>,
-    /// An overlay must be built from known entries, so builds and the feed take turns.
+    /// The number of overlay builds in flight. An overlay must be built at a known log position, so
+    /// builds alternate with applying entries.
     builds: usize,
     may_build: bool,
     awaits_feed: bool,
@@ -99,7 +103,8 @@ impl Executor {
         std::mem::take(&mut self.unsent)
     }
 
-    /// The work of one turn on the overlays shares a transaction, which saves four commands for each part.
+    /// Queues a transaction. Consecutive work on the overlays is joined into one transaction, which
+    /// saves four commands for each part.
     fn send(&mut self, transaction: Transaction, purpose: Purpose) {
         let shares =
             purpose.may_share() && self.open.back().is_some_and(|it| it.purpose.may_share());
@@ -114,7 +119,8 @@ impl Executor {
         self.open.push_back(Part { purpose, start });
     }
 
-    /// Begins or ends the use of overlays. A copy or a restart may have brought old ones.
+    /// Begins or ends the use of overlays. Both delete all overlays, because a copy or a restart
+    /// may have left stale overlays in the store.
     pub(super) fn set_open(&mut self, allows: bool) {
         if self.is_open != allows && self.is_idle() {
             (self.is_open, self.overlays, self.awaits_feed) = (allows, Overlays::default(), false);
@@ -122,7 +128,8 @@ impl Executor {
         }
     }
 
-    /// The store's answers will not come. Returns the requests that it had.
+    /// Resets the executor when the store's replies will never arrive. Returns the requests that
+    /// were in flight.
     pub(super) fn give_up(&mut self) -> impl DoubleEndedIterator<Item = Request> + use<> {
         std::mem::take(self)
             .open
@@ -133,7 +140,7 @@ impl Executor {
             })
     }
 
-    /// Must come before the other work of a turn.
+    /// Call this before the executor's other methods in each `Replica::advance`.
     pub(super) fn begin_turn(&mut self, feed: Feed) {
         self.may_build = feed == Feed::InSync || feed == Feed::Due && self.awaits_feed;
         self.awaits_feed = false;
@@ -150,7 +157,8 @@ impl Executor {
         self.is_open && self.failure.is_none() && self.open.len() < LOCAL_TRANSACTIONS
     }
 
-    /// Returns whether the key's overlay is right for the next transaction.
+    /// Builds the key's overlay if needed and possible. Returns whether the overlay is up to date
+    /// for the next transaction.
     fn prepare_key(&mut self, now: Now, key: &Bytes, journal: &Journal) -> bool {
         let chain = journal.chain(key);
         let is_right = self.overlays.try_use(now, key, chain);
@@ -211,9 +219,10 @@ impl Executor {
         self.rescues.extend(keys);
     }
 
-    /// Reads the values of the keys that wait for a rescue, if the journal has room for them.
+    /// Reads the values of the keys that wait for a rescue, if the journal has space for them.
     pub(super) fn rescue(&mut self, now: Now, applied: LogIndex, journal: &Journal) {
-        // Clients keep the other half of the store's transactions.
+        // Rescues may use only half of the transactions in flight. The other half is left for
+        // clients.
         let most = (LOCAL_TRANSACTIONS / 2).saturating_sub(self.open.len());
         let mut taken = 0;
         for key in self.rescues.iter().take(most).cloned().collect::<Vec<_>>() {
@@ -267,7 +276,7 @@ impl Executor {
         }
     }
 
-    /// An overlay is built again and again, so only a new cause is logged.
+    /// Logs a rejection only if its cause is new, because an overlay is rebuilt again and again.
     fn log_rejection(&mut self, outcomes: &[Outcome]) {
         for error in outcomes.iter().filter_map(Outcome::error) {
             let error = Gist::of_answer(error);
@@ -334,7 +343,8 @@ impl Executor {
         }
         let outcomes = match outcomes {
             Ok(outcomes) => outcomes,
-            // Later requests have counted on the overlays of this write.
+            // Later requests assume that this write has changed the overlays, so they must fail
+            // too.
             Err(error) if request.operation().write => return self.failure.insert(error).clone(),
             Err(error) => return error,
         };
@@ -347,7 +357,8 @@ impl Executor {
                     }
                     let write = Arc::new(write);
                     journal.insert(&write, NodeId::NONE);
-                    // By the next tick the key may have expired, and its overlay could not be built again.
+                    // Rescue the key at once: by the next tick it may have expired, and its overlay
+                    // could not be rebuilt.
                     let soon = write.id.unix_millis() + RESCUE_AHEAD_MS / 4;
                     if write.is_extension()
                         && write.before.has_passed(soon)

@@ -1,4 +1,5 @@
-//! The journal on the volume: a row of files, each of which goes when all its writes are forgotten.
+//! The journal on the volume: a sequence of files. A file is deleted when the journal has dropped
+//! all its writes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,7 +15,8 @@ use crate::output::Outbox;
 use crate::record;
 
 const FILE_BYTES: u64 = 4 << 20;
-/// A volume that is so many files behind gets no more appends, which would wait in memory without a limit.
+/// If this many files wait to be written, no more appends are queued. They would otherwise pile up
+/// in memory without a limit.
 const MOST_UNWRITTEN_FILES: u32 = 4;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,7 +28,7 @@ pub(super) enum JournalJob {
         record: JournalRecord,
     },
     Remove(u64),
-    /// Shows that all earlier jobs are done.
+    /// A barrier: its reply shows that all earlier jobs are done.
     Confirm,
 }
 
@@ -34,7 +36,7 @@ pub(super) enum JournalJob {
 pub(super) enum JournalEvent {
     /// The serial of each file, and its content if it can be read.
     Loaded(Vec<(u64, Option<JournalRecord>)>),
-    /// The writes from this place on may not be on the volume.
+    /// The writes from this journal offset on may not be on the volume.
     Failed(u64),
     Confirmed,
 }
@@ -86,7 +88,7 @@ impl JournalJob {
     }
 }
 
-/// All intact records of a file, also those behind a damaged one.
+/// All intact records of a file, including those after a corrupt record.
 fn parse(mut content: Bytes, name: &str) -> JournalRecord {
     let (mut whole, mut damaged) = (JournalRecord::default(), 0_u64);
     while !content.is_empty() {
@@ -115,7 +117,7 @@ enum Stage {
     Unread,
     Loading,
     Open,
-    /// An append has failed, and the next one waits a second.
+    /// An append has failed, and the retry waits for a second.
     Resting,
     Retrying,
 }
@@ -123,15 +125,16 @@ enum Stage {
 #[derive(Debug, Clone, Default)]
 pub(super) struct JournalFiles {
     stage: Stage,
-    /// The serial of each file, and the place after its last write.
+    /// The serial of each file, and the journal offset after its last write.
     ends: VecDeque<(u64, u64)>,
-    /// The file that is appended to. One of an earlier start may be torn, and is not continued.
+    /// The serial of the file that is appended to. A file from before a restart may be torn, so
+    /// nothing is appended to it.
     serial: u64,
     bytes: u64,
     saved: u64,
     saved_versions: VersionVector,
     unwritten_files: u32,
-    /// A file that could not be read. It stays for the next start.
+    /// A file that could not be read. It is kept, so that the next start can try again.
     unreadable: Option<u64>,
 }
 

@@ -1,4 +1,5 @@
-//! The local writes of a datacenter that one replica has, in their order of arrival, and which of them are pending.
+//! The *journal*: the datacenter's local writes that one replica has, in order of arrival. A write
+//! is *pending* until it has come back from the home into this replica's store.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -24,31 +25,35 @@ pub(super) struct JournalRecord {
 #[derive(Debug, Clone)]
 struct Slot {
     write: Arc<LocalWrite>,
-    /// The incarnation of the peer that has sent it, or 0.
+    /// The incarnation of the peer that has sent the write, or 0.
     from: NodeId,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Journal {
-    /// How many slots were forgotten. A *place* counts slots from the replica's start.
+    /// How many slots were dropped. A *place* is an offset into the journal, counted in slots since
+    /// the replica started.
     first: u64,
     slots: VecDeque<Slot>,
     ids: BTreeSet<WriteId>,
     newest: WriteId,
     bytes: u64,
-    /// The version vector in each of the last seconds in which the home served.
+    /// The version vector at each of the last seconds in which the home was serving.
     delivered: VecDeque<VersionVector>,
-    /// The writes that the own store has, and all that any store is known to have had.
+    /// The writes that this replica's store has, and all writes that any store is known to have
+    /// had.
     versions: VersionVector,
     remembered: VersionVector,
     pending: BTreeMap<Author, BTreeMap<u64, Arc<LocalWrite>>>,
     pending_bytes: u64,
-    /// The room that is kept for rescues, so that clients get an error before a key is lost.
+    /// The space that is reserved for rescues, so that clients get an error before a key is lost.
     reserved: u64,
-    /// The last limit that was desired, which still holds for requests that are on their way.
+    /// The last configured size limit. After local writes are switched off, it still applies to
+    /// requests in flight.
     limit: Option<u64>,
     chains: HashMap<Bytes, Chain>,
-    /// The extensions that are pending or that the home may not have saved, by the expiry time that they replace.
+    /// The TTL extensions that are pending or that the home may not have saved, keyed by the old
+    /// expiry time.
     extensions: BTreeMap<(u64, WriteId), Arc<LocalWrite>>,
 }
 
@@ -66,7 +71,8 @@ impl Journal {
     }
 
     pub(super) fn next_id(&self, author: Author, unix_millis: u64) -> WriteId {
-        // A clock that has gone back must not make a write that counts as delivered.
+        // If the clock has gone back, a new write must still get an id above those that count as
+        // delivered.
         let delivered = WriteId {
             timestamp: self.remembered.last_of(author),
             author,
@@ -142,7 +148,8 @@ impl Journal {
             .filter(|it| it.kind == WriteKind::Rescue)
     }
 
-    /// The writes from a place on that fill one message, without those that this peer has sent, and the place after them.
+    /// One message's worth of writes from the offset `place` on, and the offset after them. Skips
+    /// the writes that came from `peer`.
     pub(super) fn piece(&self, place: u64, peer: Option<NodeId>) -> (JournalRecord, u64) {
         let mut record = JournalRecord::default();
         let (mut bytes, mut end) = (0, place.clamp(self.first, self.end()));
@@ -171,7 +178,8 @@ impl Journal {
         self.remembered.merge(versions);
     }
 
-    /// The pending writes that a version vector has, oldest first. A chain gives up its first write most cheaply.
+    /// The pending writes that a version vector covers. They are sorted oldest first, because
+    /// removing a chain's first write is cheapest.
     fn pending_in(&self, versions: &VersionVector) -> Vec<Arc<LocalWrite>> {
         let found = self
             .pending
@@ -182,7 +190,7 @@ impl Journal {
         writes
     }
 
-    /// The own store has these writes now.
+    /// Records that this replica's store has these writes, so that they are no longer pending.
     pub(super) fn settle(&mut self, versions: &VersionVector) {
         self.versions.merge(versions);
         self.remember(versions);
@@ -191,7 +199,8 @@ impl Journal {
         }
     }
 
-    /// The same after a copy or a restart, where no delivery record says which expiry times they have left at the home.
+    /// Like `settle`, but after a copy or a restart, when no delivery record says which expiry
+    /// times the writes have left at the home.
     pub(super) fn settle_without_receipts(&mut self, versions: &VersionVector) {
         for write in self.pending_in(versions) {
             if write.after != write.before
@@ -203,7 +212,8 @@ impl Journal {
         self.settle(versions);
     }
 
-    /// The own store has other data, so delivered writes may be pending again.
+    /// Starts again from the store's version vector after its data was replaced. Delivered writes
+    /// may become pending again.
     pub(super) fn start_from(&mut self, versions: &VersionVector) {
         let former = std::mem::replace(&mut self.versions, versions.clone());
         let delivered = self.slots.iter().filter(|it| former.has(it.write.id));
@@ -227,7 +237,8 @@ impl Journal {
         self.settle_without_receipts(versions);
     }
 
-    /// Counts a second in which the home has served, and forgets the writes that it has had for `kept` of them.
+    /// Counts one second in which the home was serving, and drops the writes that the home has had
+    /// for `kept` such seconds.
     pub(super) fn age(&mut self, kept: usize) {
         self.chains.shrink_to(4 * self.chains.len());
         self.delivered.push_back(self.versions.clone());
@@ -249,7 +260,8 @@ impl Journal {
         self.limit = desired.or(self.limit);
     }
 
-    /// Forgets delivered writes early. A replica whose own store has fallen far behind trusts its peers.
+    /// Drops delivered writes early when the journal is full. If this replica's store lags far
+    /// behind, a peer's report of their delivery is enough.
     pub(super) fn make_room(&mut self) {
         let limit = self.limit();
         self.forget_while(|it, id| {
@@ -283,12 +295,13 @@ impl Journal {
         self.pending.values().map(BTreeMap::len).sum()
     }
 
-    /// What counts against the limit for clients.
+    /// The bytes that count against the size limit for clients' writes.
     pub(super) fn pending_bytes(&self) -> u64 {
         self.pending_bytes + self.reserved
     }
 
-    /// A key without a reservation must leave the room of the others.
+    /// The space that a rescue of `key` may use. A key without a reservation must not use the space
+    /// reserved for other keys.
     pub(super) fn room_for_rescue(&self, key: &[u8]) -> u64 {
         let has_reservation = self.chain(key).is_some_and(|it| it.reservation() > 0);
         let taken = if has_reservation {
@@ -315,7 +328,7 @@ impl Journal {
             .map(|it| it.id)
     }
 
-    /// All writes that the overlays have.
+    /// All writes that the overlays include: the delivered writes and the pending writes.
     pub(super) fn known(&self) -> VersionVector {
         self.versions.ids().chain(self.last_pending()).collect()
     }
@@ -344,7 +357,7 @@ impl Journal {
         self.chains.get_mut(key).map(Chain::concurrent_mut)
     }
 
-    /// Handles a concurrent write in this entry, for the pending rescues of its key.
+    /// Keeps a concurrent write from this log entry for the pending rescues of its key.
     pub(super) fn keep_change(&mut self, entry: LogIndex, write: &KeyWrite) {
         let room = with_reserve(self.limit()).saturating_sub(self.pending_bytes());
         if let Some(command) = write.change()
@@ -354,7 +367,8 @@ impl Journal {
         }
     }
 
-    /// Returns whether the key takes the changes after this entry again.
+    /// Drops the key's kept changes after this entry. Returns whether they must be read from the
+    /// log again.
     pub(super) fn rewind_changes(&mut self, key: &[u8], entry: LogIndex) -> bool {
         let freed = self
             .chains
@@ -370,8 +384,9 @@ impl Journal {
         }
     }
 
-    /// The keys that need a rescue now. The author of an extension comes first, and the others step in for it.
-    /// A home that is out of reach may have lost its power, and with it the last delivered extensions.
+    /// The keys that need a rescue now. The author of a TTL extension rescues the key first, and
+    /// the other replicas do so later if needed. While the home is unreachable, recently delivered
+    /// extensions count too, because the home may have lost them in a power cut.
     pub(super) fn take_due_rescues(
         &mut self,
         own: Author,
@@ -398,7 +413,8 @@ impl Journal {
     }
 }
 
-/// Rescues and the writes of peers may exceed the limit for clients.
+/// The size limit with 25% extra, because rescues and the writes of peers may exceed the limit for
+/// clients.
 fn with_reserve(limit: u64) -> u64 {
     limit.saturating_add(limit / 4)
 }
@@ -431,7 +447,7 @@ mod tests {
         }
     }
 
-    /// Otherwise the home takes the expired key for an emptied one, and ignores its rescue.
+    /// Otherwise the home would treat the expired key as emptied, and ignore its rescue.
     #[test]
     fn a_shortening_that_comes_back_in_a_copy_is_the_expiry_time_at_the_home() {
         let mut journal = Journal::default();

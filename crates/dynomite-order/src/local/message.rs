@@ -1,4 +1,5 @@
-//! The messages of local writes, and the layout of their saved records. All releases share both.
+//! The messages for local writes, and the layout of their saved records. Both must stay compatible
+//! across releases.
 
 use std::sync::Arc;
 
@@ -41,8 +42,8 @@ impl Payload for LocalMessage {
     }
 }
 
-/// Decodes the bytes after the letter of a message, which is one of `DUW` or [of the consensus](Message::write).
-/// `Ok(None)` is a message of a later release.
+/// Decodes a message from the bytes after its type letter. The letter is `D`, `U`, `W`, or a letter
+/// [of the consensus](Message::write). Returns `Ok(None)` for a message of a newer release.
 pub fn read_message(letter: u8, from: &mut Bytes) -> Result<Option<Message>, Truncated> {
     let message = match letter {
         b'W' => Field::take(from).map(LocalMessage::Share),

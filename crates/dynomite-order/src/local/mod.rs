@@ -1,6 +1,7 @@
-//! Optimistic replication: a following datacenter answers plain writes itself, and delivers them to the home afterwards.
-//! These *local writes* change only overlays of their keys, so the replicated data still changes by the home's log alone.
-//! The consensus knows this layer only as its [`Extension`].
+//! Optimistic replication: a following datacenter answers plain writes itself, and delivers them to
+//! the home afterwards. These *local writes* change only *overlays*, which are temporary copies of
+//! their keys. So the replicated data still changes only through the home's log. The consensus
+//! knows this layer only as its [`Extension`].
 //!
 //! ```text
 //!   queues ─▶ executor ─▶ journal ─▶ dispatcher ─ Delivery ─▶ reception, at the home's leader
@@ -11,14 +12,14 @@
 //! | files | contents |
 //! |---|---|
 //! | `mod`, `outbound` | the owners of the parts below |
-//! | `store`, `message` | what this layer asks of the store, and says to other replicas |
+//! | `store`, `message` | this layer's interface to the store, and its messages to other replicas |
 //! | `write`, `versions`, `rescued_writes` | a local write, and which writes the home has |
-//! | `journal`, `sharing`, `files` | the writes that a replica has, for its peers and on its volume |
-//! | `chain`, `concurrent`, `replacements`, `delivery` | the rules for one key: lifetimes and conflicts |
+//! | `journal`, `sharing`, `files` | the writes that a replica has: in memory, replicated to its peers, and on its volume |
+//! | `chain`, `concurrent`, `replacements`, `delivery` | the rules for one key: TTLs and conflicts |
 //! | `request`, `queues`, `executor`, `overlays` | from a coordinator's operation to its answer |
-//! | `dispatcher`, `reception`, `observer` | the way to the home, and back |
+//! | `dispatcher`, `reception`, `observer` | sending writes to the home, executing them there, and reading them back from the log |
 //!
-//! `docs/internals/local-writes.md` has the argument.
+//! `docs/internals/local-writes.md` explains why this is correct.
 
 mod chain;
 mod concurrent;
@@ -73,7 +74,7 @@ const RECEPTION: u8 = 2;
 /// The extension of a [`Replica`] for local writes.
 #[derive(Debug, Clone, Default)]
 pub struct LocalWrites {
-    /// `None` until a home is named.
+    /// `None` until a home datacenter is configured.
     outbound: Option<Outbound>,
     reception: Reception,
     /// Grows when the store's data is replaced, so that the outcomes of earlier transactions are dropped.
@@ -88,7 +89,8 @@ impl<S: LocalStore> Replica<S, LocalWrites> {
             && outbound::is_on(&self.view())
     }
 
-    /// Whether they should mark their reads of keys. Otherwise a read may miss pending writes.
+    /// Whether coordinators should mark their reads of keys as local. Without that mark, a read may
+    /// miss pending writes.
     pub fn reads_locally(&self) -> bool {
         let outbound = self.extension().and_then(|it| it.outbound.as_ref());
         self.writes_locally() || outbound.is_some_and(Outbound::has_pending)
@@ -124,7 +126,7 @@ impl<S: LocalStore> Extension<S> for LocalWrites {
                     outbound.forget_store();
                 }
             }
-            // No home is named, or the store cannot take part.
+            // No home is configured, or the store does not support local writes.
             _ => {}
         }
     }
@@ -193,7 +195,8 @@ impl LocalWrites {
         }
     }
 
-    /// After a switchover, the leader itself may have pending writes to deliver.
+    /// Sends a message, possibly to this replica: after a switchover, the home's leader may have
+    /// pending writes of its own.
     fn send<S>(&mut self, cx: &mut Context<S>, to: Recipient, message: LocalMessage) {
         match to {
             Recipient::Own => self.receive(&cx.view, to, 0, message),
@@ -215,12 +218,12 @@ impl LocalWrites {
     }
 }
 
-/// Takes back a value that the consensus has carried.
+/// Downcasts a value that the consensus has carried for this layer.
 fn open<T: Any + Clone + Send + Sync>(value: Arc<AnyValue>) -> T {
     Arc::unwrap_or_clone(value.downcast().expect("only this layer makes such values"))
 }
 
-/// `None` if the settings ask for no local writes.
+/// The journal's size limit; `None` if local writes are switched off.
 fn journal_limit(view: &View) -> Option<u64> {
     view.config.desired?.local_writes
 }
@@ -229,7 +232,7 @@ fn author(view: &View) -> Author {
     Author::new(view.remotes.own(), view.id)
 }
 
-/// The step that adds a write to an overlay; `None` if the overlay must be built again.
+/// The step that adds a write to an overlay; `None` if the overlay must be rebuilt.
 fn step_for(key: &Bytes, kind: WriteKind, command: &Bytes, expiry: Option<Expiry>) -> Option<Step> {
     match kind {
         WriteKind::Change if !command.is_empty() => Some(Step::Run(command.clone())),

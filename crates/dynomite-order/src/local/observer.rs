@@ -1,4 +1,5 @@
-//! Reads the entries that the own store has executed, for what they mean to the pending writes and the overlays.
+//! Reads the entries that this replica's store has executed, and updates the pending writes and the
+//! overlays from them.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,8 @@ use crate::log::Log;
 use crate::store::Outcomes;
 use crate::view::View;
 
-/// Entries that are read again for a rescue. It takes one request to the store and one message to arrive.
+/// The most entries that are read again for a rescue. A rescue is only one store request and one
+/// message old when it arrives.
 const MOST_READ_AGAIN: u64 = 4096;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -23,7 +25,7 @@ enum Stage {
     /// It is not known which local writes the store has.
     #[default]
     Unknown,
-    /// The store, which has the entries up to this one, is asked for its version vector.
+    /// The store has the entries up to this index, and was asked for its version vector.
     Asking(LogIndex),
     At(LogIndex),
 }
@@ -31,14 +33,15 @@ enum Stage {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Observer {
     stage: Stage,
-    /// The rescues before this place in the journal have their changes.
+    /// The rescues before this journal offset have been given the concurrent changes that they
+    /// missed.
     place: u64,
     lacks_versions: bool,
     overwritten: u64,
 }
 
 impl Observer {
-    /// The entry up to which the journal knows the log.
+    /// The last log entry that was applied to the journal.
     pub(super) fn position(&self) -> Option<LogIndex> {
         match self.stage {
             Stage::At(number) => Some(number),
@@ -46,7 +49,7 @@ impl Observer {
         }
     }
 
-    /// The entry after which the log must keep its entries.
+    /// The log must not compact the entries after this index.
     pub(super) fn needed(&self) -> LogIndex {
         match self.stage {
             Stage::Asking(number) | Stage::At(number) => number,
@@ -82,7 +85,8 @@ impl Observer {
         let stored = VersionVector::parse(&text.bytes());
         (self.stage, self.lacks_versions) = (Stage::At(number), stored.is_none());
         self.place = journal.end();
-        // After a flush or a restore, the delivered writes must not come back.
+        // A flush or a restore deletes the store's version vector. Use the remembered vector then,
+        // so that delivered writes are not sent again.
         journal.start_from(&stored.unwrap_or_else(|| journal.remembered().clone()));
     }
 
@@ -111,7 +115,8 @@ impl Observer {
         self.stage = Stage::At(view.applied);
     }
 
-    /// A rescue enters a journal after its value was read. It gets the changes that the log has shown in between.
+    /// Gives new rescues the changes that they have missed: those in the log between the read of
+    /// the value and the rescue's arrival in this journal.
     fn complete_rescues(
         &mut self,
         (log, position): (&Log, LogIndex),
@@ -140,7 +145,8 @@ impl Observer {
         }
     }
 
-    /// A delivery counts by its record and not by its effects, because only the record has the true times.
+    /// Handles the effects of an entry. A delivery's conflicts are taken from its record instead,
+    /// because only the record has the times of the original writes.
     fn read_effects(
         &mut self,
         now: Now,
@@ -155,7 +161,8 @@ impl Observer {
                     let concurrent = journal
                         .concurrent_mut(&write.key)
                         .filter(|_| entry.record.is_none());
-                    // An overlay with pending writes has its own expiry time, and may have the only value for a rescue.
+                    // Ignore an expiry or eviction at the home: an overlay with pending writes has
+                    // its own expiry time, and may hold the only value for a rescue.
                     if concurrent.is_none_or(|it| it.note_effect(write.kind, expiry, time)) {
                         let step = super::step_for(&write.key, write.kind, &write.command, expiry);
                         overlays.note_missing(now, &write.key, journal.chain(&write.key), step);
@@ -182,7 +189,8 @@ impl Observer {
         for row in &record.rows {
             let mut is_recreated = false;
             if let Some(concurrent) = journal.concurrent_mut(&row.key) {
-                // The overlay may have taken the expiry time of a key that the home had emptied.
+                // The overlay may have inherited the expiry time of a key that the home had
+                // emptied, and that this change has recreated.
                 is_recreated = row.kind == WriteKind::Change
                     && concurrent.touched_at > 0
                     && concurrent.expiry != row.expiry;

@@ -1,4 +1,5 @@
-//! A replica's own side of local writes: it answers them, keeps them, and sends them to the home.
+//! The sending side of local writes: a replica answers them, keeps them, and delivers them to the
+//! home.
 
 use bytes::Bytes;
 use dynomite_protocol::hidden::Gist;
@@ -26,7 +27,7 @@ use crate::rules::epoch;
 use crate::store::{Dialect, Outcomes, StorePhase, Ticket};
 use crate::view::View;
 
-/// The local writes of one replica. They outlast its log and its role.
+/// The local writes of one replica. They survive a change of its log or its role.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Outbound {
     journal: Journal,
@@ -38,9 +39,10 @@ pub(super) struct Outbound {
     dispatcher: Dispatcher,
     ticks: u32,
     has_ticked: bool,
-    /// The journal has own writes that neither the volume nor the peers have.
+    /// The journal has new writes of this replica that were not yet saved or sent to the peers.
     has_written: bool,
-    /// The journal came from files, which may have gaps. Peers fill those until this tick.
+    /// No delivery is sent before this tick. A journal that was loaded from files may have gaps,
+    /// and peers need time to fill them.
     first_delivery: u32,
 }
 
@@ -48,7 +50,8 @@ fn follows(view: &View) -> bool {
     epoch::mandate(view).is_none()
 }
 
-/// Whether this datacenter has become the home, and only other racks know it. Their writes are in no journal.
+/// Whether this datacenter has become the home, and only the other racks know it. They then write
+/// through the log, not through a journal.
 fn has_missed_promotion(view: &View) -> bool {
     let mut terms = view
         .group
@@ -68,7 +71,7 @@ impl Outbound {
         self.journal.key_count() > 0
     }
 
-    /// Whether all requests that it has taken are answered.
+    /// Whether all accepted requests are answered.
     pub(super) fn is_at_rest(&self) -> bool {
         !self.queues.has_requests() && self.executor.is_idle()
     }
@@ -81,7 +84,7 @@ impl Outbound {
         is_on(view) || !self.journal.is_empty() || self.queues.has_requests()
     }
 
-    /// Whether a following store must get neither entries nor another role now.
+    /// Whether a follower's store must neither get entries nor change its role now.
     pub(super) fn holds_store(&self, view: &View) -> bool {
         let is_blind = !self.is_loaded(view) && follows(view)
             || self.is_in_use(view) && self.observer.position().is_none();
@@ -92,7 +95,7 @@ impl Outbound {
         self.observer.needed()
     }
 
-    /// Gives the operation back if it takes the usual way at once.
+    /// Returns the operation if it should go straight to the consensus. Otherwise queues it here.
     pub(super) fn submit(
         &mut self,
         view: &View,
@@ -116,7 +119,8 @@ impl Outbound {
         None
     }
 
-    /// The store's data is unknown or has gone back, and its open transactions do not count.
+    /// Resets all that depends on the store, because its data is unknown or was rolled back. Its
+    /// transactions in flight are void.
     pub(super) fn forget_store(&mut self) {
         self.queues.reclaim(&mut self.executor);
         self.observer.stop();
@@ -127,7 +131,8 @@ impl Outbound {
         if owner == OBSERVER {
             return self.observer.handle_versions(outcomes, &mut self.journal);
         }
-        // A write is later than all that it has seen, whatever the clocks say.
+        // A write's timestamp must be later than all writes that it has seen, even if the clocks
+        // disagree.
         let seen = view
             .life
             .log()
@@ -161,7 +166,8 @@ impl Outbound {
                 && write.kind != WriteKind::Rescue
                 && view.protections.has(Protection::Overlays)
             {
-                // Around an expiry, only a new overlay puts the write into the right life.
+                // Near the key's expiry time, only a rebuild of the overlay decides correctly
+                // whether the write came before or after the expiry.
                 let is_settled = !write
                     .before
                     .has_passed(view.now.unix_millis + RESCUE_AHEAD_MS / 10);
@@ -218,7 +224,7 @@ impl Outbound {
         }
     }
 
-    /// Does all that the last inputs have made possible, and returns the deliveries that are due.
+    /// Does all work that the last inputs have made possible, and returns the deliveries to send.
     pub(super) fn advance<S: LocalStore>(
         &mut self,
         cx: &mut Context<S>,
@@ -251,7 +257,8 @@ impl Outbound {
             &mut self.journal,
             self.executor.overlays_mut(),
         );
-        // The writes of peers alone do not wake the store. They wait until an overlay is used.
+        // A write from a peer is not worth a request to the store. It is sent with the next entries
+        // or tick, or when an overlay is used.
         if has_entries || self.has_ticked {
             self.executor.send_upkeep();
         }
@@ -285,7 +292,7 @@ impl Outbound {
         let is_ready = view.phase == StorePhase::Following && self.observer.position().is_some();
         let needs_overlays =
             follows(view) && (is_on(view) || self.has_pending() || self.queues.has_requests());
-        // A store that refuses overlays is asked again with each tick, and for each request.
+        // If the store refuses overlays, try again at each tick and for each request.
         if is_ready
             && (self.executor.obstacle().is_none() || self.has_ticked || self.queues.has_requests())
         {
@@ -326,7 +333,8 @@ impl Outbound {
                 .next(&self.journal, end, view.now.unix_millis)
         };
         let mut contents: Vec<_> = std::iter::from_fn(next).collect();
-        // With a version vector in its files, the home shows after a power cut which writes it has lost.
+        // An empty delivery makes the home store a version vector. After a power cut, the vector in
+        // its files shows which writes it has lost.
         if contents.is_empty()
             && self.observer.lacks_versions()
             && self.ticks.is_multiple_of(SECOND / 4)

@@ -1,5 +1,6 @@
-//! Copy-on-write overlays: which keys have one in the store, and whether each still shows the home's value with
-//! the pending writes. The store keeps them in `StoreDatabase::OVERLAYS`.
+//! Copy-on-write overlays. An *overlay* is a copy of a key with the home's value and the pending
+//! writes on top. This module tracks which keys have an overlay, and whether it is up to date. The
+//! store keeps overlays in `StoreDatabase::OVERLAYS`.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,25 +15,29 @@ use crate::interface::Now;
 /// Estimates of a store's speed, for the cost of building an overlay.
 const MICROS_PER_WRITE: u64 = 2;
 const BYTES_PER_MICRO: u64 = 100;
-/// An overlay that costs less is built again after each write that it lacks.
+/// An overlay that costs less than this to build is rebuilt after each write that it has missed,
+/// instead of being patched.
 const CHEAP: Duration = Duration::from_micros(20);
-/// Any other lasts so many times its cost, which bounds the share of the store's time.
+/// A patched overlay is used for this many times its build cost before it is rebuilt. That limits
+/// the share of the store's time that rebuilds take.
 const LASTS: u32 = 50;
 const UNUSED: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Default)]
 struct Overlay {
-    /// Unknown until the store has built it.
+    /// The overlay's size, which is unknown until the store has built it.
     bytes: Option<u64>,
-    /// Writes since its last whole value, and how many of them the journal does not have yet.
+    /// The writes since the key's last complete value, and how many of them are not yet in the
+    /// journal.
     writes: usize,
     open: usize,
     is_stale: bool,
-    /// Whether the store may have a value for it.
+    /// Whether the store may have a value for this overlay.
     is_stored: bool,
-    /// A blind write with its expiry time. The store gets it only if the overlay is used.
+    /// A blind write, such as a plain `SET`, with its expiry time. It is sent to the store only if
+    /// the overlay is used.
     unsent: Option<(Bytes, Expiry)>,
-    /// Since when it may have had its writes in the wrong order.
+    /// Since when the overlay may have had its writes applied in the wrong order.
     mixed_at: Option<Duration>,
     used_at: Duration,
 }
@@ -44,7 +49,8 @@ impl Overlay {
     }
 }
 
-/// Returns whether `earlier` now stands for `next` too. In a long partition, a counter has many equal writes.
+/// Folds `next` into `earlier` if both run the same command, and returns whether it did. In a long
+/// partition, a counter gets many equal writes.
 fn absorb(earlier: &mut Step, next: &Step) -> bool {
     match (&mut *earlier, next) {
         (Step::Run(command), Step::Run(same)) if command == same => {
@@ -59,7 +65,7 @@ fn absorb(earlier: &mut Step, next: &Step) -> bool {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Overlays {
     by_key: HashMap<Bytes, Overlay>,
-    /// What the store must execute before it uses an overlay again.
+    /// The steps that the store must execute before it uses an overlay again.
     upkeep: Vec<Step>,
 }
 
@@ -76,7 +82,8 @@ impl Overlays {
         self.by_key.get(key)?.bytes
     }
 
-    /// Returns false if the overlay must be built first. Otherwise it is right after the upkeep.
+    /// Returns false if the overlay must be built first. Otherwise it is up to date once the store
+    /// has executed `upkeep`.
     pub(super) fn try_use(&mut self, now: Now, key: &Bytes, chain: Option<&Chain>) -> bool {
         let Some(it) = self.by_key.get_mut(key).filter(|it| !it.is_stale) else {
             return false;
@@ -143,7 +150,8 @@ impl Overlays {
         }
     }
 
-    /// The key has a write that its overlay lacks. `step` adds that write, if one step can.
+    /// Records a write to the key that its overlay has missed. `step` applies that write, if a
+    /// single step can.
     pub(super) fn note_missing(
         &mut self,
         now: Now,
@@ -154,7 +162,7 @@ impl Overlays {
         let Some(overlay) = self.by_key.get_mut(key).filter(|it| !it.is_stale) else {
             return;
         };
-        // An overlay of unknown size may be large, and must not be copied for each write.
+        // An overlay of unknown size may be large, so it must not be rebuilt for each write.
         let is_costly = overlay.bytes.is_none() || overlay.cost(chain) > CHEAP;
         let Some(step) = step.filter(|_| is_costly && overlay.unsent.is_none()) else {
             overlay.is_stale = true;
@@ -171,7 +179,7 @@ impl Overlays {
         self.by_key.values_mut().for_each(|it| it.is_stale = true);
     }
 
-    /// Gives the store's memory back.
+    /// Deletes idle overlays, to free memory in the store.
     pub(super) fn drop_unused(&mut self, now: Now, journal: &Journal) {
         let mut stored = Vec::new();
         self.by_key.retain(|key, it| {
@@ -185,7 +193,8 @@ impl Overlays {
             stays
         });
         self.by_key.shrink_to(4 * self.by_key.len());
-        // A simulation must repeat itself, whatever the order of the table.
+        // Sort the keys, so that a simulation is deterministic whatever the order of the hash
+        // table.
         stored.sort_unstable();
         self.upkeep.extend(stored.into_iter().map(Step::Delete));
     }

@@ -19,11 +19,12 @@ use crate::request::Submission;
 use crate::store::{Dialect, Failure};
 use crate::view::View;
 
-/// An operation for the home.
+/// An operation that the home must execute, and that waits for pending writes to be delivered
+/// first.
 #[derive(Debug, Clone)]
 struct Held {
     submission: Submission,
-    /// After this round the journal has all acknowledged writes.
+    /// The round of sharing with the peers after which the journal has all acknowledged writes.
     round: Option<u64>,
     /// The writes that must get to the home first.
     awaited: Option<Vec<WriteId>>,
@@ -32,7 +33,8 @@ struct Held {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Queues {
     unexecuted: VecDeque<Request>,
-    /// Each with its answer, and the id of its first write.
+    /// Executed requests that wait for a majority, each with its answer and the id of its first
+    /// write.
     unconfirmed: VecDeque<(Request, Bytes, WriteId)>,
     held: VecDeque<Held>,
     answers: Vec<(Waiter, Vec<(u64, Bytes)>)>,
@@ -53,14 +55,16 @@ impl Queues {
         self.refused
     }
 
-    /// Until a majority has confirmed this write, the journal may lack acknowledged writes that precede it.
+    /// The oldest write that no majority has confirmed. Until one has, the journal may be missing
+    /// acknowledged writes that precede this write.
     pub(super) fn first_unconfirmed(&self) -> Option<WriteId> {
         self.unconfirmed.front().map(|(.., id)| *id)
     }
 
     pub(super) fn push(&mut self, mut request: Request, sharing: &mut Sharing) {
         let operation = request.operation();
-        // A change of expiry leaves no write if it finds no key, so it must see what a read would see.
+        // A change of TTL writes nothing if the key is missing, so it must first see all writes
+        // that a quorum read would see.
         let reads = request
             .plain
             .writes
@@ -84,21 +88,23 @@ impl Queues {
         });
     }
 
-    /// This datacenter has become the home, so its leader executes all requests.
+    /// Redirects all unexecuted requests to the leader, because this datacenter has become the
+    /// home.
     pub(super) fn hold_all(&mut self) {
         while let Some(request) = self.unexecuted.pop_front() {
             self.hold(request.submission, None);
         }
     }
 
-    /// Lets the coordinators try another replica.
+    /// Answers all unexecuted requests with `NOT_EXECUTED`, so that their coordinators try another
+    /// replica.
     pub(super) fn return_all(&mut self) {
         while let Some(request) = self.unexecuted.pop_front() {
             self.answer(&request, Reply::NOT_EXECUTED);
         }
     }
 
-    /// The operations that may go to the home, or that are about to be refused.
+    /// Takes the waiting operations that may go to the home now, or that are about to be refused.
     pub(super) fn release(
         &mut self,
         view: &View,
@@ -109,7 +115,8 @@ impl Queues {
         if self.held.is_empty() {
             return Vec::new();
         }
-        // The home does not need this datacenter's majority, so its requests go on without one.
+        // The home does not need a majority in this datacenter, so requests for the home do not
+        // wait for an unreachable majority.
         let is_alone = self.lacks_majority(view.group);
         let unknown = self.held.partition_point(|it| it.awaited.is_some());
         let is_ready = |it: &&mut Held| is_alone || sharing.has_confirmed(it.round, view.group);
@@ -124,7 +131,8 @@ impl Queues {
             });
         }
         let goes_anyway = !view.is_available() || !view.protections.has(Protection::Precedence);
-        // At the home, an operation at `DC_ONE` would be executed even without a majority.
+        // Release only operations that will be refused. The home would execute an operation at
+        // `DC_ONE` even without a majority.
         let fails = |it: &Held| {
             view.refuses_quorum()
                 && (it.submission.operation.quorum || view.role.reader().is_some())
@@ -220,7 +228,8 @@ impl Queues {
         }
     }
 
-    /// Drops the operations from before `timed_out`, which their coordinators have given up.
+    /// Drops the operations that were submitted before `timed_out`. Their coordinators no longer
+    /// wait for them.
     pub(super) fn tick(&mut self, group: &Group, timed_out: Duration) {
         self.ticks_without_majority = streak(self.ticks_without_majority, !hears_majority(group));
         let is_awaited = |it: &Submission| it.at.since_start >= timed_out;

@@ -1,10 +1,11 @@
-//! An idempotent receiver: the home's leader executes deliveries one at a time, and skips the writes that it has.
+//! An idempotent receiver: the home's leader executes deliveries one at a time, and skips the
+//! writes that it has already executed.
 //!
 //! ```text
 //!   Idle ─ the store is idle ─▶ Asking ─ the version vector and the keys' expiry times ─▶ Ready ─▶ Writing ─ its entry ─▶ Idle
 //! ```
 //!
-//! The store gets no other write between the question and the transaction.
+//! The store gets no other write between that read and the transaction.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -25,7 +26,7 @@ use crate::log::Log;
 use crate::store::{Outcome, Outcomes};
 use crate::view::View;
 
-/// Further deliveries are dropped, and their senders repeat them.
+/// The most deliveries in the queue. Further deliveries are dropped, and their senders retry them.
 const MOST_WAITING: usize = 64;
 
 #[derive(Debug, Clone, Default)]
@@ -34,9 +35,10 @@ enum Stage {
     Idle,
     Asking(Recipient, Delivery),
     Ready(Recipient, Delivery, Vec<Outcome>),
-    /// With the indexes of each row's steps.
+    /// The store executes the delivery. Each range has the steps that belong to one row of the
+    /// record.
     Writing(Recipient, DeliveryRecord, Vec<Range<usize>>),
-    /// The next entry has this delivery record.
+    /// The next log entry gets this delivery record.
     Written(DeliveryRecord),
 }
 
@@ -60,7 +62,8 @@ impl Reception {
         }
     }
 
-    /// Every replica reads its log, because it may lead next.
+    /// Updates the tombstones from the log. Every replica does this, because it may become the next
+    /// leader.
     pub(super) fn read_log(&mut self, log: &Log, format: &dyn LocalFormat, is_desired: bool) {
         self.replacements.read(log, format, is_desired);
     }
@@ -69,12 +72,14 @@ impl Reception {
         self.waiting.is_empty() && matches!(self.stage, Stage::Idle)
     }
 
-    /// Whether the leader must give its store no other request now. Those follow each delivery's transaction.
+    /// Whether the leader must send its store no other request now. Other requests continue once
+    /// the delivery's transaction is sent.
     pub(super) fn needs_store(&self) -> bool {
         !self.is_idle() && !matches!(self.stage, Stage::Writing(..) | Stage::Written(_))
     }
 
-    /// The replica does not lead. A transaction that its store has still becomes an entry.
+    /// Drops the waiting deliveries, because this replica is not the leader. A transaction that the
+    /// store already has still becomes an entry.
     pub(super) fn close(&mut self) {
         (self.waiting, self.rescued) = Default::default();
         if matches!(self.stage, Stage::Ready(..)) {
@@ -82,7 +87,8 @@ impl Reception {
         }
     }
 
-    /// The store's open transactions do not count. What the log has shown of keys stays true.
+    /// Drops the store's transactions in flight, which are void. The tombstones from the log stay
+    /// valid.
     pub(super) fn forget_store(&mut self) {
         (self.waiting, self.stage, self.rescued) = Default::default();
         self.replacements.rewind();
@@ -135,7 +141,7 @@ impl Reception {
         let (now, has) = (view.now.unix_millis, |rule| view.protections.has(rule));
         let stored = VersionVector::parse(&outcomes.last()?.bytes());
         let (mut versions, concurrent) = catch_up(delivery, log, format)?;
-        // A store's salvaged values keep delivered writes without their delivery record.
+        // After a salvage, the store has delivered writes for which the log has no delivery record.
         let lacks_record = |it: &Item| {
             !versions.has(it.write.id) && stored.as_ref().is_some_and(|all| all.has(it.write.id))
         };
@@ -205,7 +211,8 @@ impl Reception {
         Some(Transaction::Batch(steps))
     }
 
-    /// Returns the sender of a delivery that the store has refused, with the error.
+    /// Handles the outcomes of a transaction. If the store has refused the delivery, returns its
+    /// sender and the error.
     pub(super) fn finish(&mut self, outcomes: Outcomes) -> Option<(Recipient, Bytes)> {
         self.stage = match (std::mem::take(&mut self.stage), outcomes) {
             (Stage::Asking(from, _) | Stage::Writing(from, ..), Err(error)) => {
@@ -234,7 +241,7 @@ impl Reception {
     }
 }
 
-/// One line for each cause, because a delivery may have thousands of writes.
+/// Logs one line for each cause, because a delivery may have thousands of writes.
 fn log_rejections(outcomes: &[Outcome]) {
     let mut counts = BTreeMap::<_, u64>::new();
     for error in outcomes.iter().filter_map(Outcome::error) {
@@ -251,8 +258,9 @@ fn log_rejections(outcomes: &[Outcome]) {
     }
 }
 
-/// The sender's version vector and concurrent writes, with the entries that it has not seen; `None` if the log lacks some of those.
-/// The rescues get the changes in those entries.
+/// Updates the sender's version vector and concurrent writes with the entries that the sender has
+/// not seen, and adds the changes in those entries to the rescues. Returns `None` if the log does
+/// not have all those entries.
 fn catch_up(
     delivery: &mut Delivery,
     log: &Log,
@@ -276,7 +284,8 @@ fn catch_up(
         .collect();
     for entry in log.after(delivery.seen.entry.number) {
         let id = WriteId::of_entry(entry.id.number);
-        // Only a rescue needs more of another delivery than its record.
+        // For another datacenter's delivery, its record is enough. Only a rescue needs the effects
+        // too.
         let seen = ForeignEntry::read_unless(entry, format, |it| {
             rescues.is_empty() || it.is_for(delivery.sender)
         });

@@ -1,5 +1,6 @@
-//! Tombstones: when keys were last replaced or deleted. A sender that has copied the home has not read those
-//! entries, and its older writes would otherwise bring a deleted key back.
+//! Tombstones: when keys were last replaced or deleted. A sender that has made a full copy of the
+//! home has not seen those entries. Without tombstones, its older writes would recreate a deleted
+//! key.
 
 use std::collections::BTreeMap;
 
@@ -12,15 +13,16 @@ use super::write::{LocalWrite, WriteId};
 use crate::interface::identify_bytes;
 use crate::log::Log;
 
-/// The table has at least the last so many keys, and at most twice as many.
+/// The table remembers at least this many recent keys, and at most twice as many.
 const KEYS: usize = 100_000;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Replacements {
-    /// Rings without local writes do not pay for the table.
+    /// The table is filled only once local writes are in use, so other rings do not pay for it.
     is_needed: bool,
     read: LogIndex,
-    /// By the hash of the key: the time, and the id of a delivered write.
+    /// By key hash: when the key was replaced, and the id of the write if it was a delivered local
+    /// write.
     newer: BTreeMap<u64, (u64, WriteId)>,
     older: BTreeMap<u64, (u64, WriteId)>,
     flushed_at: u64,
@@ -52,7 +54,8 @@ impl Replacements {
             }
             for effect in format.effects(&entry.effects) {
                 match effect {
-                    // A removal may be an expiry. A client's deletion has a second effect.
+                    // Ignore a removal, because it may be an expiry. A client's deletion is logged
+                    // with a second effect, which does count.
                     Effect::Write(write, expiry)
                         if write.kind == WriteKind::Replace && expiry != Some(Expiry::ABSENT) =>
                     {
@@ -65,7 +68,8 @@ impl Replacements {
         }
     }
 
-    /// The next log may have other entries under the same numbers.
+    /// Starts reading from the beginning again, because the next log may have different entries at
+    /// the same indexes.
     pub(super) fn rewind(&mut self) {
         self.read = LogIndex::ZERO;
     }
@@ -85,7 +89,8 @@ impl Replacements {
             .copied()
     }
 
-    /// Whether a later write of its own datacenter has replaced the key. At `DC_ONE`, a rack that was cut off brings such old writes.
+    /// Whether a later write from the same datacenter as `write` has replaced the key. At `DC_ONE`,
+    /// a rack that was cut off can deliver such stale writes.
     pub(super) fn have_overtaken(
         &self,
         key: &[u8],
@@ -97,7 +102,8 @@ impl Replacements {
         })
     }
 
-    /// Adds what the sender of a write may have missed.
+    /// Adds the replacements and flushes that the sender of a write may have missed to
+    /// `concurrent`.
     pub(super) fn complete(&self, write: &LocalWrite, concurrent: &mut ConcurrentWrites) {
         let mut latest = self.flushed_at;
         match self.last_of(&write.key) {

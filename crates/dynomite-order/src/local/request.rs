@@ -1,4 +1,4 @@
-//! A request that a following datacenter answers itself, and the writes that it leaves.
+//! A request that a following datacenter answers itself, and the local writes that result from it.
 
 use bytes::Bytes;
 
@@ -15,9 +15,10 @@ use crate::store::Outcome;
 pub(super) struct Request {
     pub(super) submission: Submission,
     pub(super) keys: Vec<Bytes>,
-    /// It has no writes if the request reads.
+    /// The request's writes; empty for a read.
     pub(super) plain: PlainWrite,
-    /// The round of sharing that it waits for.
+    /// The round of sharing with the peers that a majority must confirm before the request
+    /// proceeds.
     pub(super) round: Option<u64>,
 }
 
@@ -46,7 +47,7 @@ impl Request {
         &self.submission.operation
     }
 
-    /// The room that it needs in the journal.
+    /// The journal space that the request needs.
     pub(super) fn bytes(&self) -> u64 {
         self.plain
             .writes
@@ -55,7 +56,8 @@ impl Request {
             .sum()
     }
 
-    /// The request, between the questions for the expiry times of the keys that it writes. A blind write needs only the first questions.
+    /// The steps for the store: read the expiry times of the written keys, run the request, and
+    /// read the times again. A blind write needs only the first reads.
     pub(super) fn steps(&self) -> Vec<Step> {
         let writes = &self.plain.writes;
         let questions = || writes.iter().map(|it| Step::ReadExpiry(it.key.clone()));
@@ -78,7 +80,8 @@ impl Request {
         }
     }
 
-    /// The write to one of its keys, from the outcomes of its steps; `None` if it has changed nothing.
+    /// The request's write to one of its keys, built from the outcomes of its steps; `None` if
+    /// nothing has changed.
     pub(super) fn write(
         &self,
         index: usize,

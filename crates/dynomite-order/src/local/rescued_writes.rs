@@ -1,7 +1,9 @@
-//! The writes that the home has lost, and that the rescue of a key has brought back before their own datacenter does.
+//! Writes that the home has lost, and then regained as part of a key's rescued value. They must be
+//! skipped when their datacenter delivers them again.
 //!
-//! The store keeps them beside the version vector, because another leader may get their second delivery.
-//! A leader reads the record once and then appends to it, so a delivery costs the same at any size of the record.
+//! The list is a record in the store, next to the version vector, because another leader may
+//! receive that second delivery. A leader reads the record once and then appends to it, so the cost
+//! of a delivery does not grow with the record.
 
 use std::collections::BTreeMap;
 
@@ -12,26 +14,28 @@ use super::versions::VersionVector;
 use super::write::{Author, WriteId};
 use crate::store::Outcome;
 
-/// The first line of format 1. Each further line has an escaped key, a tab and a version vector, and the last line of a key counts.
-/// `tests/recorded/` has a sample.
+/// The first line of format 1. Each further line has an escaped key, a tab and a version vector. If
+/// a key has several lines, the last line counts. `tests/recorded/` has a sample.
 const HEADER: &str = "1\n";
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct RescuedWrites {
-    /// By the escaped key.
+    /// The writes that each key's rescued value includes, by the escaped key.
     by_key: BTreeMap<String, VersionVector>,
-    /// The record is needless once these writes are delivered.
+    /// The record can be cleared once these writes are delivered.
     awaited: VersionVector,
-    /// The lines that the store lacks.
+    /// The lines that are not yet in the store.
     unsaved: Vec<u8>,
     /// The length of the store's record; `None` if the record must be read.
     stored_bytes: Option<u64>,
-    /// A record that was only read may be damaged, so it is written anew.
+    /// False until this leader has rewritten the record. A record that was only read may be
+    /// corrupt, so nothing is appended to it.
     may_append: bool,
 }
 
 impl RescuedWrites {
-    /// Asking for the length also keeps the record from being evicted as unused.
+    /// The step that reads the record, or only its length if the content is known. That read also
+    /// keeps the record from being evicted as unused.
     pub(super) fn question(&self) -> Step {
         match self.stored_bytes {
             Some(_) => Step::ReadRecordLength(RESCUED_KEY),
@@ -39,7 +43,8 @@ impl RescuedWrites {
         }
     }
 
-    /// Returns false if the store has another record, as after a flush, and needs a further question.
+    /// Handles the reply to `question`. Returns false if the store's record has changed, as after a
+    /// flush, and must be read again.
     pub(super) fn handle_answer(&mut self, answer: &Outcome) -> bool {
         match answer {
             Outcome::Number(bytes) if self.stored_bytes == Some(*bytes) => {}
@@ -49,7 +54,7 @@ impl RescuedWrites {
         self.stored_bytes.is_some()
     }
 
-    /// A damaged line counts as missing.
+    /// Parses the record, and skips corrupt lines.
     fn parse(text: &[u8]) -> Self {
         let mut rescued = Self {
             stored_bytes: Some(text.len() as u64),
@@ -96,7 +101,8 @@ impl RescuedWrites {
         }
     }
 
-    /// The step that brings the store's record up to date. The store has none unless the home has lost writes.
+    /// The step that brings the store's record up to date. The store has no record unless the home
+    /// has lost writes.
     pub(super) fn save(&mut self, delivered: &VersionVector) -> Option<Step> {
         let stored = self.stored_bytes?;
         if delivered.has_all(&self.awaited) {

@@ -1,7 +1,9 @@
-//! FIFO reliable broadcast: passes the journal on to the other replicas of the datacenter, in its order and without gaps.
+//! FIFO reliable broadcast: replicates the journal to the other replicas of the datacenter, in
+//! order and without gaps.
 //!
-//! A request that needs a quorum begins a *round*. A peer confirms a round when each of the two has all that the other had.
-//! All peers get each write at once, but only the quickest majority is asked to confirm. Each tick finds that majority anew.
+//! A request that needs a quorum begins a numbered *round*. A peer confirms a round when it and
+//! this replica have exchanged all writes that they had. All peers get each write at once, but only
+//! the fastest majority is asked to confirm. That majority is chosen again at each tick.
 
 use std::collections::BTreeMap;
 
@@ -16,15 +18,16 @@ pub(super) struct Share {
     /// The incarnations of the sender, and of the receiver that `wants` and `confirms` are meant for.
     pub from: NodeId,
     pub to: NodeId,
-    /// The places in the sender's journal before and after the record.
+    /// The offsets in the sender's journal before and after the record.
     pub after: u64,
     pub end: u64,
     pub record: JournalRecord,
-    /// The sender has more, and waits until it is asked. Its rounds do not count yet.
+    /// The sender has more writes, and waits until it is asked for them. Until then, `round` and
+    /// `confirms` are ignored.
     pub has_more: bool,
     pub round: u64,
     pub confirms: u64,
-    /// The place in the receiver's journal from which it is to send.
+    /// Asks the receiver to send its journal from this offset on.
     pub wants: Option<u64>,
 }
 
@@ -34,11 +37,12 @@ struct Exchange {
     incarnation: Option<NodeId>,
     sent: u64,
     awaits_demand: bool,
-    /// The last round that it was asked to confirm, and the last that it has confirmed.
+    /// The last round that the peer was asked to confirm, and the last round that it has confirmed.
     asked: u64,
     confirmed: u64,
 
-    /// The place in its journal up to which all has arrived, and the last place that it was asked for.
+    /// The offset in the peer's journal up to which all writes have arrived, and the last offset
+    /// that was requested from the peer.
     received: u64,
     demanded: Option<u64>,
     wants: Option<u64>,
@@ -52,20 +56,21 @@ pub(super) struct Sharing {
     exchanges: BTreeMap<PeerId, Exchange>,
     round: u64,
     sent_round: u64,
-    /// The next round that shows which peers are slower than a majority.
+    /// The next round whose confirmations show which peers are slower than a majority.
     race: u64,
-    /// Those peers. They are asked for no round until the next tick.
+    /// The peers that were slower than a majority. They are not asked to confirm rounds until the
+    /// next tick.
     spared: Vec<PeerId>,
 }
 
 impl Sharing {
-    /// The round that covers all that the journal has now.
+    /// Begins a round that covers all writes now in the journal, and returns its number.
     pub(super) fn next_round(&mut self) -> u64 {
         self.round = self.sent_round + 1;
         self.round
     }
 
-    /// A request without a round waits for nobody.
+    /// Whether a majority has confirmed `round`. Always true for a request that needs no round.
     pub(super) fn has_confirmed(&self, round: Option<u64>, group: &Group) -> bool {
         round.is_none_or(|it| self.is_confirmed(it, group))
     }
@@ -78,12 +83,12 @@ impl Sharing {
         })
     }
 
-    /// Whether a peer has ever shared.
+    /// Whether any peer has ever sent a `Share`.
     pub(super) fn is_asked(&self) -> bool {
         self.exchanges.values().any(|it| it.incarnation.is_some())
     }
 
-    /// Asks all peers again, because a quick peer may have stopped.
+    /// Asks all peers to confirm rounds again, because a fast peer may have stopped.
     pub(super) fn spare_nobody(&mut self) {
         self.spared.clear();
         self.race = self.sent_round + 1;
@@ -100,7 +105,7 @@ impl Sharing {
         }
     }
 
-    /// Messages may have been lost. The next one lets each peer find that out.
+    /// Sends each peer a message soon, from which it can detect whether earlier messages were lost.
     pub(super) fn repeat(&mut self, group: &Group) {
         self.exchanges.retain(|id, _| group.index_of(*id).is_some());
         self.spare_nobody();
@@ -110,7 +115,8 @@ impl Sharing {
         }
     }
 
-    /// Returns the record if it continues the earlier ones. The caller must put it into the journal.
+    /// Returns the record if it follows the earlier records without a gap. The caller must add it
+    /// to the journal.
     pub(super) fn receive(
         &mut self,
         peer: PeerId,

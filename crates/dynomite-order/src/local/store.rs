@@ -6,14 +6,14 @@ use crate::store::{Store, Ticket};
 
 /// A store that [`LocalWrites`](super::LocalWrites) can use.
 pub trait LocalStore: Store {
-    /// `None` if the store can neither keep overlays nor take deliveries.
+    /// `None` if the store supports neither overlays nor deliveries.
     fn local_format(&self) -> Option<&'static dyn LocalFormat>;
     /// Executes steps, for [`StoreEvent::Transacted`](crate::StoreEvent::Transacted). Called only if the
     /// store has a [`LocalFormat`].
     fn transact(&mut self, ticket: Ticket, transaction: Transaction);
 }
 
-/// When a key expires, in milliseconds since 1970. A longer life compares as greater.
+/// When a key expires, in milliseconds since 1970. A later expiry compares as greater.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Expiry(pub u64);
 
@@ -36,7 +36,8 @@ pub enum WriteKind {
     Change,
     /// It changes only the expiry time.
     Expire,
-    /// It brings the whole value back if the key has expired. No client sends it.
+    /// It restores the complete value if the key has expired at the home despite a local TTL
+    /// extension. No client sends this kind.
     Rescue,
 }
 
@@ -45,7 +46,8 @@ pub enum WriteKind {
 pub struct KeyWrite {
     pub key: Bytes,
     pub kind: WriteKind,
-    /// Repeats the change of the value, without an expiry time. Empty if there is no such command.
+    /// The command that repeats the change of the value, without an expiry time. Empty if there is
+    /// no such command.
     pub command: Bytes,
 }
 
@@ -59,11 +61,14 @@ impl KeyWrite {
 /// A request that a following datacenter may execute itself.
 #[derive(Debug, Clone, Default)]
 pub struct PlainWrite {
-    /// They share no memory with the request, whose buffer may be much larger.
+    /// The writes to each key. They share no memory with the request, whose buffer may be much
+    /// larger.
     pub writes: Vec<KeyWrite>,
-    /// The answer and the keys' new expiry time, if the request cannot fail and does not depend on what the keys held.
+    /// Present for a *blind* write, which cannot fail and does not depend on the keys' old values:
+    /// its answer, and the keys' new expiry time.
     pub blind: Option<(Bytes, Expiry)>,
-    /// The request for the overlays, if a following store would execute the original differently.
+    /// The request to run on the overlays instead, if a follower's store would execute the original
+    /// differently.
     pub substitute: Option<Bytes>,
 }
 
@@ -82,47 +87,52 @@ pub trait LocalFormat {
     /// All keys of a request; `None` if it may concern any key.
     fn keys(&self, request: &Bytes) -> Option<Vec<Bytes>>;
 
-    /// `None` if the request needs the home's decision.
+    /// Splits a write into its changes to each key. `None` if only the home can execute the
+    /// request.
     fn plain_write(&self, request: &Bytes, unix_millis: u64) -> Option<PlainWrite>;
 
     /// What these effects do to the keys of clients.
     fn effects(&self, effects: &[u8]) -> Vec<Effect>;
 }
 
-/// One command of a [`Transaction`]. The steps that read have an [`Outcome::Number`](crate::Outcome::Number), or say otherwise.
+/// One command of a [`Transaction`]. A step that reads yields an
+/// [`Outcome::Number`](crate::Outcome::Number), unless its description says otherwise.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
     Run(Bytes),
-    /// Runs a command so many times, and has the last answer.
+    /// Runs a command this many times, and yields the last answer.
     Repeat(Bytes, u32),
     Delete(Bytes),
     SetExpiry(Bytes, Expiry),
-    /// Has no effect on a key that has an expiry time. The time is not [`Expiry::NEVER`].
+    /// Sets the expiry time only if the key has none. The time is never [`Expiry::NEVER`].
     SetMissingExpiry(Bytes, Expiry),
     ReadExpiry(Bytes),
 
-    /// About how many bytes the key takes.
+    /// Reads the key's approximate size in bytes.
     ReadSize(Bytes),
-    /// Its answer is the command that restores the value; empty for a missing key.
+    /// Yields the command that restores the key's value; empty for a missing key.
     ReadValue(Bytes),
     /// Copies a key of the replicated data to the overlays.
     Copy(Bytes),
-    /// Its answer is the text of this key beside the applied position. A missing record has an empty text.
+    /// Yields the text of this internal key, which is stored next to the applied position. A
+    /// missing record yields an empty text.
     ReadRecord(&'static str),
     ReadRecordLength(&'static str),
     WriteRecord(&'static str, Bytes),
     ExtendRecord(&'static str, Bytes),
 }
 
-/// Steps that a store executes at one moment, or not at all.
+/// Steps that a store executes atomically.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Transaction {
-    /// While it follows: deletes all overlays, and says whether overlays may be written afterwards.
+    /// On a follower's store: deletes all overlays, and sets whether overlays may be written
+    /// afterwards.
     ResetOverlays { allows: bool },
-    /// While it follows. These steps never change the replicated data.
+    /// On a follower's store: steps on the overlays. They never change the replicated data.
     Overlays(Vec<Step>),
-    /// On the replicated data.
+    /// Reads of the replicated data.
     Read(Vec<Step>),
-    /// While it leads and is idle. The steps are a batch of their own, which is reported after their outcomes.
+    /// On an idle leader's store: the steps form a batch of their own. The store reports their
+    /// outcomes first, and then the batch.
     Batch(Vec<Step>),
 }

@@ -1,7 +1,7 @@
 //! A version vector: the last timestamp of each author, which stands for all earlier writes of that author too.
 //!
-//! For example, `{A: 12, B: 7}` has A's write 9, and lacks B's write 9. The home's store keeps the vector of
-//! the delivered writes as its *ledger*, at `LEDGER_KEY`.
+//! For example, `{A: 12, B: 7}` includes A's write 9, but not B's write 9. The home's store keeps
+//! the vector of the delivered writes, called the *ledger*, at `LEDGER_KEY`.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,10 @@ use bytes::Bytes;
 
 use super::write::{Author, WriteId};
 
-/// `tests/recorded/` has a sample.
+/// The version of the text format. `tests/recorded/` has a sample.
 const FORMAT: u64 = 1;
-/// Authors that are named for each datacenter. A datacenter delivers by timestamp, so one timestamp stands for its older authors.
+/// How many authors of each datacenter are listed individually. A datacenter delivers in timestamp
+/// order, so one timestamp can cover all its older authors.
 const AUTHORS: usize = 24;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -55,7 +56,8 @@ impl VersionVector {
         other.ids().for_each(|id| self.add(id));
     }
 
-    /// Keeps the version vector small, although each restart of a replica makes a new author.
+    /// Folds a datacenter's oldest authors into one timestamp. Each restart of a replica creates a
+    /// new author, so the vector would otherwise keep growing.
     pub(super) fn fold_old_authors(&mut self, datacenter: Author) {
         let named = self
             .ids()
@@ -70,7 +72,7 @@ impl VersionVector {
         }
     }
 
-    /// Decimal numbers, so that a person can read them in the store.
+    /// The vector as text, with decimal numbers so that an administrator can read it in the store.
     pub(super) fn text(&self) -> Bytes {
         let pairs = self
             .ids()

@@ -1,7 +1,7 @@
 //! A local write, and its timestamp from a hybrid logical clock.
 //!
-//! The *author* is the start of the replica that has answered the write. If its clock says 100 ms and it knows
-//! a write of 105 ms, its next write gets 105 ms and a higher counter.
+//! The *author* is the incarnation of the replica that has answered the write. If its clock says
+//! 100 ms and it knows a write from 105 ms, its next write gets 105 ms and a higher counter.
 
 use bytes::Bytes;
 use dynomite_protocol::home::DatacenterId;
@@ -13,9 +13,10 @@ use crate::interface::NodeId;
 
 /// The lower bits of a timestamp count the writes of one millisecond.
 const COUNTER_BITS: u32 = 12;
-/// The lower bits of an author name the start of a replica, and the upper bits its datacenter.
+/// The lower bits of an author identify the replica's incarnation, and the upper bits its
+/// datacenter.
 const START_BITS: u32 = 48;
-/// Bytes of memory that a pending write takes beside its key and its command.
+/// Bytes of memory that a pending write uses in addition to its key and its command.
 pub(super) const OVERHEAD: u64 = 384;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,7 +32,8 @@ impl Author {
         }
     }
 
-    /// The same for all authors of a datacenter, and below all of them.
+    /// The value that represents this author's datacenter. It sorts below all authors of that
+    /// datacenter.
     pub(super) fn datacenter(self) -> Self {
         Self {
             number: self.number >> START_BITS << START_BITS,
@@ -47,7 +49,7 @@ pub(super) struct WriteId {
 }
 
 impl WriteId {
-    /// The id of a write at this time that follows the write `newest`.
+    /// The id for a new write at this time, which sorts after the write `newest`.
     pub(super) fn after(newest: Self, author: Author, unix_millis: u64) -> Self {
         Self {
             timestamp: newest
@@ -58,7 +60,8 @@ impl WriteId {
         }
     }
 
-    /// Stands for an entry of the home's log in [`LocalWrite::includes`]. No datacenter has its author.
+    /// A pseudo-id for an entry of the home's log, for use in [`LocalWrite::includes`]. Its author
+    /// belongs to no datacenter.
     pub(super) fn of_entry(number: LogIndex) -> Self {
         Self {
             timestamp: number.0,
@@ -74,18 +77,19 @@ impl WriteId {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct LocalWrite {
     pub id: WriteId,
-    /// The time that counts against concurrent writes. That of a rescue is the beginning of its key's life.
+    /// The time for last-writer-wins against concurrent writes. For a rescue, it is the time when
+    /// the key was last created or replaced.
     pub time: u64,
     /// See [`KeyWrite`](crate::KeyWrite) for these three.
     pub key: Bytes,
     pub kind: WriteKind,
     pub command: Bytes,
-    /// The key's expiry time in the author's overlay.
+    /// The key's expiry time in the author's overlay, before and after the write.
     pub before: Expiry,
     pub after: Expiry,
-    /// Of a rescue: the writes of other authors, and the entries of the log, that its value has.
+    /// For a rescue: the writes of other authors, and the log entries, that its value includes.
     pub includes: VersionVector,
-    /// Of an extension: the room that the journal keeps for a rescue of the key.
+    /// For a TTL extension: the journal space to reserve for a rescue of the key.
     pub reserves: u64,
 }
 
@@ -94,17 +98,18 @@ impl LocalWrite {
         (self.key.len() + self.command.len()) as u64 + OVERHEAD
     }
 
-    /// Of a rescue: whether its value has the result of this write.
+    /// For a rescue: whether its value includes the result of the write `id`.
     pub(super) fn has_seen(&self, id: WriteId) -> bool {
         self.includes.has(id) || id.author == self.id.author && id < self.id
     }
 
-    /// Of a rescue: the last entry of the log that its value has.
+    /// For a rescue: the last log entry that its value includes.
     pub(super) fn last_seen_entry(&self) -> LogIndex {
         LogIndex(self.includes.last_of(Author::default()))
     }
 
-    /// Whether it replaces the value and leaves the expiry time, so that an extension elsewhere still holds.
+    /// Whether the write replaces the value but keeps the TTL, so that a TTL extension from another
+    /// datacenter still applies.
     pub(super) fn keeps_expiry(&self) -> bool {
         self.kind == WriteKind::Replace
             && self.after == self.before
@@ -115,7 +120,8 @@ impl LocalWrite {
         self.kind == WriteKind::Expire && self.after > self.before
     }
 
-    /// The write in memory of its own. A slice would keep its whole message or file.
+    /// Copies the write into its own buffers. A slice would keep its whole message or file in
+    /// memory.
     pub(super) fn detached(self) -> Self {
         Self {
             key: Bytes::copy_from_slice(&self.key),

@@ -11,43 +11,53 @@ use crate::limits::MESSAGE_BYTES;
 use crate::store::EffectFormat;
 use crate::wire::{Field, fields};
 
-/// The coordinator under which an entry has its tally, as its first answer. No request has the id 0.
+/// An entry stores metadata as pseudo-answers, under reserved coordinator ids and the request id 0,
+/// which no request has. This one is the tally (the running count of writes), which comes first.
 const TALLY: (u64, u64) = (u64::MAX, 0);
-/// The same for the attachment of the [extension](crate::extension), which is the only other answer of its entry.
+/// The pseudo-answer with the attachment of the [extension](crate::extension). Only the tally may
+/// precede it.
 const ATTACHMENT: (u64, u64) = (u64::MAX - 1, 0);
-/// The same for the keys of its requests, which follow the requests' answers.
+/// The pseudo-answer with the keys of the entry's requests. It follows the real answers.
 const REQUEST_KEYS: (u64, u64) = (u64::MAX - 2, 0);
-/// The same for the mark of a repair entry, which stands in place of the tally.
+/// The pseudo-answer that marks a repair entry. It comes first, in place of the tally.
 const REPAIR: (u64, u64) = (u64::MAX - 3, 0);
-/// The same for its stamp, which comes last, so that earlier releases find the other marks in their places.
+/// The pseudo-answer with the stamp for the archive. It comes last, so that older releases find the
+/// other metadata where they expect it.
 const STAMP: (u64, u64) = (u64::MAX - 4, 0);
-/// The same for its writes at `DC_ONE`, and for its source. Both follow the requests' answers.
+/// The pseudo-answers that describe the entry's `DC_ONE` writes, and the entry that a merge has
+/// replayed. Both follow the real answers.
 const WRITES: (u64, u64) = (u64::MAX - 5, 0);
 const SOURCE: (u64, u64) = (u64::MAX - 6, 0);
-/// Room for a tally or a stamp.
+/// Buffer size that is enough for a tally or a stamp.
 const MARK_BYTES: usize = 64;
-/// Effects or answers of this size are a large part of their message, so a follower need not copy them.
+/// Effects or answers of this size fill much of their message, so a follower keeps a slice of the
+/// message instead of a copy.
 const SHARED_BYTES: usize = MESSAGE_BYTES / 8;
 
-/// The effects and answers of the leader's store for some requests.
+/// A log entry: the effects and answers that the leader's store has produced for a batch of
+/// requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub id: EntryId,
-    /// The last entry: after it, coordinators distribute their writes again.
+    /// Marks the final entry, which ends the order. After it, coordinators replicate their writes
+    /// without a leader again.
     pub ends: bool,
-    /// Commands that repeat the change. Their expiry times are by the clock of the log's owner.
+    /// Commands that repeat the change. Their expiry times are by the clock of the replica that
+    /// holds this log.
     pub effects: Bytes,
     /// See [`answers_in`].
     pub answers: Bytes,
 }
 
 impl Entry {
-    /// The writes up to this entry. Entries that change nothing mostly have no tally.
+    /// The running count of writes up to this entry. Most entries that change nothing have no
+    /// tally.
     pub(crate) fn tally(&self) -> Option<Tally> {
         self.first_answer(TALLY)
     }
 
-    /// An entry whose `effects` give all keys of the entries after `after` their values.
+    /// A repair entry, whose `effects` set the values of all keys that the entries after `after`
+    /// have written.
     pub(crate) fn repairing(after: LogIndex, effects: Bytes, answers: Bytes) -> Self {
         let mut entry = Self {
             effects,
@@ -58,7 +68,8 @@ impl Entry {
         entry
     }
 
-    /// The entries for which a repair entry stands. They are none if it has salvaged values.
+    /// For a repair entry, the entries that it replaces. The span is empty if the entry has
+    /// salvaged values.
     pub(crate) fn repairs(&self) -> Option<Span> {
         Some(Span {
             after: self.first_answer(REPAIR)?,
@@ -66,7 +77,7 @@ impl Entry {
         })
     }
 
-    /// The keys of those requests whose effects may lack a key.
+    /// The keys of the requests whose effects may omit a key.
     pub(crate) fn request_keys(&self) -> Vec<Bytes> {
         self.answer(REQUEST_KEYS).unwrap_or_default()
     }
@@ -75,7 +86,8 @@ impl Entry {
         self.append(REQUEST_KEYS, keys);
     }
 
-    /// `None` for writes at quorum, and in the entries of release 0.5.
+    /// The keys and retries of the entry's `DC_ONE` writes. `None` for quorum writes, and in the
+    /// entries of release 0.5.
     pub(crate) fn writes(&self) -> Option<Writes> {
         self.answer(WRITES)
     }
@@ -92,7 +104,7 @@ impl Entry {
         self.append(SOURCE, source);
     }
 
-    /// Whether it says that it has writes at `DC_ONE`.
+    /// Whether the entry is marked as having writes at `DC_ONE`.
     pub(crate) fn is_at_one(&self) -> bool {
         answers_in(&self.answers).any(|it| [WRITES, SOURCE].contains(&(it.0, it.1)))
     }
@@ -159,7 +171,8 @@ impl Entry {
         self.effects.len() + self.answers.len()
     }
 
-    /// The entry of a message as a follower keeps it, with expiry times by the follower's clock.
+    /// Prepares an entry from a message for the follower's log, and shifts its expiry times to the
+    /// follower's clock.
     pub(crate) fn received(mut self, format: &dyn EffectFormat, clock_shift: i64) -> Self {
         for bytes in [&mut self.effects, &mut self.answers] {
             // A slice would keep its whole message in memory.

@@ -1,4 +1,5 @@
-//! The last entries of a replica. The store holds the result of all earlier entries.
+//! The Raft log in memory, which has only the latest entries. The store holds the result of all
+//! earlier entries.
 
 mod entry;
 mod reader;
@@ -16,11 +17,12 @@ pub use self::reader::{Cursor, LogReader, ReadError};
 pub(crate) use self::writes::{KeyHash, RequestId, Source, Writes};
 use crate::limits::{ENTRY_KEPT, LARGE_BYTES, MESSAGE_BYTES, ORIGIN_KEPT, SPARE_LOG_BYTES};
 
-/// Bytes that an entry takes beside its contents.
+/// Bytes of memory that an entry uses in addition to its contents.
 const OVERHEAD: u64 = 200;
-/// The same in a backlog.
+/// Bytes that an entry uses in a backlog file in addition to its contents.
 const SAVED_OVERHEAD: u64 = 41;
-/// Terms that a status lists. A replica that has missed more elections is copied.
+/// The most terms that a heartbeat lists. A replica that has missed more elections needs a full
+/// copy.
 const MAX_TERMS: usize = 64;
 
 /// The entries after `after`, up to `last`.
@@ -39,11 +41,12 @@ impl Span {
 /// Entries that precede another replica's log, and the position before them.
 pub(crate) type Earlier = (OrderPosition, Vec<Entry>);
 
-/// Bytes of all entries up to one entry.
+/// Running totals over all entries up to one entry, in bytes.
 #[derive(Debug, Clone, Copy, Default)]
 struct LogTotals {
     entries: u64,
-    /// The answers in these entries, and the answers that bypassed them.
+    /// Bytes of the answers in these entries, and of the answers that were sent directly instead of
+    /// through the log.
     answers: u64,
     direct: u64,
     tally: Tally,
@@ -68,23 +71,25 @@ pub(crate) struct Log {
 
     /// Ticks since the entry that ends the order.
     ended_ticks: u32,
-    /// The number before the first entry.
+    /// The index before the first entry.
     first: LogIndex,
     entries: VecDeque<Kept>,
     /// The last entry of each term, from the term of `first` on.
     terms: Vec<EntryId>,
-    /// The last elected entry up to `first`.
+    /// The last entry of an elected term at or before `first`.
     first_elected: EntryId,
     first_total: LogTotals,
-    /// Number and bytes of each large entry.
+    /// The index and the size of each large entry.
     large: Vec<(LogIndex, u64)>,
-    /// The entries for which each repair entry stands. It follows the last of them.
+    /// For each repair entry, the entries that it replaces. The repair entry directly follows them.
     repairs: VecDeque<Span>,
-    /// The newest acknowledged entry that was dropped uncommitted, and the writes in all such entries.
+    /// Entries that were acknowledged at `DC_ONE` and compacted before they committed: the newest
+    /// index, and their number of writes.
     dropped_unconfirmed: (LogIndex, u64),
     /// The last request id of each coordinator in the whole log.
     last_ids: BTreeMap<u64, u64>,
-    /// The same for the dropped entries, with the time of dropping.
+    /// The last request id of each coordinator in the compacted entries, with the time of
+    /// compaction.
     dropped_ids: BTreeMap<u64, (u64, Duration)>,
 }
 
@@ -123,7 +128,8 @@ impl Log {
         self.base = base;
     }
 
-    /// Whether the data before the first entry is identified. A new log waits for its store's count.
+    /// Whether the data before the first entry has an id. A new log has none until its store has
+    /// reported its key count.
     pub(crate) fn has_base(&self) -> bool {
         self.base != 0
     }
@@ -132,7 +138,8 @@ impl Log {
         self.committed
     }
 
-    /// A follower may hear of commits before it has their entries; those do not count yet.
+    /// Advances the commit index, but not past the last entry: a follower may learn of commits
+    /// before it has their entries.
     pub(crate) fn commit(&mut self, number: LogIndex) {
         self.committed = self.committed.max(number.min(self.last()));
     }
@@ -158,7 +165,7 @@ impl Log {
         &self.terms[self.terms.len().saturating_sub(MAX_TERMS)..]
     }
 
-    /// How many kept entries have this number or a lower one.
+    /// How many of the entries in memory have this index or a lower index.
     fn index_after(&self, number: LogIndex) -> usize {
         let count = usize::try_from(number.since(self.first)).unwrap_or(usize::MAX);
         count.min(self.entries.len())
@@ -182,13 +189,13 @@ impl Log {
         self.after(number).any(|it| !it.effects.is_empty())
     }
 
-    /// The entries for which the repair entries after `number` stand.
+    /// For each repair entry after `number`, the entries that it replaces.
     pub(crate) fn repairs_after(&self, number: LogIndex) -> impl Iterator<Item = &Span> {
         self.repairs
             .range(self.repairs.partition_point(|it| it.last < number)..)
     }
 
-    /// The number of the first later repair entry that stands for all these entries.
+    /// The index of the first later repair entry that replaces all entries in `span`.
     pub(crate) fn repair_of(&self, span: Span) -> Option<LogIndex> {
         let mut later = self.repairs_after(span.last);
         later
@@ -213,7 +220,8 @@ impl Log {
         })
     }
 
-    /// The later entries, each with whether this replica counts it as acknowledged at `DC_ONE`.
+    /// The entries after `number`, each with whether this replica counts it as acknowledged at
+    /// `DC_ONE`.
     pub(crate) fn with_acknowledgements_after(
         &self,
         number: LogIndex,
@@ -226,7 +234,8 @@ impl Log {
         self.total_at(self.last()).entries - self.total_at(number).entries
     }
 
-    /// Bytes of the later entries, and of the direct answers that wait for them.
+    /// Bytes of the entries after `number`, plus the answers that were sent directly and wait for
+    /// those entries.
     pub(crate) fn traffic_after(&self, number: LogIndex) -> u64 {
         self.bytes_after(number) + self.total_at(self.last()).direct - self.total_at(number).direct
     }
@@ -235,7 +244,8 @@ impl Log {
         self.total_at(self.last()).answers - self.first_total.answers
     }
 
-    /// Counts the direct answers of the last entry.
+    /// Adds to the last entry the bytes of its answers that were sent directly instead of through
+    /// the log.
     pub(crate) fn note_direct_answers(&mut self, bytes: usize) {
         if let Some(last) = self.entries.back_mut() {
             last.total.direct += bytes as u64;
@@ -246,8 +256,9 @@ impl Log {
         self.total_at(number).tally
     }
 
-    /// Files without an exact position may be far ahead of their tally: a leader's is as old as its term. So a
-    /// log that has just begun from such files counts on from the end of this replica's former log.
+    /// Continues the count of writes from this replica's `former` log, if this log has just begun
+    /// from files without an exact position. Such files may be far ahead of their saved count: a
+    /// leader saves the count only at the start of its term.
     pub(crate) fn continue_tally(&mut self, former: &OrderPosition) {
         let rank = |it: Tally| (it.fork, it.writes);
         if self.entries.is_empty()
@@ -269,7 +280,7 @@ impl Log {
         run.map_or_default(|run| run.term)
     }
 
-    /// Whether the log has this entry and all later ones.
+    /// Whether the log contains the entry `id`, or begins directly after it.
     pub(crate) fn reaches(&self, id: EntryId) -> bool {
         (self.first..=self.last()).contains(&id.number) && self.term_at(id.number) == id.term
     }
@@ -298,7 +309,8 @@ impl Log {
         elected
     }
 
-    /// The position after an entry, without [`OrderPosition::unconfirmed`], which takes a search.
+    /// The position at an entry. [`OrderPosition::unconfirmed`] is left at 0, because computing it
+    /// takes a scan.
     pub(crate) fn position_at(&self, number: LogIndex) -> OrderPosition {
         OrderPosition {
             history: self.history,
@@ -324,7 +336,8 @@ impl Log {
         self.acknowledged_writes_after(self.committed)
     }
 
-    /// `number` must not be below the last commit.
+    /// How many writes after `number` were acknowledged at `DC_ONE`. `number` must not be below the
+    /// commit index.
     pub(crate) fn acknowledged_writes_after(&self, number: LogIndex) -> u64 {
         let (newest, count) = self.dropped_unconfirmed;
         let dropped = if newest > number { count } else { 0 };
@@ -334,7 +347,8 @@ impl Log {
 
     pub(crate) fn acknowledge(&mut self, number: LogIndex, writes: u64) {
         if let Some(index) = self.index_after(number).checked_sub(1) {
-            // The answers beside salvaged values are errors, so no leader must repeat those values.
+            // A salvage entry answers its requests with errors. So it does not count as
+            // acknowledged, and no leader merges its values.
             let kept = &mut self.entries[index];
             if kept.entry.repairs().is_none() && !kept.is_all_acknowledged {
                 kept.acknowledged += writes;
@@ -342,8 +356,8 @@ impl Log {
         }
     }
 
-    /// Counts all writes of this unelected leader's entries after `after` as acknowledged. Any replica may have
-    /// answered them, and that one may be unable to join the next leader.
+    /// Counts all writes in the entries of the unelected `term` after `after` as acknowledged. Any
+    /// replica may have answered them, and that replica may be unable to join the next leader.
     pub(crate) fn acknowledge_all(&mut self, term: Term, after: LogIndex) {
         let start = self.index_after(after);
         for kept in self.entries.range_mut(start..) {
@@ -356,14 +370,16 @@ impl Log {
         }
     }
 
-    /// The kept entries after `after`, for a log that begins after `first`.
+    /// The entries after `after`, up to `first`, as far as this log has them. They are for a
+    /// replica whose log begins after `first`.
     pub(crate) fn earlier(&self, after: LogIndex, first: LogIndex) -> Option<Earlier> {
         let after = after.max(self.first);
         let entries: Vec<_> = self.between(after, first).cloned().collect();
         (!entries.is_empty()).then(|| (self.position_at(after), entries))
     }
 
-    /// Puts the entries after `start` before the first entry, which must follow them.
+    /// Extends the log backwards with the entries after `start`. Does nothing unless they end
+    /// directly before the first entry.
     pub(crate) fn prepend(&mut self, now: Duration, start: &OrderPosition, earlier: Vec<Entry>) {
         let first = self.position_at(self.first).entry();
         let is_run = (start.last.0 + 1..)
@@ -395,8 +411,9 @@ impl Log {
         *self = log;
     }
 
-    /// The last entry that this log shares with another, if both still have all later entries.
-    /// A leader's log has grown since it was described, but only in the term `leads`.
+    /// The last entry that this log shares with another log, if neither log has compacted any later
+    /// entry. If the other log is a leader's, it may have grown since its heartbeat, but only in
+    /// the term `leads`.
     pub(crate) fn common_with(
         &self,
         first: LogIndex,
@@ -407,7 +424,8 @@ impl Log {
     }
 
     pub(crate) fn append(&mut self, now: Duration, entry: Entry) {
-        // Entries are found by their place, so stores would get other entries than their positions name.
+        // Entries are looked up by their offset. After a gap, a store would get different entries
+        // than its position says.
         assert_eq!(entry.id.number, self.last() + 1, "the log must have no gap");
         match self.terms.last_mut() {
             Some(run) if run.term == entry.id.term => *run = entry.id,
@@ -445,7 +463,7 @@ impl Log {
         self.last_ids = self.ids_up_to(common.number);
     }
 
-    /// The id of the last request of a coordinator that was executed; 0 if there was none.
+    /// The id of the coordinator's last executed request; 0 if there was none.
     pub(crate) fn last_id(&self, origin: u64) -> u64 {
         self.last_ids.get(&origin).copied().unwrap_or(0)
     }
@@ -459,7 +477,8 @@ impl Log {
         ids
     }
 
-    /// Takes in the request ids of entries that came in a copy.
+    /// Records the request ids of entries that this replica got as part of a full copy, and so
+    /// never had in its log.
     pub(crate) fn learn_ids(&mut self, now: Duration, ids: &[(u64, u64)]) {
         for &(origin, id) in ids {
             raise(&mut self.last_ids, origin, id);
@@ -468,8 +487,9 @@ impl Log {
         }
     }
 
-    /// Drops entries that no replica and no reader needs, and the oldest entries of a full log. The
-    /// entries after `needed` always stay. All peers and readers have committed up to `at_peers`.
+    /// Drops the entries that no replica and no reader needs, and the oldest entries of a full log.
+    /// The entries after `needed` always stay. `at_peers` is the lowest commit index of all peers
+    /// and readers.
     pub(crate) fn compact(
         &mut self,
         now: Duration,
@@ -478,9 +498,10 @@ impl Log {
         capacity: u64,
     ) {
         let everywhere = at_peers.min(self.committed);
-        // The last entry stays, because it may be the end of the order.
+        // The entry that ends the order is never dropped.
         let needed = needed.min(self.last().back(u64::from(self.has_ended())));
-        // One request alone must not push out the entries that a replica lacks, whatever its effects.
+        // The largest entry does not count against the capacity, so that one huge request cannot
+        // push out the entries that a replica needs.
         let largest = self.large.iter().map(|(_, bytes)| *bytes).max();
         let capacity = capacity.saturating_add(largest.unwrap_or(0));
         self.trim(now, |number, age, bytes| {
@@ -527,8 +548,8 @@ impl Log {
     }
 }
 
-/// The last entry that two logs share, by the last entries of their terms. The `other` log may have grown in the
-/// term `leads`.
+/// The last entry that two logs share. Each log is given as the last entry of each of its terms.
+/// The `other` log may have grown in the term `leads`.
 pub(crate) fn last_shared(
     one: &[EntryId],
     other: &[EntryId],

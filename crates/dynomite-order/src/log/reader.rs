@@ -12,7 +12,7 @@ use super::Log;
 use super::entry::Entry;
 use crate::wire::fields;
 
-/// Why a reader cannot go on from its cursor.
+/// Why a reader cannot continue from its cursor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     #[error("this replica has not committed the reader's last entry: wait, or ask the leader")]
@@ -33,12 +33,13 @@ impl<'a> LogReader<'a> {
         (log.committed > LogIndex::ZERO).then_some(Self(log))
     }
 
-    /// The number of the last entry that this replica knows to be committed.
+    /// This replica's commit index.
     pub fn committed(self) -> LogIndex {
         self.0.committed
     }
 
-    /// Whether the log continues `cursor`.
+    /// Checks that the entry at the cursor is committed here, and that the log has all entries
+    /// after it.
     pub(crate) fn check(self, Cursor { history, entry }: Cursor) -> Result<(), ReadError> {
         let log = self.0;
 
@@ -53,8 +54,8 @@ impl<'a> LogReader<'a> {
         }
     }
 
-    /// The effects after `cursor`, each with the cursor that follows it. Effects may be empty, and
-    /// their expiry times are by this replica's clock.
+    /// The effects of each committed entry after `cursor`, with the cursor from which to continue
+    /// after that entry. Effects may be empty, and their expiry times are by this replica's clock.
     pub fn after(
         self,
         cursor: Cursor,
@@ -88,7 +89,7 @@ impl Run {
         }
     }
 
-    /// Takes the entries of `other` that continue this run.
+    /// Appends the entries of `other` that follow the end of this run.
     pub(crate) fn extend(&mut self, other: Self) {
         let end = self.end();
         let mut ids =

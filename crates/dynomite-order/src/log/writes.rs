@@ -11,12 +11,12 @@ use crate::wire::fields;
 /// A coordinator, and the id of one of its requests.
 pub(crate) type RequestId = (u64, u64);
 
-/// Stands for a key among the few keys of one entry.
+/// A short hash of a key. It only has to distinguish the few keys of one entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KeyHash(u32);
 
 impl KeyHash {
-    /// Of a request that names no key.
+    /// The value for a request that has no key.
     pub(crate) const NONE: Self = Self(0);
 
     pub(crate) fn of(key: &[u8]) -> Self {
@@ -28,12 +28,13 @@ fn low_half(number: u64) -> u32 {
     u32::try_from(number & u64::from(u32::MAX)).unwrap_or_default()
 }
 
-/// Stands for a request among the requests of one entry.
+/// A short hash of a request id. It only has to distinguish the requests of one entry.
 fn tag((origin, id): RequestId) -> u32 {
     low_half((origin.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) ^ id)
 }
 
-/// Effects do not name their requests. So an entry says which keys each write has named.
+/// The keys of each `DC_ONE` write in an entry. A merge needs them, because effects do not say
+/// which request has caused them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Writes {
     /// A request's tag and a key's hash, for each key.
@@ -42,7 +43,7 @@ pub(crate) struct Writes {
     retries: Vec<(RequestId, u64)>,
 }
 
-/// One write of an entry.
+/// The keys and the retry count of one write in an entry.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NamedKeys {
     pub keys: BTreeSet<KeyHash>,
@@ -50,7 +51,7 @@ pub(crate) struct NamedKeys {
 }
 
 impl Writes {
-    /// `None` without a write.
+    /// Returns `None` if there is no write.
     pub(crate) fn new(
         keys: impl Iterator<Item = (RequestId, KeyHash)>,
         retries: Vec<(RequestId, u64)>,
@@ -64,7 +65,8 @@ impl Writes {
         (!keys.is_empty()).then_some(Self { keys, retries })
     }
 
-    /// Decodes the list. The result finds a request of the entry, unless that request is a read.
+    /// Decodes the list into a function that looks up a request of the entry. That function returns
+    /// `None` for a read.
     pub(crate) fn index(&self) -> impl Fn(RequestId) -> Option<NamedKeys> + use<> {
         let (mut by_tag, mut rest) = (BTreeMap::<_, BTreeSet<_>>::new(), &self.keys[..]);
         while let (Ok(tag), Ok(key)) = (rest.try_get_u32_le(), rest.try_get_u32_le()) {
@@ -80,16 +82,16 @@ impl Writes {
     }
 }
 
-/// Marks an entry by which a merge has repeated an entry of another log.
+/// Marks an entry in which a merge has replayed an entry from another log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Source {
-    /// The entry that first had these writes, through any number of merges.
+    /// The original entry with these writes, however many merges have replayed them since.
     pub entry: EntryId,
     /// The keys whose effects were left out as conflicts.
     pub lost: Vec<Bytes>,
     /// The keys whose effects were left out because this entry or a later entry has their values.
     pub replaced: Vec<Bytes>,
-    /// The keys whose values this entry has.
+    /// The keys whose complete values this entry restores.
     pub restored: Vec<Bytes>,
 }
 

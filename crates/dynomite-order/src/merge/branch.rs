@@ -1,4 +1,5 @@
-//! The entries of the two sides, with the requests and the effects in them.
+//! The entries on each side of a partition, decoded into their requests and effects. A *branch* is
+//! one side's entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -14,7 +15,7 @@ pub(super) struct Execution {
     pub request: RequestId,
     pub answer: Bytes,
     pub retries: u64,
-    /// `None` if the entry does not say which keys the request names.
+    /// The request's keys; `None` if the entry does not list them.
     keys: Option<BTreeSet<KeyHash>>,
 }
 
@@ -27,9 +28,9 @@ impl Execution {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Side {
-    /// The leader's.
+    /// The leader's side.
     Ours,
-    /// The joining replica's.
+    /// The joining replica's side.
     Theirs,
 }
 
@@ -39,11 +40,11 @@ pub(super) struct Batch {
     pub source: Source,
     pub writes: Option<Writes>,
     pub executions: Vec<Execution>,
-    /// An earlier merge has made it.
+    /// An earlier merge has created this entry, by replaying an entry of another log.
     pub is_repetition: bool,
     /// A replica may have answered its writes before a commit.
     pub is_at_one: bool,
-    /// The other side has this entry too, or a repetition of it.
+    /// The other side has this entry too, or has replayed it in an earlier merge.
     pub is_on_both_sides: bool,
     effects: Bytes,
 }
@@ -65,7 +66,7 @@ impl Batch {
                 keys: named.map(|it| it.keys),
             })
         };
-        // The values in a repair entry are no effects of the requests that it names.
+        // The values in a repair entry are not effects of the requests that it lists.
         let has_requests = entry.repairs().is_none();
         let answers = answers_in(&entry.answers).filter(|it| it.1 != 0 && has_requests);
         Self {
@@ -82,7 +83,8 @@ impl Batch {
         }
     }
 
-    /// Tells the keys of a request's effect from those of an expiry or an eviction.
+    /// Returns a test of an effect's keys: true if a request has caused the effect, and false for
+    /// an expiry or an eviction.
     pub(super) fn write_test(&self) -> impl Fn(&[Bytes]) -> bool + use<> {
         let named = self
             .executions
@@ -93,8 +95,9 @@ impl Batch {
         move |keys| is_any || keys.iter().any(|it| named.contains(&KeyHash::of(it)))
     }
 
-    /// A value that a merge has restored does not show which entries have changed its key. So on our side, a unit
-    /// without commands stands for each effect that the value contains.
+    /// The batch's effects, as atomic units. A value that an earlier merge has restored does not
+    /// show which entries have changed its key. So on the leader's side, each effect that such a
+    /// value includes is represented by a unit without commands.
     pub(super) fn units(
         &self,
         format: &dyn EffectFormat,
@@ -125,7 +128,8 @@ pub(super) enum Cause {
     Own,
     /// A request that both sides have executed.
     Shared(RequestId),
-    /// One of several requests with the same keys, some of which had no effect.
+    /// One of several requests with the same keys. Some of them had no effect, so it is unclear
+    /// which request it was.
     Unclear(Rc<Candidates>),
 }
 
@@ -144,19 +148,19 @@ pub(super) struct Candidates {
     pub has_own: bool,
 }
 
-/// A unit of either side.
+/// One atomic unit of effects on either side, with what the merge knows about it.
 #[derive(Debug)]
 pub(super) struct Effect {
-    /// Its own place in its branch, and that of its batch.
+    /// The index of this effect in its branch, and the index of its batch.
     pub place: usize,
     pub batch: usize,
     pub unit: Unit,
     /// The keys that it changes, without the keys that it only reads.
     pub written: Vec<Bytes>,
     pub cause: Cause,
-    /// The place of the same effect in the other side's execution of its request.
+    /// The index of the equal effect that the other side got from executing the same request.
     pub twin: Option<usize>,
-    /// The other side has got this very effect by an earlier merge.
+    /// An earlier merge has already given this effect to the other side.
     pub is_merged: bool,
 }
 
@@ -205,8 +209,8 @@ impl Branch {
     }
 }
 
-/// A store reports effects in the order of their requests. So if as many requests name some keys as effects
-/// change them, the two lists match.
+/// Finds the request behind each effect. A store reports effects in the order of their requests. So
+/// if some keys have as many requests as effects, the two lists match one to one.
 fn find_causes(batch: &Batch, effects: &mut [Effect], is_shared: impl Fn(&Execution) -> bool) {
     let mut naming = BTreeMap::<_, Vec<_>>::new();
     for execution in &batch.executions {
@@ -217,7 +221,7 @@ fn find_causes(batch: &Batch, effects: &mut [Effect], is_shared: impl Fn(&Execut
     let mut by_keys = BTreeMap::<BTreeSet<_>, Vec<_>>::new();
     for effect in effects {
         let keys = effect.unit.keys.iter().filter(|_| batch.writes.is_some());
-        // A script may also change keys that no request names.
+        // A script may also change keys that no request declares.
         let named = keys
             .map(|it| KeyHash::of(it))
             .filter(|it| naming.contains_key(it));

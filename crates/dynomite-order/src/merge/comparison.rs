@@ -13,34 +13,36 @@ use crate::store::{EffectFormat, Unit};
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Shared {
-    /// The joining replica's batch with the request.
+    /// The index of the joining replica's batch that has the request.
     pub batch: usize,
     /// Whether the client got its answer from the joining replica's side.
     pub is_told_there: bool,
-    /// The client will get the answer of whichever execution stays.
+    /// The client still waits, and will get the answer of whichever execution the merge keeps.
     pub is_unanswered: bool,
-    /// False only if the client is known to have got its answer from our side.
+    /// False only if the client is known to have got its answer from the leader's side.
     pub keeps_their_order: bool,
     pub answers_differ: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Comparison {
-    /// Only the batches with shared requests.
+    /// The leader's side. It has only the batches with shared requests.
     pub ours: Branch,
     pub theirs: Branch,
     pub shared: BTreeMap<RequestId, Shared>,
-    /// The keys that our side has changed in a way of its own, as far as they matter to the merge.
+    /// The keys that the leader's side has changed independently of the other side, as far as they
+    /// matter to the merge.
     pub changed: BTreeSet<Bytes>,
-    /// The keys to which an earlier merge of their entries has given their values.
+    /// The keys that an earlier merge has already set to the joining replica's values.
     pub replaced: BTreeSet<Bytes>,
 }
 
-/// What a leader knows beside its log.
+/// What the leader knows for a merge, in addition to its log.
 pub(crate) struct Hints {
     /// The requests that waited for an answer when their replica joined, with their retries.
     pub unanswered: BTreeMap<RequestId, u64>,
-    /// Those of them whose replica is still joining. It will answer them from the merged log.
+    /// The unanswered requests whose replica is still joining. That replica will answer them from
+    /// the merged log.
     pub still_waiting: BTreeSet<RequestId>,
     /// The answer that a merge gives a request whose outcome it does not know.
     pub unknown: Bytes,
@@ -75,7 +77,7 @@ impl Comparison {
             (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
         let (mut with_shared, mut own, mut untraced) = (Vec::new(), Vec::new(), Vec::new());
         let mut plain = Vec::new();
-        // The repair of a rejected effect restates values, and changes none.
+        // The repair entry for a rejected effect repeats existing values, and changes nothing.
         let is_restatement = |it: &Entry| it.repairs().is_some_and(|it| it.after < it.last);
         for entry in ours.filter(|it| !is_restatement(it)) {
             if !sources.contains_key(&entry.id) && is_plain(entry, &last_ids, hints) {
@@ -98,7 +100,8 @@ impl Comparison {
                     && hints.finds_shared_requests
                 {
                     let mut both = compare(execution, &theirs[at], (at, place), hints);
-                    // Their values have our result if their side has replaced its own result by ours.
+                    // The answers do not differ if an earlier merge has already replaced their
+                    // side's result by ours.
                     both.answers_differ &= all.clone().next_back().is_some_and(|it| it.1 == at);
                     shared.insert(request, both);
                     has_shared = true;
@@ -126,7 +129,8 @@ impl Comparison {
         both
     }
 
-    /// Finds their effects among the `units` of merges, by their bytes. Returns the other units.
+    /// Finds the joining replica's effects among the `units` that earlier merges have replayed, by
+    /// comparing bytes. Returns the units without a match.
     fn match_untraced(&mut self, units: impl Iterator<Item = Unit>) -> Vec<Unit> {
         let mut units = units.peekable();
         let mut by_key = BTreeMap::<_, VecDeque<_>>::new();
@@ -153,7 +157,8 @@ impl Comparison {
             .collect()
     }
 
-    /// Pairs the equal effects of shared requests, and so settles the causes that were unclear.
+    /// Pairs the equal effects that shared requests had on both sides. That also resolves the
+    /// causes that were unclear.
     fn pair_twins(&mut self) {
         let is_open = |it: &&mut Effect| !matches!(it.cause, Cause::Own);
         let mut paired = BTreeSet::new();
@@ -172,7 +177,8 @@ impl Comparison {
         for effect in &mut self.ours.effects {
             settle(effect, &paired, Cause::Own);
         }
-        // Release 0.5 names no keys. There a request's effect is the first effect that has the same keys.
+        // Entries of release 0.5 do not list their requests' keys. For them, a request's effect is
+        // taken to be the first effect with the same keys.
         let Branch { batches, effects } = &mut self.theirs;
         let mut by_keys = BTreeMap::<_, VecDeque<_>>::new();
         for effect in effects.iter_mut().filter(is_open) {
@@ -200,13 +206,13 @@ impl Comparison {
         }
     }
 
-    /// `own` has the units of our batches without shared requests.
+    /// Fills `changed`. `own` has the units of the leader's batches without shared requests.
     fn note_changes(&mut self, format: &dyn EffectFormat, own: impl Iterator<Item = Unit>) {
         let all = self.ours.effects.iter().chain(&self.theirs.effects);
         let relevant: BTreeSet<&Bytes> = all.flat_map(|it| &it.unit.keys).collect();
         let mut note = |unit: &Unit| {
             if unit.unbounded {
-                // A flush keeps the functions, and may keep other databases.
+                // A flush does not delete Redis functions, and may leave other databases alone.
                 let flushed = relevant
                     .iter()
                     .filter(|it| !format.survives_flush(unit, it));
@@ -227,8 +233,9 @@ impl Comparison {
     }
 }
 
-/// Whether an entry of ours has neither requests of their side nor writes of a merge. Most entries are so, and
-/// the leader serves nobody while it compares.
+/// Whether an entry of the leader has neither requests from the joining side nor merged writes.
+/// Most entries are plain, and this fast path matters because the leader serves no clients while it
+/// compares.
 fn is_plain(entry: &Entry, last_ids: &BTreeMap<u64, u64>, hints: &Hints) -> bool {
     let is_new = |(origin, id, answer): (u64, u64, Bytes)| {
         let last = last_ids.get(&origin);
@@ -237,7 +244,8 @@ fn is_plain(entry: &Entry, last_ids: &BTreeMap<u64, u64>, hints: &Hints) -> bool
     answers_in(&entry.answers).all(is_new) && entry.source().is_none()
 }
 
-/// Both sides have the same writes. A key differs if only one side has lost its effects.
+/// Handles an entry that both sides have, through an earlier merge. A key has diverged if only one
+/// side dropped its effects as a conflict.
 fn note_repetition(
     ours: &mut Batch,
     theirs: &mut Batch,
@@ -250,8 +258,9 @@ fn note_repetition(
     replaced.extend(ours.source.replaced.iter().cloned());
 }
 
-/// Whether a merge may have taken this batch from their side, without a trace of the entries. That happens if the
-/// leader or either joining replica has release 0.5.
+/// Whether an earlier merge may have taken this batch from the joining side without recording its
+/// source entry. That happens if the leader, the replica that joined then, or the replica that
+/// joins now runs release 0.5.
 fn is_untraced_merge(
     ours: &Batch,
     suffix: &Suffix,
@@ -265,12 +274,14 @@ fn is_untraced_merge(
     })
 }
 
-/// A request is sent again only while it has no answer. So its client was told by the execution with the most
-/// retries. Release 0.5 counts none, but an unelected leader mostly comes after the elected leader.
+/// Decides which side's answer the client got. A request is retried only while it has no answer, so
+/// that is the execution with the most retries. Release 0.5 counts no retries. In a tie an
+/// unelected leader wins, because it usually comes after the elected leader.
 fn compare(ours: &Execution, batch: &Batch, (at, place): (usize, usize), hints: &Hints) -> Shared {
     let theirs = &batch.executions[place];
     let waiting = hints.unanswered.get(&ours.request).copied();
-    // Another replica that has joined with the request has taken our answer.
+    // Another replica has already joined with this request unanswered, and has given its client the
+    // leader's answer.
     let taken = waiting.filter(|_| !hints.still_waiting.contains(&ours.request));
     let retries = ours.retries.max(taken.unwrap_or(0));
     let is_later = theirs.retries > retries
@@ -285,8 +296,9 @@ fn compare(ours: &Execution, batch: &Batch, (at, place): (usize, usize), hints: 
     }
 }
 
-/// Takes the first of `theirs` that can come from the same request as `ours`, and gives both that cause. A request
-/// is `paired` only once, unless one side knows that it has had several effects.
+/// Removes and returns the first effect in `theirs` that can come from the same request as `ours`,
+/// and sets that request as the cause of both. A request is `paired` only once, unless one side
+/// knows that it had several effects.
 fn take_counterpart<'a>(
     ours: &mut Effect,
     theirs: &mut VecDeque<&'a mut Effect>,
@@ -311,7 +323,8 @@ fn take_counterpart<'a>(
     Some(counterpart)
 }
 
-/// An unclear effect is shared if all its candidates are. It is the side's own if each shared candidate has its effect.
+/// Resolves an unclear cause. The effect is shared if all candidate requests are shared. It is this
+/// side's own if each shared candidate is already paired with another effect.
 fn settle(effect: &mut Effect, paired: &BTreeSet<RequestId>, otherwise: Cause) {
     if let Cause::Unclear(candidates) = &effect.cause {
         let open = candidates.shared.iter().rfind(|it| !paired.contains(it));

@@ -1,4 +1,5 @@
-//! Applies [the rule](super) to each effect of the joining replica.
+//! Applies [the rule](super) to each effect of the joining replica. Here "our" means the leader's
+//! side, and "their" the joining replica's side.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,37 +12,41 @@ use crate::store::EffectFormat;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// Our store executes it.
+    /// The leader's store executes the effect.
     Repeated,
-    /// Our side has it, or keeps its own execution of the request. Or no client knows of it.
+    /// The effect is not needed: the leader has it already, or keeps its own execution of the
+    /// request, or no client has seen it.
     Skipped,
-    /// Their values of its keys contain it.
+    /// The effect is included in the joining replica's values of its keys, which replace the
+    /// leader's values.
     Replaced,
     Lost,
 }
 
-/// Keys that atomic effects link, so that all of them get their values or none.
+/// Keys that are linked by atomic effects. Either all of them get the joining replica's values, or
+/// none does.
 #[derive(Debug, Default)]
 pub(super) struct Group {
     pub keys: Vec<Bytes>,
-    /// The last of their batches that concerns the keys.
+    /// The last batch of the joining replica that touches these keys.
     pub batch: usize,
 }
 
 #[derive(Debug)]
 pub(super) struct Decision {
-    /// Of each of their effects.
+    /// The fate of each effect of the joining replica.
     pub fates: Vec<Fate>,
     pub replaced: Vec<Group>,
-    /// How many of their batches the merge covers. No client knows of the later batches.
+    /// How many of the joining replica's batches the merge covers. No client has an answer from the
+    /// later batches.
     pub batches: usize,
-    /// The keys of each shared request whose client was told a result that gives way to another.
+    /// The keys of each shared request whose client got an answer that the merge does not keep.
     pub overruled: Vec<Vec<Bytes>>,
-    /// The shared requests that get the result of their side in place of ours.
+    /// The shared requests for which the joining side's result replaces the leader's result.
     pub adopted: BTreeSet<RequestId>,
 }
 
-/// The effects of a shared request that only one of its two executions has had.
+/// The effects that a shared request had on only one of the two sides.
 #[derive(Default)]
 struct Difference<'a> {
     ours: Vec<&'a Effect>,
@@ -62,14 +67,15 @@ struct Decider<'a> {
     batches: usize,
 }
 
-/// `has_value` says whether their value of a key is to be had.
+/// `has_value` says whether the joining replica's value of a key is available.
 pub(super) fn decide(
     format: &dyn EffectFormat,
     both: &Comparison,
     hints: &Hints,
     has_value: impl Fn(&Bytes) -> bool,
 ) -> Decision {
-    // A write that no client knows of is better executed anew, unless later writes rest on it.
+    // Trailing writes that no client has an answer for are left to their retries, unless later
+    // writes depend on them.
     let mut batches = both.theirs.batches.iter();
     let last = batches.rposition(|it| may_be_told(both, hints, it));
     let mut decider = Decider {
@@ -81,14 +87,15 @@ pub(super) fn decide(
     loop {
         let decision = decider.decide(&has_value);
         match decision.replaced.iter().map(|it| it.batch).max() {
-            // The values contain such writes, so their retries must not run.
+            // The replaced values include such unanswered writes. The merge must cover them, or
+            // their retries would apply them twice.
             Some(last) if last >= decider.batches => decider.batches = last + 1,
             _ => return decision,
         }
     }
 }
 
-/// Whether a client may have got an answer from this batch of theirs, at any replica of their side.
+/// Whether a client may have got an answer from this batch, at any replica on the joining side.
 fn may_be_told(both: &Comparison, hints: &Hints, batch: &Batch) -> bool {
     let is_told = |it: &Execution| {
         let shared = both.shared.get(&it.request);
@@ -145,7 +152,8 @@ impl Decider<'_> {
         all.filter(|(request, _)| !self.their_batch(request).is_on_both_sides)
     }
 
-    /// Whether our store must execute this effect of theirs, unless its keys are replaced.
+    /// Whether the leader's store must execute this effect of the joining replica, unless its keys
+    /// get replaced values.
     fn is_owed(&self, effect: &Effect) -> bool {
         let is_new = match &effect.cause {
             Cause::Shared(request) => {
@@ -162,7 +170,8 @@ impl Decider<'_> {
             && self.both.theirs.batches[effect.batch].is_at_one
     }
 
-    /// An effect that is lost makes conflicts of all keys that it changes.
+    /// The fate of each effect of the joining replica. When an effect is lost, all keys that it
+    /// changes become conflicts.
     fn fates(
         &self,
         conflicts: &mut BTreeSet<Bytes>,
@@ -186,7 +195,8 @@ impl Decider<'_> {
         effects.map(fate).collect()
     }
 
-    /// The places of their effects that our store cannot execute on top of its own execution of a shared request.
+    /// The indexes of the joining replica's effects that the leader's store cannot apply on top of
+    /// its own execution of a shared request.
     fn misfits(&self) -> BTreeSet<usize> {
         let (mut differing, mut positions) = (BTreeSet::new(), BTreeMap::new());
         for effect in self.differences.values().flat_map(|it| &it.ours) {
@@ -203,7 +213,8 @@ impl Decider<'_> {
         let (mut misfits, is_physical) = (BTreeSet::new(), self.format.is_physical());
         for (at, effect) in self.both.theirs.effects.iter().enumerate() {
             if !self.is_owed(effect) {
-                // Later records also rest on the effects that our store never gets.
+                // Later physical records also depend on the effects that the leader's store never
+                // gets.
                 let is_missing = is_physical && !effect.has_twin() && !effect.is_merged;
                 differing.extend(effect.written.iter().filter(|_| is_missing));
             } else if effect.written.iter().any(|it| differing.contains(it)) {
@@ -217,9 +228,11 @@ impl Decider<'_> {
         misfits
     }
 
-    /// The places of their effects that come before a twin on their side, and would come after it on ours.
+    /// The indexes of the joining replica's effects that a replay would reorder. Each precedes a
+    /// *twin* (an effect that both sides have) on that side, but would follow it at the leader.
     fn overtaken(&self) -> Vec<usize> {
-        // For each key, the first of our effects among the later twins.
+        // For each key, the lowest index on the leader's side among the twins that come later on
+        // the joining side.
         let (mut later, mut overtaken) = (BTreeMap::new(), Vec::new());
         for effect in self.both.theirs.effects.iter().rev() {
             let (keys, place) = (&effect.unit.keys, effect.twin.unwrap_or(usize::MAX));
@@ -243,7 +256,8 @@ impl Decider<'_> {
         overtaken
     }
 
-    /// The keys that no repetition of effects would bring to the values that their clients know.
+    /// The keys whose values must be copied from the joining replica, because replaying effects
+    /// would not give the values that its clients have seen.
     fn needed_values(&self, is_unfit: impl Fn(usize) -> bool) -> Vec<Bytes> {
         let mut needed = Vec::new();
         for (request, difference) in self.open_differences() {
@@ -253,7 +267,7 @@ impl Decider<'_> {
             }
         }
         for (at, effect) in self.both.theirs.effects.iter().enumerate() {
-            // The earlier merge may have been cut off before the entry with the value.
+            // The earlier merge may have been interrupted before the entry with the value.
             let was_replaced = effect
                 .written
                 .iter()
@@ -267,7 +281,8 @@ impl Decider<'_> {
         needed
     }
 
-    /// No value may replace what our side has told a client at quorum.
+    /// The keys with results that the leader's side has answered at quorum. The joining replica's
+    /// values must not replace them.
     fn results_at_quorum(&self) -> BTreeSet<&Bytes> {
         let all = self.differences.iter();
         let at_quorum = all.filter(|(request, _)| !self.their_batch(request).is_at_one);
@@ -275,7 +290,8 @@ impl Decider<'_> {
         effects.flat_map(|it| &it.written).collect()
     }
 
-    /// The groups of the `needed` keys. A conflict that an effect only reads does not belong to its group.
+    /// The groups of the `needed` keys. A conflicting key that an effect only reads does not join
+    /// that effect's group.
     fn groups(&self, needed: Vec<Bytes>, conflicts: &BTreeSet<Bytes>) -> Vec<Group> {
         if needed.is_empty() {
             return Vec::new();
@@ -332,7 +348,8 @@ impl Decider<'_> {
                 overruled.push(keys);
             }
         }
-        // Their effect of a request may be unclear. It is repeated if our execution has had none.
+        // The joining side's effect of a request may be unclear. It is replayed if the request had
+        // no effect at the leader.
         let causes = self.both.ours.effects.iter().map(|it| &it.cause);
         let with_effects: BTreeSet<_> = causes.filter_map(Cause::request).collect();
         let told_there = self.both.shared.iter().filter(|it| it.1.is_told_there);

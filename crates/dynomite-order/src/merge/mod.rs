@@ -1,29 +1,31 @@
-//! Brings the writes at `DC_ONE` of a replica's uncommitted suffix into its leader's log.
+//! Merges the `DC_ONE` writes in a replica's uncommitted suffix into its leader's log, as after a
+//! partition.
 //!
 //! # The rule
 //!
-//! A key is a *conflict* if the leader's side has changed it by a request that the replica's side has not
-//! executed, by expiry or by eviction. The replica's writes to a conflict are lost, and make conflicts of the keys
-//! that they change atomically with it. **Every other write stays.** A request that both sides have executed takes
-//! effect once, with the result that its client was told.
+//! A key is a *conflict* if the leader's side has changed it by expiry, by eviction, or by a
+//! request that the replica's side has not executed. The replica's writes to such a key are lost,
+//! and the keys that they change atomically with it become conflicts too. **Every other write is
+//! kept.** A request that both sides have executed (a *shared* request) takes effect once, with the
+//! result that its client got.
 //!
 //! # What follows from it
 //!
 //! | the rule asks | the answer |
 //! |---|---|
-//! | Which writes are owed? | Any replica of a side may have answered. So each passes on all its entries at `DC_ONE`, up to the last that a client may know. |
-//! | Which entries has the leader got already? | It repeats each entry as one entry, with its requests, its answers and its [`Source`]. |
-//! | Which request has caused an effect? | An entry names the keys of its [`Writes`], and effects come in the order of their requests. |
-//! | Which side has told the client? | A request is sent again only while it has no answer, so the side with more [retries](crate::Operation::retries). |
-//! | How is the leader's own result undone? | No effect can do that, so the leader asks for the replica's values of those keys. Physical effects take its records back, and overwrite it. |
+//! | Which writes must be merged? | Any replica on a side may have answered a write. So each replica sends all its `DC_ONE` entries, up to the last entry that a client may have seen. |
+//! | Which entries does the leader have already? | The leader replays each entry as one new entry, with its requests, its answers and its [`Source`]. So it recognises an entry that a second replica sends. |
+//! | Which request has caused an effect? | An entry lists the keys of its [`Writes`], and effects come in the order of their requests. |
+//! | Which side has answered the client? | The side with more [retries](crate::Operation::retries), because a request is retried only while it has no answer. |
+//! | How is the leader's own result undone? | Effects cannot do that, so the leader asks for the replica's values of those keys. With physical effects, as in Kvrocks, the leader's records are undone and overwritten. |
 //!
 //! ```text
 //!   leader    3  4'(XADD k 9-0)                 5'(no effect)  6'(RESTORE k)
 //!   replica   3  4 (XADD k 5-0, told)  5 (XADD k 6-0)
 //! ```
 //!
-//! A told result gives way only if other writes rest on the other result, or if the values are not to be had.
-//! That counts as a lost write.
+//! The result that a client got is discarded only if other writes depend on the other result, or if
+//! the replica's values are unavailable. That counts as a lost write.
 
 mod branch;
 mod comparison;
@@ -46,10 +48,12 @@ use crate::log::{
 use crate::message::Join;
 use crate::store::{EffectFormat, Unit};
 
-/// So many requests a leader of release 0.5 is told that it may have executed too.
+/// The most request ids in a `Join` to a leader of release 0.5. They identify requests that this
+/// leader may have executed too.
 const REQUESTS_IN_FLIGHT: usize = 4096;
 
-/// Puts the own suffix into a request to join. A leader of release 0.5 takes only the acknowledged effects.
+/// Puts this replica's uncommitted suffix into a `Join`. A leader of release 0.5 accepts only the
+/// acknowledged effects, not complete entries.
 pub(crate) fn offer(join: &mut Join, log: &Log, takes_entries: bool) {
     let common = join.common.number;
     if takes_entries {
@@ -69,19 +73,20 @@ pub(crate) fn offer(join: &mut Join, log: &Log, takes_entries: bool) {
     join.executed = requests.take(REQUESTS_IN_FLIGHT).collect();
 }
 
-/// What a joining replica has offered.
+/// The uncommitted suffix that a joining replica has sent.
 #[derive(Debug, Clone)]
 pub(crate) struct Suffix {
     /// Each entry, and whether the replica knows it to be acknowledged.
     entries: Vec<(Entry, bool)>,
-    /// False for a replica of release 0.5, whose effects and requests stand in one entry. It gives no values.
+    /// False for a replica of release 0.5. All its effects and requests are then in one synthetic
+    /// entry, and it sends no values.
     has_entries: bool,
     /// For each key that the replica was asked for, the commands that restore its value, if it has sent them.
     values: BTreeMap<Bytes, Vec<Unit>>,
 }
 
 impl Suffix {
-    /// Takes the suffix out of a request to join; `None` if it is empty.
+    /// Takes the suffix out of a `Join`; `None` if it is empty.
     pub(crate) fn take(
         format: &dyn EffectFormat,
         join: &mut Join,
@@ -119,7 +124,8 @@ impl Suffix {
         })
     }
 
-    /// Takes the replica's answer to [`Step::Ask`]. It is empty if the values are too large.
+    /// Records the replica's reply to [`Step::Ask`]. The reply is empty if the values are too
+    /// large.
     pub(crate) fn set_values(&mut self, format: &dyn EffectFormat, values: &Bytes) {
         for unit in format.units(values) {
             if let Some(value) = unit.keys.first().and_then(|it| self.values.get_mut(it)) {
@@ -132,23 +138,26 @@ impl Suffix {
 /// What a leader does next with a suffix.
 #[derive(Debug)]
 pub(crate) enum Step {
-    /// It asks the replica for the values of these keys.
+    /// The leader asks the replica for the values of these keys.
     Ask(Vec<Bytes>),
     Merge(Merge),
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Merge {
-    /// The units of each batch for the store, with the rest of its entry.
+    /// The batches for the store: the commands to execute, and the other parts of the resulting
+    /// entry.
     pub batches: Vec<(Vec<Unit>, Repetition)>,
     pub lost_keys: u64,
     pub lost_writes: u64,
 }
 
-/// The entry that repeats an entry of the suffix, apart from its effects.
+/// The new entry that replays an entry of the suffix, without its effects, which the store still
+/// has to produce.
 #[derive(Debug, Clone)]
 pub(crate) struct Repetition {
-    /// A retry finds its answer here, and is not executed again. `None` if that answer may no longer be true.
+    /// The answer to each request, so that a retry is not executed again. `None` if the original
+    /// answer may no longer be true.
     answers: Vec<(RequestId, Option<Bytes>)>,
     writes: Option<Writes>,
     source: Source,
@@ -190,7 +199,8 @@ impl Repetition {
     }
 }
 
-/// `ours` are the leader's entries after the last entry that both logs have. Its store has no further effects.
+/// Computes the next step of a merge. `ours` are the leader's entries after the last common entry.
+/// They must include all effects of the leader's store.
 pub(crate) fn next_step<'a>(
     format: &dyn EffectFormat,
     ours: impl Iterator<Item = &'a Entry>,
@@ -198,7 +208,7 @@ pub(crate) fn next_step<'a>(
     hints: &Hints,
 ) -> Step {
     let both = Comparison::new(format, ours, suffix, hints);
-    // Their records of a key stand for its value.
+    // With physical effects, the joining replica's records of a key serve as its value.
     let effects = both.theirs.effects.iter().filter(|_| format.is_physical());
     let recorded: BTreeSet<_> = effects.flat_map(|it| &it.written).collect();
     let has_value = |key: &Bytes| {
@@ -208,7 +218,7 @@ pub(crate) fn next_step<'a>(
         suffix.has_entries && suffix.values.get(key).is_none_or(|it| !it.is_empty())
     };
     let decision = decision::decide(format, &both, hints, has_value);
-    // Another replica's merge may have added keys since the last question.
+    // Another replica's merge may have added keys since the leader last asked for values.
     let keys = decision.replaced.iter().flat_map(|it| &it.keys);
     let is_missing = |key: &&Bytes| !format.is_physical() && !suffix.values.contains_key(*key);
     let missing: Vec<_> = keys.filter(is_missing).cloned().collect();
@@ -265,7 +275,8 @@ fn carry_out(
         has_effects.extend(replaced.iter().cloned());
         let restored = restored.remove(&at).unwrap_or_default();
         units.extend(restored.iter().filter_map(|it| values.remove(it)).flatten());
-        // A value may also only undo our execution of a request.
+        // A key may also be restored only to undo the leader's execution of a request, with no
+        // effect from the joining side.
         let undoes = restored.iter().filter(|it| !has_effects.contains(*it));
         replaced.extend(undoes.cloned());
         let is_needed = batch.is_at_one || !units.is_empty() || !replaced.is_empty();

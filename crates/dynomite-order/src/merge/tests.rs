@@ -1,15 +1,17 @@
-//! The rule on logs that are written out.
+//! Tests of the merge rule, on logs in a text notation.
 //!
-//! `/` parts entries, and `,` their items. `7: ADD k 5` is request 7 with its effect, which is also its answer, and
-//! `7': ..` is a retry. `7: - k` has had no effect, and an effect alone is an expiry. An entry with `!` names no
-//! keys, like one at quorum or of release 0.5. In an effect, `k` is a key that it changes, and `<k` one that it reads.
+//! `/` separates entries, and `,` separates the items of an entry. `7: ADD k 5` is request 7 with
+//! its effect, which is also its answer, and `7': ..` is a retry. `7: - k` is a request without an
+//! effect, and an effect without a request is an expiry. An entry with `!` lists no keys, like a
+//! quorum entry or an entry of release 0.5. In an effect, `k` is a key that it changes, and `<k` is
+//! a key that it reads.
 
 use super::*;
 use crate::interface::Attempt;
 
 const UNKNOWN: Bytes = Bytes::from_static(b"?");
 
-/// One unit on each line.
+/// An effect format with one unit on each line.
 struct Lines {
     is_physical: bool,
 }
@@ -113,7 +115,8 @@ fn offer_of(theirs: Vec<Entry>, takes_entries: bool) -> Join {
     let mut log = Log::default();
     for mut entry in theirs {
         entry.id.number = log.last() + 1;
-        // Only a replica of release 0.5 has to know that it has answered.
+        // Only a replica of release 0.5 needs its entries marked as acknowledged, because it sends
+        // no other entries.
         let is_told = !takes_entries;
         log.append(std::time::Duration::ZERO, entry);
         log.acknowledge(log.last(), is_told.into());
@@ -163,7 +166,8 @@ fn merge_into(
     (shown.join(", "), merge.lost_writes)
 }
 
-/// Each case has our entries, their entries, the effects of the merge, and the lost writes.
+/// Each case has the leader's entries, the joining replica's entries, the expected effects of the
+/// merge, and the number of lost writes.
 fn check(format: &Lines, has_entries: bool, gives_values: bool, cases: &[(&str, &str, &str, u64)]) {
     for &(ours, theirs, effects, lost) in cases {
         let join = offer_of(entries(theirs, 0), has_entries);
@@ -191,7 +195,7 @@ fn a_conflict_costs_its_key_and_the_keys_that_are_written_with_it() {
         ("1: COPY <a b", "2: SET a", "SET a", 0),
         ("1: SET b", "2: COPY <a b / 3: SET a", "SET a", 1),
         ("1: SET a", "2: COPY <a b / 3: INC b", "VALUE b", 0),
-        // No client knows of a quorum write in a suffix.
+        // A quorum write in an uncommitted suffix was never answered, so it is not merged.
         ("", "!2: SET a / 3: SET b / !4: SET c", "SET b", 0),
     ];
     check(&COMMANDS, true, true, &cases);
@@ -218,7 +222,7 @@ fn a_shared_request_takes_effect_once_with_the_result_that_was_told() {
             "VALUE a",
             0,
         ),
-        // Their side is the deposed leader's.
+        // The joining side is the side of the deposed leader.
         ("1': ADD a 6", "1: ADD a 5 / 2: ADD a 7", "ADD a 7", 0),
         ("1': - a", "1: SET a, 2: SET b", "SET b", 0),
         ("1': INC a", "2: INC a, 1: INC a, 3: - a", "INC a", 0),
@@ -243,7 +247,7 @@ fn a_told_result_gives_way_with_a_record_if_other_writes_rest_on_the_other_resul
     let cases = [
         ("1: ADD a 8 / 3: ADD a 9", "1': ADD a 5", "", 1),
         ("1': ADD a 8", "1: ADD a 5 / 2: ADD a 6", "VALUE a", 1),
-        // A result at quorum never gives way.
+        // A result that was answered at quorum is never replaced.
         ("!1: ADD a 8", "!1: ADD a 5 / 2: ADD a 6", "", 1),
     ];
     check(&COMMANDS, true, true, &cases);
@@ -282,7 +286,7 @@ fn a_replica_of_release_0_5_is_merged_by_the_bytes_and_keys_of_its_effects() {
         ("1: INC a, 3: SET b", "1: INC a / 2: INC a", "INC a", 0),
         ("1: INC a, 3: INC a", "1: INC a / 2: INC a", "", 1),
         ("!1: SET a 9", "1: SET a 5 / 2: INC a", "INC a", 0),
-        // A leader of that release has merged another replica of the side.
+        // A leader of release 0.5 has already merged another replica from the joining side.
         (
             "!INC a, INC a, 2: -?",
             "1: INC a / 2: INC a / 3: INC a",

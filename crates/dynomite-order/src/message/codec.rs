@@ -1,4 +1,5 @@
-//! The layout of each message. All releases share it, so fields are only added at the end.
+//! The wire format of each message. It must stay compatible across releases, so fields are only
+//! added at the end.
 
 use bytes::Bytes;
 use dynomite_protocol::dnode::ExecutionHints;
@@ -26,12 +27,12 @@ fields! {
     Delays { engine store network }
 }
 
-/// A message is its letter, and then its fields.
+/// On the wire, a message is a type letter followed by its fields.
 macro_rules! letters {
     ($($letter:literal $kind:ident($($field:ident),*))*) => {
         impl Message {
-            /// Encodes the message. Those of the consensus begin with one of the letters `bcdefjqvwBEFGHLNOPRS`;
-            /// the extension and the host may use others.
+            /// Encodes the message. A message of the consensus begins with one of the letters
+            /// `bcdefjqvwBEFGHLNOPRS`. The extension and the host may use other letters.
             pub fn write<'a, W: Sink>(&self, to: &'a mut W) -> &'a mut W {
                 match &self.0 {
                     $(Body::$kind($($field),*) => to.letter($letter)$(.field($field))*,)*
@@ -45,7 +46,8 @@ macro_rules! letters {
                 }
             }
 
-            /// Decodes the bytes after a message's letter. `Ok(None)` is no message of this consensus.
+            /// Decodes the bytes after a message's type letter. Returns `Ok(None)` for a letter
+            /// that the consensus does not know.
             pub(crate) fn read(letter: u8, from: &mut Bytes) -> Result<Option<Self>, Truncated> {
                 Ok(Some(Self(match letter {
                     $($letter => {
@@ -261,7 +263,7 @@ mod tests {
         join(vec![(3, 4)]).write(&mut out);
         let read = |end| Message::read(out[0], &mut Bytes::copy_from_slice(&out[1..end]));
         assert_eq!(read(out.len()), Ok(Some(join(vec![(3, 4)]))));
-        // An earlier release ends before the four lists and the option.
+        // A message from an older release ends before the four lists and the option.
         assert_eq!(read(out.len() - 49), Ok(Some(join(Vec::new()))));
     }
 

@@ -39,7 +39,8 @@ pub(crate) trait Payload: Any + Debug + Send + Sync {
     fn write(&self, to: &mut dyn Sink);
 }
 
-/// An answer that bypasses the log; `request/answers.rs` says when.
+/// An answer that is sent directly instead of through the log. `request/answers.rs` explains when
+/// that happens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DirectAnswer {
     pub origin: u64,
@@ -52,47 +53,56 @@ pub(crate) struct DirectAnswer {
 #[expect(clippy::struct_excessive_bools, reason = "the format of the message")]
 pub(crate) struct Status {
     pub state: PeerState,
-    /// The end of its log; `None` without a log.
+    /// The last position of the sender's log; `None` without a log.
     pub position: Option<OrderPosition>,
-    /// The number before its first entry, and the last entry of each term. Earlier engines send these only as leaders.
+    /// The index before the sender's first entry, and the last entry of each term. Engines of older
+    /// releases send these only while they lead.
     pub first: LogIndex,
     pub terms: Vec<EntryId>,
-    /// Of a leader: the receiver's [`Join`] that it serves, and whether the receiver is admitted.
+    /// From a leader: the attempt number of its session with the receiver, and whether it admits
+    /// the receiver.
     pub joined: Attempt,
     pub admits: bool,
-    /// The sender's two clocks.
+    /// When the heartbeat was sent, by the sender's monotonic clock and by its wall clock.
     pub sent_at: Uptime,
     pub wall: WallTime,
-    /// The last timestamp that it has from the receiver, that receiver's id, and the timestamp's age.
+    /// The last timestamp that the sender got from the receiver, the receiver's incarnation at that
+    /// time, and how long ago the timestamp arrived.
     pub echo: Uptime,
     pub echo_of: NodeId,
     pub echo_age: Duration,
-    /// False for engines that find all answers in the log.
+    /// False for engines of older releases, which expect all answers in the log.
     pub takes_direct_answers: bool,
-    /// The highest serial that the sender has heard from the starts before `echo_of`.
+    /// The highest hard state serial that the receiver's incarnations before `echo_of` have
+    /// reported to the sender.
     pub earlier_serial: u64,
-    /// How many committed entries its store has not executed. Their requests may still go to another replica.
+    /// How many committed entries the sender's store has not executed. Their requests may still be
+    /// retried at another replica.
     pub unapplied: u64,
-    /// False for engines that ignore a [`Body::Repair`].
+    /// False for engines of older releases, which ignore a [`Body::Repair`].
     pub repairs_rejections: bool,
-    /// How quick it would be as the leader; `None` while it lags, and from earlier engines.
+    /// The delays that the sender would cause as the leader; `None` while it lags, and from engines
+    /// of older releases.
     pub delays: Option<Delays>,
-    /// False for engines that take each [`Body::Confirm`] for the progress of a store.
+    /// False for engines of older releases, which assume that a [`Body::Confirm`] covers only
+    /// entries that the store has executed.
     pub knows_receipts: bool,
     pub layout: LayoutNote,
-    /// False for engines that would give a request without a payload to their store.
+    /// False for engines of older releases, which would pass a read index request (one without a
+    /// payload) to their store.
     pub gives_read_index: bool,
-    /// False for engines that ignore [`Join::entries`].
+    /// False for engines of older releases, which ignore [`Join::entries`].
     pub merges_entries: bool,
-    /// The recipient has fallen silent at the sender, so its messages are lost on their way.
+    /// The sender's heartbeat timeout for the recipient has expired, so the recipient's messages do
+    /// not arrive.
     pub misses_recipient: bool,
 }
 
-/// What a heartbeat carries for the [host](crate::layout). The operators of linked rings learn from it when to
-/// switch on databases 1 to 15, and on which group.
+/// The part of a heartbeat that describes the [layout](crate::layout) for the host. The operators
+/// of linked rings learn from it when to enable databases 1 to 15, and in which group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct LayoutNote {
-    /// False for earlier engines.
+    /// False for engines of older releases.
     pub knows_databases: bool,
     pub peers_know_databases: bool,
     pub first_group: Option<Token>,
@@ -105,31 +115,39 @@ impl Status {
     }
 }
 
-/// A follower's request for the leader's entries. It does Raft's consistency check once for the whole connection.
+/// A follower's request for the leader's entries. It does the consistency check of Raft's
+/// `AppendEntries` once for the whole session.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Join {
     pub term: Term,
-    /// Identifies this request; later messages name it.
+    /// Identifies this request. All later messages of the session carry this number.
     pub attempt: Attempt,
     /// The last entry that both logs have.
     pub common: EntryId,
-    /// Whether the replica has further entries.
+    /// Whether the replica has entries after `common`, which is an uncommitted suffix.
     pub has_suffix: bool,
-    /// The keys of these entries.
+    /// The keys that the suffix has written.
     pub keys: Vec<Bytes>,
-    /// Only to or from release 0.5, like `origins` and `executed`: their effects that were acknowledged at `DC_ONE`.
+    /// The suffix's effects that were acknowledged at `DC_ONE`. Like `origins` and `executed`, this
+    /// is only sent to or from release 0.5.
     pub acknowledged: Bytes,
-    /// The entry at which the replica's store was copied, if it knows no request ids before it.
+    /// The entry at which the replica's store was copied, if the replica needs the request ids up
+    /// to that entry; otherwise 0.
     pub copied_at: LogIndex,
-    /// The last request id of each coordinator behind the acknowledged effects.
+    /// The last request id of each coordinator among the requests that caused the acknowledged
+    /// effects.
     pub origins: Vec<(u64, u64)>,
-    /// The first requests behind those effects. A leader may have executed them too, before the two parted.
+    /// The first requests that caused those effects. The leader may have executed them too, before
+    /// the logs diverged.
     pub executed: Vec<(u64, u64)>,
-    /// The last commit and the number before the first entry, if the replica's log begins after that commit.
+    /// The commit index and the index before the first entry, if the replica's log begins after its
+    /// commit index.
     pub lacks: Option<(LogIndex, LogIndex)>,
-    /// The further entries that write, each with whether the replica knows it to be acknowledged at `DC_ONE`.
+    /// The suffix's entries that write, each with whether the replica knows that it was
+    /// acknowledged at `DC_ONE`.
     pub entries: Vec<(Entry, bool)>,
-    /// The writes at `DC_ONE` that it will send again, with their retries. No client has their earlier results.
+    /// The `DC_ONE` writes that the replica will retry, with their retry counts. No client has seen
+    /// their earlier results.
     pub unanswered: Vec<(RequestId, u64)>,
 }
 
@@ -138,19 +156,22 @@ pub(crate) struct Join {
 pub(crate) struct Welcome {
     pub attempt: Attempt,
     pub history: u64,
-    /// The repair is too large: the replica needs a copy.
+    /// The repair is too large: the replica needs a full copy.
     pub too_large: bool,
-    /// The last request id of each coordinator, up to [`Join::copied_at`]. A leader that is a new copy sends none.
+    /// The last request id of each coordinator, up to [`Join::copied_at`]. Empty if the leader
+    /// itself was copied recently and does not have these ids.
     pub origins: Vec<(u64, u64)>,
     pub entries: Vec<Entry>,
     /// Commands that give the suffix's keys their values after these entries.
     pub values: Bytes,
-    /// The entries that the replica [lacks](Join::lacks), and the position before them. Without those, it could
-    /// not merge with a replica that has parted at one of them.
+    /// The entries that the replica [lacks](Join::lacks), and the position before them. Without
+    /// them, the replica could not later merge with a peer whose log diverges at one of these
+    /// entries.
     pub earlier: Option<Earlier>,
 }
 
-/// Raft's `AppendEntries`. The [`Join`] has matched the logs, so the attempt stands for the term and the previous entry.
+/// Raft's `AppendEntries`. The [`Join`] has already matched the logs, so the attempt number
+/// replaces `term`, `prevLogIndex` and `prevLogTerm`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Append {
     pub attempt: Attempt,
@@ -160,21 +181,22 @@ pub(crate) struct Append {
     pub is_unawaited: bool,
 }
 
-/// What a heartbeat to another datacenter has beside its [`Status`].
+/// The fields that a heartbeat to another datacenter has in addition to its [`Status`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Beacon {
     /// The sender is in the home, and operations can succeed through it.
     pub serves: bool,
-    /// The start of the epoch for which the sender's datacenter asks for a handover.
+    /// Present if the sender's datacenter asks to become the home: the first term of the epoch that
+    /// it asks for.
     pub asks: Option<Term>,
-    /// The attempt of the sender's subscription at the receiver; 0 ends the receiver's stream.
+    /// The attempt number of the sender's subscription to the receiver's log; 0 ends that stream.
     pub reads: Attempt,
-    /// The datacenters that the sender hears, and its own, as a set of bits.
+    /// The datacenters that the sender can reach, and its own datacenter, as a bit set.
     pub hears: u64,
     pub tally: Tally,
 }
 
-/// A reader's request for a stream. See [`Join`] for the fields.
+/// A reader's request for a stream of committed entries. See [`Join`] for the fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Subscribe {
     pub attempt: Attempt,
@@ -182,7 +204,8 @@ pub(crate) struct Subscribe {
     pub copied_at: LogIndex,
 }
 
-/// The next entries of a stream. Even without entries, it says that the reader's log is committed.
+/// The next entries of a stream. Even without entries, it tells the reader that its whole log is
+/// committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Piece {
     pub attempt: Attempt,
@@ -196,40 +219,47 @@ pub(crate) enum Body {
     Status(Box<Status>),
     Join(Box<Join>),
     Welcome(Box<Welcome>),
-    /// Before a `Welcome`: the merge needs the joining replica's values of these keys.
+    /// Leader to a joining replica, before the `Welcome`: the merge needs the replica's values of
+    /// these keys.
     Wanted(Attempt, Vec<Bytes>),
-    /// The answer: the commands that restore those values, or none if they are too large.
+    /// The reply to `Wanted`: the commands that restore those values, or nothing if they are too
+    /// large.
     Values(Attempt, Bytes),
-    /// To any replica with a backlog: send some entries after this one.
+    /// To any replica with a backlog: send some entries after this cursor.
     Fetch(Cursor),
-    /// The answer, which has no entries if the backlog lacks the next one.
+    /// The reply to `Fetch`. It has no entries if the backlog does not have the next entry.
     Fetched(Run),
-    /// Leader to a [lender](crate::rules::merging): send the entries after the first number, up to the second.
+    /// Leader to a [follower with older entries](crate::rules::merging) that a merge needs: send
+    /// the entries after the first index, up to the second.
     Borrow(LogIndex, LogIndex),
     Lent(Box<Earlier>),
     Append(Append),
-    /// Leader to follower: answers that wait for this entry.
+    /// Leader to follower: answers that bypass the log. The follower holds them back as if they
+    /// were in this entry.
     Direct(Attempt, LogIndex, Vec<DirectAnswer>),
     /// Follower to leader, as the reply to `AppendEntries`: the last entry that the follower's store has
     /// executed or is sure to execute, and the leader's last [`Status::sent_at`].
     Confirm(Attempt, LogIndex, Uptime),
-    /// Follower to leader.
+    /// Follower to leader: operations for the leader to execute.
     Forward(Attempt, Vec<Operation>),
     Extension(Opaque<dyn Payload>),
-    /// To the leader, from any datacenter: write a repair entry. Only a refusal is answered.
+    /// To the leader, from any datacenter: append a repair entry for a rejected effect. The leader
+    /// replies only if it refuses.
     Repair(RepairRequest),
     RepairRefused(RepairRequest),
-    /// To all peers, every second.
+    /// The records of lost writes, sent to all peers every second.
     Losses(Vec<Loss>),
-    /// Only over a channel, here and below. `Forward` and `Direct` also go there, between reader and source.
+    /// This variant and those below are sent only between datacenters. `Forward` and `Direct` are
+    /// also used there, between a reader and its source.
     Beacon(Box<(Beacon, Status)>),
     Subscribe(Subscribe),
     Piece(Box<Piece>),
-    /// The sender has no entry that continues this one.
+    /// The sender has no entry that follows this cursor.
     Lacks(Cursor),
 }
 
-/// The sender's store has an unknown part of the entries after `after`, up to `last`.
+/// Asks for a repair entry: the sender's store has executed an unknown part of the entries after
+/// `after`, up to `last`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RepairRequest {
     pub after: Cursor,

@@ -1,31 +1,37 @@
-//! What a replica says of itself in each heartbeat. Elections are decided from these states alone.
+//! The state that a replica reports in each heartbeat. Elections are decided from these states
+//! alone.
 
 use dynomite_protocol::order::Term;
 
 use crate::interface::NodeId;
 
-/// A change is sent to all peers at once.
+/// A replica's state for elections. Any change is sent to all peers at once.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct PeerState {
     pub id: NodeId,
     pub availability: Availability,
     pub role: PeerRole,
-    /// Raft's `currentTerm` and `votedFor` in one, because a term names its candidate. The replica follows no
-    /// leader of a lower elected term.
+    /// Raft's `currentTerm` and `votedFor` in one value, because a term includes the id of its
+    /// candidate. The replica follows no leader of a lower elected term.
     pub promised: Term,
     pub voting: Voting,
     pub majority: Majority,
     /// The replica remembers all its votes and has all entries that it has confirmed, so it counts for a majority.
     pub admitted: bool,
-    /// The replica began the order with its own data. A copy may have forgotten the first election.
+    /// The replica began the order with its own data, and not with a copy. A replica with a copy
+    /// may have forgotten its vote in the first election.
     pub has_own_data: bool,
-    /// Its store is being copied, or its host has pinned the leader. A promotion would interrupt that work.
+    /// The replica's store is being copied, or its host has pinned the leader. A change of leader
+    /// would interrupt that work.
     pub keeps_leader: bool,
-    /// The lowest number leads, among equal replicas. See [`PeerState::store_rank`].
+    /// Among equally suitable replicas, the replica with the lowest number leads. See
+    /// [`PeerState::store_rank`].
     pub preference: u64,
-    /// The replica for which it has just resigned, as in Raft's `TimeoutNow`; otherwise [`NodeId::NONE`].
+    /// The replica to which this one has just transferred leadership, as with Raft's `TimeoutNow`;
+    /// otherwise [`NodeId::NONE`].
     pub successor: NodeId,
-    /// The follower with the entries that a leader [needs](crate::rules::merging) to merge its writes; otherwise [`NodeId::NONE`].
+    /// A follower with the older entries that the leader [needs](crate::rules::merging) to merge
+    /// this replica's writes; otherwise [`NodeId::NONE`].
     pub lender: NodeId,
     pub store: StoreState,
     pub volume: VolumeState,
@@ -57,11 +63,13 @@ pub(crate) enum PeerRole {
     /// The term may be an unelected term.
     Leader(Term),
     Follower(Term),
-    /// The replica has no leader in its own datacenter. It waits for one, or reads the log of the home.
+    /// The replica has no leader in its own datacenter. It waits for a leader, or reads the log of
+    /// the home.
     Outside {
-        /// It gets the entries of the home without delay.
+        /// The replica is in sync with the home's log.
         in_sync: bool,
-        /// Its datacenter is to become the home, and it has caught up with the present home.
+        /// The replica's datacenter is to become the home, and the replica has caught up with the
+        /// current home.
         may_inherit: bool,
     },
 }
@@ -97,19 +105,21 @@ impl Voting {
     }
 }
 
-/// Where a replica sees a majority. Only an elected leader is in one of the last three states.
+/// Which leader has a majority, as this replica sees it. Only an elected leader is in one of the
+/// last three states.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Majority {
-    /// It hears no leader with a majority, so it would welcome an election: a granted pre-vote.
+    /// The replica can reach no leader with a majority, so it would support an election. This is a
+    /// granted pre-vote.
     Missing,
     /// Another replica leads with a majority, or was just elected.
     #[default]
     Elsewhere,
-    /// It was just elected, and its voters do not follow yet.
+    /// This replica was just elected, and a majority has not joined it yet.
     Joining,
-    /// It was just elected, and a majority follows.
+    /// This replica was just elected, and a majority follows it.
     Joined,
-    /// A majority follows, and the grace period after its election is over.
+    /// A majority follows this replica, and the grace period after its election is over.
     Established,
 }
 
@@ -133,32 +143,34 @@ pub(crate) struct StoreState {
     pub fit: bool,
     /// The store works on a slow or large request.
     pub busy: bool,
-    /// The store has failed with open requests. Its heavy requests must not be sent again, because one of
-    /// them may be the cause.
+    /// The store has failed with requests in flight. The heavy requests among them must not be
+    /// retried, because one of them may have caused the failure.
     pub overrun: bool,
-    /// The store has been silent for a request's timeout, so the replica confirms nothing.
+    /// The store has been unresponsive for a request timeout, so the replica confirms nothing.
     pub hangs: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct VolumeState {
-    /// The serial of the saved hard state; 0 without one.
+    /// The serial (version number) of the saved hard state; 0 if there is none.
     pub serial: u64,
-    /// A hard state is on its way to the volume, so a vote may follow.
+    /// A hard state is being saved, so a vote may follow.
     pub saving: bool,
     /// The replica answers a [`Fetch`](super::Body::Fetch).
     pub has_backlog: bool,
-    /// The replica has no log yet, but may resume with entries of this history.
+    /// The replica has no log yet, but may resume from files that belong to this history.
     pub files_of: Option<u64>,
     pub is_nearly_full: bool,
 }
 
 impl PeerState {
-    /// The part of the preference by which a rack is kept free of leaders.
+    /// The bit of the preference that is set when a rack should have no leaders.
     pub(crate) const YIELDS: u64 = 1 << 17;
-    /// The part that makes a slow replica the last choice, also for earlier engines.
+    /// The bit of the preference that makes a slow replica the last choice. Engines of older
+    /// releases honour it too.
     pub(crate) const SLOW: u64 = 1 << 18;
-    /// The bits of the preference below the store's rank. Earlier engines read only the upper half, which is the release.
+    /// How many bits of the preference lie below the store's rank. Engines of older releases read
+    /// only the upper 32 bits, which hold the store's version.
     pub(crate) const BELOW_RANK: u32 = 24;
 
     pub(crate) fn is_away(&self) -> bool {
@@ -215,8 +227,9 @@ impl PeerState {
         self.is_active() && self.store.fit && self.admitted
     }
 
-    /// The rank of its store, which is the upper part of the preference. An engine that does
-    /// not name it seems to have the oldest store. That is true while a roll replaces both.
+    /// The rank of the replica's store version, which is the upper part of the preference. An
+    /// engine that reports no rank seems to have the oldest store. That is correct during a roll
+    /// that replaces engine and store together.
     pub(crate) fn store_rank(&self) -> u64 {
         self.preference >> Self::BELOW_RANK
     }

@@ -1,28 +1,32 @@
-//! Measures a replica's delays, and tells a slow machine from a machine that has much to do.
+//! Measures a replica's delays, and distinguishes a slow machine from a machine under heavy load.
 
 use std::time::Duration;
 
 use crate::interface::{Delays, ProcessorUse};
 use crate::limits::{LARGE_BYTES, NOTABLE_DELAY, TICK};
 
-/// The least time that one reading covers. It is no count of ticks, because a slow engine has few ticks.
+/// The minimum time that one reading covers. It is not counted in ticks, because a slow engine gets
+/// fewer ticks.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Hosts put a tick off by up to this time, to share a wake-up.
+/// A host may delay a tick by up to this time, to combine it with another wake-up.
 const TICK_SLACK: Duration = Duration::from_millis(10);
-/// Ticks that are less late are the noise of a busy machine.
+/// Ticks that are late by less than this are normal jitter on a busy machine.
 const LATE_TICK: Duration = Duration::from_millis(25);
-/// From these percentages of a processor on, a process is loaded and not starved.
+/// From this CPU usage on, in percent of one core, a process counts as loaded and not as starved of
+/// CPU.
 const LOADED_ENGINE: u32 = 20;
 const LOADED_STORE: u32 = 12;
-/// A store that keeps its clients waiting with less than this percentage is starved, however heavy its work seems.
+/// A store that delays its clients while it uses less CPU than this percentage is starved, however
+/// heavy its work seems.
 const STARVED_STORE: u32 = 7;
-/// Below `LOADED_ENGINE`, each percent that the engine uses explains so much of any delay.
+/// Below `LOADED_ENGINE`, each percent of CPU that the engine uses excuses this much of any delay.
 const DELAY_PER_PERCENT: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reading {
     pub delays: Delays,
-    /// The part of the delays that the load does not explain. The other part would move with the lead.
+    /// The part of the delays that the load does not explain. The next leader would get the same
+    /// load, and so the rest of the delays.
     pub unexplained: Delays,
 }
 
@@ -32,7 +36,8 @@ struct Period {
     ticks: u32,
     has_heavy_work: bool,
     sent_bytes: usize,
-    /// The sums of the store's silences, of their squares in seconds, and of the notable silences.
+    /// A *silence* is a wait for the store's reply. These are the sums of all silences, of their
+    /// squares in seconds, and of those of at least `NOTABLE_DELAY`.
     silence: Duration,
     squares: f64,
     notable_silence: Duration,
@@ -51,7 +56,7 @@ impl Period {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Meter {
     period: Period,
-    /// The answer that the store owes, and since when.
+    /// The reply from the store that is outstanding, and since when.
     awaited: Option<(u64, Duration)>,
     processor_use: ProcessorUse,
 }
@@ -94,7 +99,8 @@ impl Meter {
         {
             period.note_silence(now.saturating_sub(std::mem::replace(since, now)));
         }
-        // A throttled store gives many quick answers between two stalls, so each silence weighs by its length.
+        // A throttled store gives many quick answers between two stalls, so the average weights
+        // each wait by its length.
         let silence = period.squares / period.silence.as_secs_f64();
         let delays = Delays {
             engine: (length / period.ticks).saturating_sub(TICK + TICK_SLACK),
@@ -130,7 +136,7 @@ impl Meter {
                 Duration::ZERO
             }
         };
-        // A store whose process is not visible may be working.
+        // If the store's CPU usage is unknown, the store may be busy and not stalled.
         let store_stalls = used.store.is_some() && period.notable_silence >= length / 2;
         let is_light = !period.has_heavy_work;
         Delays {
@@ -150,7 +156,8 @@ mod tests {
     use super::*;
     use crate::interface::Bottleneck;
 
-    /// The unexplained milliseconds of a second with these ticks and silences, and a round trip of 40 ms.
+    /// The unexplained delays in milliseconds for one second with this tick length, this wait for
+    /// the store, and a round trip of 40 ms.
     fn unexplained(
         tick: u64,
         silence: u64,

@@ -1,5 +1,6 @@
-//! For how long a replica has been slower than its peers, and the growing pauses between handovers for
-//! slowness. [`rules::slowness`](crate::rules::slowness) compares the replicas.
+//! A replica's *pace*: for how long it has been slower than its peers, and the backoff between
+//! leadership transfers away from slow leaders. [`rules::slowness`](crate::rules::slowness)
+//! compares the replicas.
 
 mod meter;
 
@@ -11,25 +12,30 @@ pub(crate) use self::meter::{Meter, Reading};
 use crate::interface::Bottleneck;
 use crate::limits::{HAND_BACK, TICK};
 
-/// The scores at which slowness is sustained, and at which it is worth a costly handover.
+/// The score from which a slow leader transfers its leadership, and the score from which it does so
+/// even if the transfer is costly.
 const SUSTAINED: u32 = 5;
 const PERSISTENT: u32 = 10;
-/// The pause after a handover, and for how long the former leader counts as slow. Both double each time.
+/// The backoff after a leadership transfer, and the *ban*: for how long the former leader counts as
+/// slow. Both double with each transfer.
 const FIRST_PAUSE: Duration = Duration::from_secs(5);
 const FIRST_BAN: Duration = Duration::from_mins(1);
 const LONGEST_PAUSE: Duration = Duration::from_mins(10);
 const LONGEST_BAN: Duration = Duration::from_hours(1);
-/// After this time without a handover, both begin again at their first length.
+/// After this time without a leadership transfer, the backoff and the ban return to their initial
+/// lengths.
 const FORGOTTEN: Duration = Duration::from_hours(2);
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Pace {
     reading: Option<Reading>,
-    /// A slow reading adds one, and any other reading takes two away.
+    /// How persistently the replica is slow. A slow reading adds 1, and any other reading subtracts
+    /// 2.
     score: u32,
     /// Why this replica is the last choice as a leader, and until when.
     ban: Option<(Bottleneck, Duration)>,
-    /// The time of the group's last handover for slowness, and how many came shortly before it.
+    /// The time of the group's last leadership transfer away from a slow leader, and how many such
+    /// transfers came shortly before it.
     last_handover: Option<(Duration, u32)>,
     own_handovers: u64,
 }
@@ -77,7 +83,8 @@ impl Pace {
         self.ban = Some((part, self.ban.map_or(until, |(_, it)| it.max(until))));
     }
 
-    /// A new leader is judged afresh. With its ban, the preference of racks would depose it without a pause.
+    /// Resets the score and the ban of a new leader. With the ban, it would have the worst
+    /// preference, and would transfer its leadership again without any backoff.
     pub(crate) fn note_lead(&mut self) {
         (self.score, self.ban) = (0, None);
     }
@@ -89,7 +96,8 @@ impl Pace {
             && self.last_handover.is_none_or(has_paused)
     }
 
-    /// Any replica of the group has handed over because it is slow. Its heartbeats say so several times.
+    /// Records that a slow leader of this group has transferred its leadership. Several of its
+    /// heartbeats report the same transfer, which counts once.
     pub(crate) fn note_handover(&mut self, now: Duration) {
         self.last_handover = Some(match self.last_handover {
             Some((at, earlier)) if now < at + FIRST_PAUSE => (at, earlier),
@@ -98,7 +106,8 @@ impl Pace {
         });
     }
 
-    /// A follower has less work, and may seem quick under the same limit. So this ban does not depend on readings.
+    /// Records this replica's own transfer, and bans it for a fixed time whatever its readings. As
+    /// a follower it has less work, and may seem fast although the cause remains.
     pub(crate) fn note_own_handover(&mut self, now: Duration, part: Bottleneck) {
         self.note_handover(now);
         self.own_handovers += 1;
@@ -115,7 +124,8 @@ mod tests {
     use super::*;
     use crate::interface::Delays;
 
-    /// The seconds of the handovers, if each leader is slow in these seconds.
+    /// The seconds at which leadership is transferred, if each leader is slow in the seconds for
+    /// which `is_slow` is true.
     fn handovers(seconds: u64, is_slow: impl Fn(u64) -> bool) -> Vec<u64> {
         let (mut pace, mut found) = (Pace::default(), Vec::new());
         let reading = Reading {

@@ -1,4 +1,5 @@
-//! A connection to one replica in another datacenter. Both ends are alike, whichever has dialled.
+//! A *channel*: a connection to one replica in another datacenter. Both ends behave alike,
+//! whichever has opened it.
 
 use dynomite_protocol::home::{DatacenterId, Epoch};
 use dynomite_protocol::order::{LogIndex, OrderPosition, Term};
@@ -18,7 +19,8 @@ pub(crate) struct Channel {
     name: String,
     datacenter: DatacenterId,
     peer: Peer,
-    /// The last beacon that has arrived, and the last that was sent.
+    /// The last beacon (heartbeat between datacenters) that has arrived, and the last beacon that
+    /// was sent.
     heard: Beacon,
     said: (PeerState, Beacon),
     stream: Option<Stream>,
@@ -41,7 +43,7 @@ impl Channel {
         self.caller
     }
 
-    /// The name of its datacenter.
+    /// The name of the other replica's datacenter.
     pub(crate) fn name(&self) -> &str {
         &self.name
     }
@@ -54,7 +56,7 @@ impl Channel {
         &self.peer
     }
 
-    /// The entries that the other store has executed, if it is heard.
+    /// The applied position of the other replica's store, if that replica is reachable.
     pub(crate) fn position(&self) -> Option<OrderPosition> {
         Some(OrderPosition {
             tally: self.heard.tally,
@@ -67,7 +69,7 @@ impl Channel {
         self.heard.serves && self.peer.heard().is_some()
     }
 
-    /// The epoch for which its datacenter asks for a handover.
+    /// The epoch in which the other replica's datacenter asks to become the home.
     pub(crate) fn asked_epoch(&self) -> Option<Epoch> {
         self.peer
             .heard()
@@ -111,7 +113,8 @@ impl Channel {
         self.peer.handle_status(now, own_id, status);
     }
 
-    /// Sends a beacon if it has news, or its time has come. A reader's beacons also open the window of its stream.
+    /// Sends a beacon if something has changed, or the interval has passed. A reader's beacons also
+    /// acknowledge entries, which frees the flow control window of its stream.
     pub(crate) fn send_beacon(
         &mut self,
         now: Now,
@@ -144,7 +147,8 @@ impl Channel {
         self.stream = Some(Stream::new(self.caller, request));
     }
 
-    /// The reader sees that in the next beacon, and sends all its operations again.
+    /// Ends the stream. The reader sees that in the next beacon, and sends all its operations
+    /// again.
     pub(crate) fn end_stream(&mut self) {
         if self.stream.take().is_some() {
             self.peer.owe_status();
@@ -159,7 +163,7 @@ impl Channel {
         self.stream.iter_mut().for_each(Stream::hurry);
     }
 
-    /// Without a log to send from, the stream ends.
+    /// Sends the stream's next entries. Without a log to send from, the stream ends.
     pub(crate) fn send_entries(
         &mut self,
         log: Option<&Log>,

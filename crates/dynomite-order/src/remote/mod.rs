@@ -15,7 +15,7 @@
 //! | `channel` | a connection to one remote replica, and its heartbeats |
 //!
 //! [`epoch`](crate::rules::epoch) decides which datacenter may elect a leader, and
-//! `docs/internals/datacenters.md` has the argument.
+//! `docs/internals/datacenters.md` explains why that is safe.
 
 mod channel;
 mod reader;
@@ -67,7 +67,7 @@ impl Remotes {
         self.channels.iter_mut()
     }
 
-    /// The state of each remote replica that is heard.
+    /// The state of each reachable remote replica.
     pub(crate) fn states(&self) -> impl Iterator<Item = &PeerState> {
         self.channels()
             .filter_map(|it| it.peer().heard())
@@ -88,7 +88,8 @@ impl Remotes {
         self.channels_mut().find(|it| it.caller() == caller)
     }
 
-    /// A client behind this channel waits for an entry. Its next read may go to any rack of its datacenter.
+    /// Sends entries without delay to all readers in this channel's datacenter. A client there
+    /// waits for an entry, and its next read may go to any rack.
     pub(crate) fn hurry(&mut self, caller: CallerId) {
         let datacenter = self.get(caller).map(Channel::datacenter);
         self.channels_mut()
@@ -96,7 +97,7 @@ impl Remotes {
             .for_each(Channel::hurry);
     }
 
-    /// Ends the channels that are dead, or all of them if no home is named.
+    /// Closes the channels that have timed out, or all channels if no home is configured.
     pub(crate) fn prune(&mut self, has_home: bool, out: &mut Outbox) {
         for channel in self.channels.extract_if(.., |it| !has_home || it.is_dead()) {
             out.push(Output::HangUp(channel.caller()));

@@ -1,5 +1,6 @@
-//! The role of a replica outside the home: it takes committed entries from one replica there, its *source*,
-//! and sends that replica its operations. Committed entries are the same everywhere, so any source will do.
+//! The role of a replica outside the home, like a Raft learner. It gets committed entries from one
+//! replica in the home, its *source*, and forwards its operations to that replica. Committed
+//! entries are the same everywhere, so any source will do.
 
 use std::time::Duration;
 
@@ -17,21 +18,24 @@ use crate::output::Outbox;
 struct Subscription {
     source: CallerId,
     attempt: Attempt,
-    /// Our timestamp when it was asked for.
+    /// When the `Subscribe` was sent, by our clock.
     sent_at: Uptime,
-    /// Whether the source has found the own log to be a prefix of its own.
+    /// Whether the source has confirmed that this replica's log is a prefix of the source's log.
     is_accepted: bool,
-    /// The source's last commit at some moment. The store was in sync then, once it has this entry.
+    /// The source's commit index at some time, and that time. Once the store has applied this
+    /// entry, it counts as in sync as of that time.
     goal: Option<(LogIndex, Duration)>,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Reader {
     subscription: Option<Subscription>,
-    /// The replicas that cannot continue the log after this cursor.
+    /// The cursor for which the replicas in `lacking` have replied that they do not have the next
+    /// entry.
     refused_at: Option<Cursor>,
     lacking: Vec<CallerId>,
-    /// The first entry of each suffix that was dropped because the home lacks it.
+    /// The first entry of each *void* suffix: entries without effects that were dropped because the
+    /// home does not have them.
     void: Vec<EntryId>,
     /// Ticks since a replica of the home last served.
     without_home: u32,
@@ -42,7 +46,7 @@ impl Reader {
         self.subscription.map(|it| it.source)
     }
 
-    /// The attempt of its subscription over this channel; 0 if it has none there.
+    /// The attempt number of the subscription over this channel; 0 if there is none.
     pub(crate) fn attempt_at(&self, caller: CallerId) -> Attempt {
         self.subscription
             .filter(|it| it.source == caller)
@@ -94,8 +98,9 @@ impl Reader {
         };
     }
 
-    /// Whether this run begins with an entry that was dropped as void. A backlog keeps the commits that a
-    /// forced promotion has undone, and its replica cannot tell them from the others.
+    /// Whether this run of entries begins with an entry that was dropped as void. A source's
+    /// backlog may still hold commits that a forced promotion has undone, and the source cannot
+    /// distinguish them from valid commits.
     pub(crate) fn is_void(&self, run: &Run) -> bool {
         run.entries
             .first()
@@ -141,12 +146,12 @@ impl Reader {
         self.without_home = streak(self.without_home, !hears_home);
     }
 
-    /// Whether the home has been away for so long that stale reads are better than none.
+    /// Whether the home has been unavailable for so long that stale reads are better than no reads.
     pub(crate) fn has_waited_for_home(&self) -> bool {
         self.without_home >= DEAD_CHANNEL
     }
 
-    /// The source, once it has found the own log to be a prefix of its log.
+    /// The source, once it has confirmed that this replica's log is a prefix of its log.
     pub(crate) fn accepted_source(&self) -> Option<CallerId> {
         Some(self.subscription.filter(|it| it.is_accepted)?.source)
     }

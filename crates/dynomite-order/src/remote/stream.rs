@@ -26,12 +26,13 @@ pub(super) struct Stream {
     request: Subscribe,
     stage: Stage,
     sent: Cursor,
-    /// The last entry and the bytes of each piece that the reader's store has not executed, and their sum.
+    /// The last entry and the size of each message whose entries the reader's store has not
+    /// executed, and the sum of those sizes.
     open: VecDeque<(LogIndex, u64)>,
     open_bytes: u64,
     applied: LogIndex,
-    /// A message for each entry and reader would slow the home's own clients. So new entries leave once in a
-    /// tick, except for some ticks after the reader has forwarded an operation.
+    /// One message for each entry and reader would slow the home's own clients. So new entries are
+    /// sent once per tick, except for a while after the reader has forwarded an operation.
     has_sent_in_tick: bool,
     urgent_ticks: u32,
 }
@@ -60,12 +61,13 @@ impl Stream {
         self.urgent_ticks = self.urgent_ticks.saturating_sub(1);
     }
 
-    /// A client of the reader waits for an entry.
+    /// Sends entries without delay for a second, because a client of the reader waits for an entry.
     pub(super) fn hurry(&mut self) {
         self.urgent_ticks = SECOND;
     }
 
-    /// A reader that waits for a repair entry confirms nothing before it.
+    /// Whether the flow control window is open. It is ignored for a reader that waits for a repair
+    /// entry, which confirms nothing before that entry.
     fn has_room(&self, log: &Log) -> bool {
         let unconfirmed = Span {
             after: self.applied,
@@ -81,8 +83,8 @@ impl Stream {
         }
     }
 
-    /// Sends what fits into the window. An entry waits until the own store has `applied` it, so that the
-    /// answers which were too large for the log go first.
+    /// Sends what fits into the window. An entry waits until this replica's store has `applied` it,
+    /// so that answers that were too large for the log are sent before their entry.
     pub(super) fn send(
         &mut self,
         log: &Log,
@@ -100,7 +102,8 @@ impl Stream {
         ) {
             (Ok(()), _) => self.send_from_memory(log, applied.min(log.committed()), out),
             (Err(ReadError::Ahead), _) if self.may_commit(log) => {}
-            // The backlog releases the last entries of an earlier start only with the next commit.
+            // The uncommitted entries from before a restart enter the backlog only with the next
+            // commit, so wait for that.
             (Err(ReadError::Trimmed), _) if log.committed() < log.first() => {}
             (Err(ReadError::Trimmed), Some(volume)) => {
                 self.stage = Stage::AwaitingBacklog;
@@ -110,8 +113,8 @@ impl Stream {
         }
     }
 
-    /// Whether this log may yet reach the reader's last entry. A follower that errs here does no harm, because
-    /// the reader also asks the leader.
+    /// Whether this log may still commit the reader's last entry. A wrong refusal by a follower
+    /// does no harm, because the reader also asks the leader.
     fn may_commit(&self, log: &Log) -> bool {
         self.sent.entry.term >= log.term_at(log.committed()) || log.reaches(self.sent.entry)
     }

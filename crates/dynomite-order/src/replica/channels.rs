@@ -24,7 +24,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.remotes.open(caller, datacenter);
     }
 
-    /// The connection has ended.
+    /// Records that the connection of a channel has closed.
     pub fn close_channel(&mut self, caller: CallerId) {
         self.remotes.close(caller);
         self.must_review = true;
@@ -56,7 +56,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 self.remotes.hurry(caller);
                 let (sender, log) = (Sender::Reader(caller, attempt), self.life.log());
                 for mut operation in operations {
-                    // The reader sees only committed entries, so an earlier answer is of no use.
+                    // A reader gets only committed entries, so an answer before the commit would be
+                    // of no use.
                     operation.quorum = true;
                     self.pending.submit(self.now, sender, operation, log);
                 }
@@ -77,7 +78,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             {
                 self.pending.note_direct_answers(number, answers);
             }
-            // The refusal of another position would make the reader forget who has refused the present one.
+            // Ignore a refusal for an older position. It would make the reader forget which sources
+            // have refused the current position.
             (Body::Lacks(after), Role::Reader(reader)) if self.life.ends_at(after) => {
                 reader.note_refusal(caller, after);
                 self.must_review = true;
@@ -96,7 +98,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let shift = source.clock_shift().unwrap_or(0);
         let is_fit = source.status().is_some_and(|it| it.state.store.fit);
 
-        // A new term may be a seal, or the beginning of an epoch.
+        // A new term may seal the log for a switchover, or begin a new epoch.
         self.must_review |= run.entries.is_empty() || run.end().entry.term != run.after.entry.term;
         if !self.life.ends_at(run.after) || !self.append(run.entries, shift) {
             return self.step_down();
@@ -111,7 +113,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Begins or ends the role of a reader, and gives it the best source.
+    /// Begins or ends the role of a reader, and subscribes it to the best source.
     pub(super) fn review_reader(&mut self) {
         let view = self.view();
         let has_mandate = epoch::mandate(&view).is_some();
@@ -121,7 +123,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
         if reads && self.role.is_waiting() {
             tracing::info!("this replica reads the log of the home datacenter");
-            // Their operations would come back to them.
+            // Drop the operations of this replica's own readers. Forwarding them to the home could
+            // send them back to those readers.
             self.pending.forget_readers();
             self.remotes.channels_mut().for_each(Channel::end_stream);
             self.election.end_candidacy();
@@ -131,7 +134,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             if epoch::has_nothing_to_forget(&self.view()) {
                 self.note_admission();
             }
-            // Until then, a former leader's store may add entries.
+            // Until the store follows, a former leader's store may still add entries.
             if self.store().phase() == StorePhase::Following {
                 self.drop_void_suffix();
                 self.subscribe();
@@ -173,7 +176,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Sends the entries and the beacons that other datacenters are owed.
+    /// Sends the entries and the heartbeats that are due to other datacenters.
     pub(super) fn serve_channels(&mut self) {
         if self.remotes.is_empty() {
             return;
@@ -205,17 +208,19 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// The entry after which the log in memory keeps entries for other datacenters, as far as it has room.
+    /// The log in memory keeps the entries after this index for other datacenters, as far as its
+    /// capacity allows.
     pub(super) fn needed_by_readers(&self) -> LogIndex {
         if self.config.desired.is_none_or(|it| it.home.is_none()) {
             return LogIndex::MAX;
         }
-        // Without a backlog on the volume, this log is the backlog.
+        // Without a backlog on the volume, the log in memory serves as the backlog.
         if self.role.reader().is_none() && self.volume.as_ref().and_then(Volume::archived).is_none()
         {
             return LogIndex::ZERO;
         }
-        // A replica that is about to copy will need the entries after its cut.
+        // A replica that is about to make a full copy will need the entries after its snapshot, so
+        // keep everything for it.
         let history = self.life.log().map(Log::history);
         let needed = |it: &Channel| {
             it.position()

@@ -1,4 +1,4 @@
-//! What a host must know to do less while a group has no work.
+//! Tells the host when a group is idle, so that it can wake up less often.
 
 use dynomite_protocol::order::LogIndex;
 
@@ -8,12 +8,14 @@ use crate::group::RoundTrips;
 use crate::limits::NOTABLE_DELAY;
 use crate::store::Store;
 
-/// A healthy peer sends a heartbeat with every second tick at least, and may postpone that tick.
+/// The most ticks between two heartbeats of a healthy peer. It sends one at least every second
+/// tick, and may postpone that tick.
 const USUAL_SILENCE: u32 = 3;
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
-    /// The end of the log, while all replicas are heard, count, and have a leader with a majority.
-    /// `None` while another datacenter is heard, because ticks pace its entries.
+    /// The last log index, while all replicas are reachable and admitted, and have a leader with a
+    /// majority. `None` while another datacenter is reachable, because entries are sent to it at
+    /// each tick.
     pub fn steady_end(&self) -> Option<LogIndex> {
         let (view, mut peers) = (self.view(), self.group.peers());
         let is_steady = view.may_lead()
@@ -25,8 +27,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         is_steady.then(|| self.life.last())
     }
 
-    /// Whether nothing waits for the next tick, so that it may come together with the tick after it.
-    /// On a slow network, a leader needs every heartbeat to count as recently heard.
+    /// Whether nothing waits for the next tick, so that the host may combine it with the tick after
+    /// it. Never true on a slow network, where a leader needs every heartbeat to keep the recent
+    /// acknowledgement of a majority.
     pub fn may_postpone_tick(&self) -> bool {
         let mut peers = self.group.peers();
         self.steady_end().is_some()

@@ -1,7 +1,8 @@
-//! What holds inside one replica after every turn. Harnesses ask for this, so that a broken rule shows at once, and
-//! not only when it reaches a client.
+//! The invariants that hold inside one replica after every `advance`. Test harnesses check them, so
+//! that a violation shows at once, and not only when it reaches a client.
 //!
-//! The product does not check these rules. Replicas have the same inputs, so a failed check would stop all of them.
+//! Production code does not check them. Replicas have the same inputs, so a failed check would stop
+//! all of them.
 
 use dynomite_protocol::order::Term;
 
@@ -19,8 +20,9 @@ fn require(holds: bool, otherwise: &'static str) -> Verdict {
 }
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
-    /// Call it after [`advance`](Self::advance). `Err` names the broken rule. A replica without one of its
-    /// protections passes, so that its test shows what clients would see.
+    /// Checks the invariants after [`advance`](Self::advance). `Err` describes the violation. A
+    /// replica with a disabled protection always passes, so that its mutation test shows what
+    /// clients would see.
     pub fn check_invariants(&mut self) -> Verdict {
         if self.protections != Protections::default() || self.is_due() {
             return Ok(());

@@ -29,7 +29,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if config.leaves && !old.leaves && !old.serves {
             self.give_up_lone_writes();
         }
-        // At a quorum, nobody would record the end of a replica that has written alone before.
+        // A peer that is cut off may have taken `DC_ONE` writes. Once writes need a quorum, no
+        // replica would record their loss if that peer exits, so record it now.
         let mut peers = self.group.peers();
         if config.writes_at_quorum
             && !old.writes_at_quorum
@@ -49,14 +50,15 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// A pinned leader does not hand back to the preferred replica, and a follower that pins its leader
-    /// is not handed back to. All other causes of a handover or an election still apply.
+    /// Suspends the transfer of leadership back to the preferred replica: a pinned leader does not
+    /// start it, and a follower that pins its leader is not its target. All other causes of a
+    /// transfer or an election still apply.
     pub fn pin_leader(&mut self, is_pinned: bool) {
         self.is_leader_pinned = is_pinned;
     }
 
     /// Begins the order with the store's data as it is. The replica must have no log, and no other
-    /// write may be on its way to the store.
+    /// write may be in flight to the store.
     pub fn begin(&mut self, beginning: Beginning) {
         let base = if beginning.may_differ {
             self.incarnation.unique()
@@ -78,14 +80,16 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if beginning.may_differ && (beginning.has_missed_writes || beginning.lacks_peer) {
             self.driver.note_deviation();
         }
-        // The first leader's values win, and no log has the writes that the two sides have distributed.
+        // The first leader's values win. The writes that each side has replicated without a leader
+        // are in no log, so they cannot be merged.
         if beginning.may_differ && beginning.lacks_peer {
             self.note_loss(LossCause::GivenUp, 0);
         }
     }
 
-    /// The store is now a copy with exactly the entries up to `position`. The replica must not
-    /// have served during the copy, so that it holds no operation that the copy may contain.
+    /// Enters the order with a store that is a copy with exactly the entries up to `position`, like
+    /// Raft's `InstallSnapshot`. The replica must not have served during the copy, so that it holds
+    /// no operation that the copy may contain.
     pub fn adopt(&mut self, position: &OrderPosition) {
         self.drop_log();
         self.start_at(position);
@@ -97,7 +101,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.election.learn(position.elected.term);
     }
 
-    /// The store's data was replaced by data without a position.
+    /// Drops the log, because the store's data was replaced by data without a log position.
     pub fn forget_log(&mut self) {
         self.drop_log();
         self.set_data_id(0);
@@ -123,7 +127,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.must_review = true;
     }
 
-    /// Marks the store as one that must be copied to be exactly equal again.
+    /// Records that the store may have diverged from its replicas, so that only a full copy makes
+    /// it equal again.
     pub(super) fn deviate(&mut self, why: &str) {
         let base = self.incarnation.unique();
         if let Some(log) = self.life.log_mut() {
@@ -138,7 +143,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if overrun && self.role.leader().is_some() {
             self.pending.give_up_heavy::<S::Dialect>();
         }
-        // A store that has resumed from a kept log lacks committed entries, but has no receipts.
+        // A store that has resumed with a kept log may be behind committed entries, although none
+        // of them was confirmed on receipt in this log.
         let lacks_commits = self
             .life
             .log()
@@ -161,7 +167,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Forgets the log: the store's data is unknown, or about to be replaced. The promise stays.
+    /// Drops the log, because the store's data is unknown or about to be replaced. The promised
+    /// term stays.
     pub(super) fn drop_log(&mut self) -> Option<Log> {
         self.resume.interrupt();
         self.give_up_lone_writes();
@@ -187,7 +194,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         Some(log)
     }
 
-    /// Records the writes that end with the log, or with the process.
+    /// Records the unreplicated writes that are lost with the log, or with the process.
     fn give_up_lone_writes(&mut self) {
         if let Some((cause, writes)) = merging::loss(&self.view()) {
             tracing::warn!(
@@ -198,7 +205,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Leaves the order once the last entry is executed, and has reached the others or cannot.
+    /// Leaves the order once its final entry is executed, and has reached the other replicas or
+    /// cannot reach them.
     pub(super) fn finish_order(&mut self) {
         self.confirm();
         self.commit();
@@ -212,7 +220,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if self.driver.applied() < log.last() || !is_done {
             return;
         }
-        // No election will follow that could record the commits which the restarted replicas have lost.
+        // Restarted replicas may have lost commits. Normally the next election records that, but no
+        // election will follow.
         let has_restarted = |it: &Peer| it.heard().is_some_and(|it| !it.state.admitted);
         let lacks_admitted = log.committed() < log.last() && self.group.voters().any(has_restarted);
         let leads = self.role.leader().is_some() && log.history() != 0;

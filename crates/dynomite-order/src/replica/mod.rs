@@ -44,7 +44,8 @@ use crate::view::View;
 use crate::volume::Volume;
 use crate::workload::Workload;
 
-/// Unlike a method, this borrows only the parts in the view, so that the others may change beside it.
+/// Builds the read-only `View`. Unlike a method, this borrows only the fields in the view, so the
+/// other fields can be changed meanwhile.
 macro_rules! view {
     ($replica:ident) => {
         View {
@@ -76,8 +77,8 @@ macro_rules! view {
     };
 }
 
-/// One replica of a group, on its store `S`. `E` is the layer above the consensus, such as
-/// [`LocalWrites`](crate::LocalWrites).
+/// One replica of a Raft group, with its store `S` as the state machine. `E` is the layer above the
+/// consensus, such as [`LocalWrites`](crate::LocalWrites).
 ///
 /// The host drives it in turns:
 ///
@@ -183,14 +184,16 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Does all that the last inputs have made possible.
+    /// Does all work that the last inputs have made possible.
     ///
-    /// Each step checks its own conditions. Where a comment below says "must", correctness rests on the
-    /// order. Elsewhere the order lets a step use an earlier step's result without waiting for another turn.
+    /// Each step checks its own conditions. Where a comment below says "must", correctness depends
+    /// on the sequence of the steps. Elsewhere the sequence only lets a step use an earlier step's
+    /// result in the same turn.
     pub fn advance(&mut self) {
-        // 1. Read the store. Its events must come before its progress: a store that has rejected entry 7
-        // still reports 7 as applied, and only the event keeps this replica from confirming 7. They must
-        // also come before steps 3 and 5, whose cuts and repairs need all effects of an idle store in the log.
+        // 1. Read the store. Its events must come before its progress: a store that has rejected
+        // entry 7 still reports 7 as applied, and only the event keeps this replica from confirming
+        // 7. The events must also come before steps 3 and 5, whose snapshots and repairs need all
+        // effects of an idle store in the log.
         while let Some(event) = self.store_mut().poll_event() {
             self.handle_store_event(event);
         }
@@ -200,9 +203,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         // now starts no further batch.
         self.review_roles();
 
-        // 3. Bring the store towards the log. A finished repair lets entries flow again, and a replica
-        // fetches or joins only when its store has executed its whole log. The receipts must come first, because they
-        // limit what the store is fed.
+        // 3. Apply the log to the store. A finished repair lets entries flow again, and a replica
+        // fetches entries or joins a leader only when its store has executed its whole log. The
+        // confirmations on receipt must come first, because they limit which entries the store may
+        // get.
         self.advance_repair();
         self.take_receipts();
         self.steer_store();
@@ -214,7 +218,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.confirm();
         self.commit();
         self.notify(Event::Turn(self.driver.feed_state(self.life.last())));
-        // The entries must have been examined before an answer of the own store is trusted.
+        // The new entries' keys must be examined before a follower read from this replica's store
+        // is trusted.
         self.review_rack_reads();
         self.answer_pending();
 
@@ -225,17 +230,20 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.meter
             .watch_store(self.now.since_start, self.driver.store().awaited_answer());
 
-        // 6. Send the entries. The answers of step 4 must precede their entries on a channel, or a reader
-        // would pass on the error that stands in the log for a large answer.
+        // 6. Send the entries. On a channel, the direct answers of step 4 must precede their
+        // entries. For a large answer the log holds only an error, and a reader would otherwise
+        // pass that error to its client.
         self.send_entries();
         self.serve_channels();
 
-        // 7. Save, and only then trim, because a full log drops entries that the backlog still lacks.
+        // 7. Save, and only then compact, because a full log drops entries even if the backlog does
+        // not have them yet.
         self.update_volume(false);
         self.compact_log();
 
-        // 8. The heartbeat describes the result of all steps. It shows a vote of step 2 only in a later
-        // turn, once the volume has saved that vote; a replica without a volume shows it now.
+        // 8. The heartbeat describes the result of all steps. A vote from step 2 appears in it only
+        // in a later turn, once the volume has saved that vote. A replica without a volume
+        // announces the vote now.
         self.send_statuses();
         self.send_losses(false);
     }
@@ -257,7 +265,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             return self.review_roles();
         };
         let body = message.into_body();
-        // A follower counts its leader's volume as a holder of all entries. It asks again.
+        // A follower assumes that all the leader's entries are on the leader's volume. Ignore the
+        // `Join` until that is true; the follower retries.
         if matches!(body, Body::Join(_)) && self.awaits_position() {
             return;
         }
@@ -265,12 +274,14 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         match (body, &mut self.role) {
             (Body::Status(status), _) => self.handle_status(from, *status),
             (Body::Join(mut join), Role::Leader(leader)) => {
-                // A follower counts its leader as a holder of all entries. It asks again.
+                // A follower assumes that the leader's store has executed all entries. Ignore the
+                // `Join` until that is true; the follower retries.
                 if let Some(log) = self.life.log()
                     && !log.has_effects_after(self.driver.applied())
                 {
-                    // A new copy may have a few ids, such as those of merged writes. The follower would take them for
-                    // all ids, and could then lead and execute a retry again.
+                    // A leader that was just copied knows only a few request ids, such as those of
+                    // merged writes. So it sends none: the follower would treat the list as
+                    // complete, and as the next leader could execute a retry twice.
                     if !self.source.detects_duplicates() {
                         join.copied_at = LogIndex::ZERO;
                     }
@@ -284,7 +295,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             }
             (Body::Confirm(attempt, applied, echo), Role::Leader(leader)) => {
                 leader.handle_confirmation(peer, attempt, applied, echo);
-                // The follower's next message may say that it has left.
+                // Commit at once, because the follower's next message may say that it has stopped
+                // following.
                 self.commit();
             }
             (Body::Wanted(attempt, keys), Role::Follower(follower))
@@ -308,7 +320,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 }
                 self.handle_entries(from, append.committed, append.entries);
             }
-            // These arrive before their entry. They are forgotten if another entry gets its number.
+            // Direct answers arrive before their entry. They are dropped if a different entry gets
+            // that index.
             (Body::Direct(attempt, number, answers), Role::Follower(follower))
                 if follower.accepts(attempt) =>
             {
@@ -419,7 +432,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             .add(self.now, self.incarnation.id(), cause, writes);
     }
 
-    /// Tells the peers of new losses, and of all if that `is_due`.
+    /// Sends the peers the records of lost writes, if there is a new record or `is_due`.
     fn send_losses(&mut self, is_due: bool) {
         match self.driver.take_unmerged_writes() {
             0 => {}
@@ -432,7 +445,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// The store, to hand it its own input. Call [`advance`](Self::advance) afterwards.
+    /// The store, so that the host can pass it input. Call [`advance`](Self::advance) afterwards.
     pub fn store_mut(&mut self) -> &mut S {
         self.driver.store_mut()
     }
@@ -557,8 +570,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.must_review = true;
     }
 
-    /// The last membership has added or removed one voter. The host must not change the voters again
-    /// until every replica has that membership and [`has_settled_racks`](Self::has_settled_racks).
+    /// Reports that the last membership has added or removed one voter. The host must not change
+    /// the voters again until every replica has that membership and
+    /// [`has_settled_racks`](Self::has_settled_racks).
     pub fn note_new_racks(&mut self) {
         if self.role.elected_leader().is_some() {
             let number = self.write_empty_entry();
@@ -568,7 +582,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// The connection to a peer is new, or gone.
+    /// Reports that the outgoing connection to a peer was opened or closed.
     pub fn set_connected(&mut self, id: PeerId, connected: bool) {
         if let Some(index) = self.group.index_of(id) {
             self.group[index].set_connected(connected);
@@ -576,7 +590,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Names the newest connection from each peer, by the peer's rack.
+    /// Sets the newest incoming connection from each peer. `caller_of` looks it up by the peer's
+    /// rack.
     pub fn set_callers(&mut self, caller_of: impl Fn(&str) -> Option<CallerId>) {
         for index in 0..self.group.peers().len() {
             let peer = &mut self.group[index];
@@ -586,8 +601,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Call this for all bytes from a caller. They show that a replica lives, although its status
-    /// may wait behind a large entry.
+    /// Call this whenever bytes arrive from a caller. They show that the peer is alive, even if its
+    /// heartbeat waits behind a large entry.
     pub fn note_bytes(&mut self, caller: CallerId) {
         if let Some(index) = self.group.index_of_caller(caller) {
             self.group[index].note_bytes();
@@ -596,7 +611,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Messages to or from a peer may have been lost, so the follower of the two must join again.
+    /// Restarts the session with a peer after messages may have been lost: whichever of the two is
+    /// the follower must join again.
     fn start_over_with(&mut self, index: usize) {
         self.notify(Event::Reconnected);
         let peer = &mut self.group[index];
@@ -621,7 +637,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.protections = Protections::without(protection);
     }
 
-    /// Keeps fewer entries for a replica that is away, so that a short test fills the log.
+    /// Lowers the log's capacity for a replica that is down, so that a short test fills the log.
     #[cfg(any(test, feature = "mutations"))]
     pub fn limit_log(&mut self, bytes: u64) {
         self.log_bytes = bytes;

@@ -1,4 +1,4 @@
-//! How a replica notices that it is slow, and gives up the lead.
+//! How a replica notices that it is slow, and transfers its leadership.
 
 use super::Replica;
 use crate::extension::Extension;
@@ -9,17 +9,19 @@ use crate::state::Role;
 use crate::store::Store;
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
-    /// Call this about once a second. A leader that uses much processor time is loaded, and keeps its lead.
+    /// Reports the CPU usage. Call this about once a second. A leader with high CPU usage counts as
+    /// loaded and not as slow, so it stays the leader.
     pub fn set_processor_use(&mut self, used: ProcessorUse) {
         self.meter.set_processor_use(used);
     }
 
-    /// Present while this replica counts as slow, and so leads only if no other can.
+    /// The slow part, while this replica counts as slow. It then leads only if no other replica
+    /// can.
     pub fn bottleneck(&self) -> Option<Bottleneck> {
         self.pace.bottleneck()
     }
 
-    /// How often it has handed over because it was slow.
+    /// How often this replica has transferred its leadership because it was slow.
     pub fn slow_handovers(&self) -> u64 {
         self.pace.own_handovers()
     }

@@ -17,7 +17,7 @@ use crate::state::{Life, Role};
 use crate::store::{Store, StorePhase};
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
-    /// Whether it follows a leader whose heartbeats arrive with every tick.
+    /// Whether this replica follows a leader whose heartbeats arrive with every tick.
     pub fn expects_heartbeat(&self) -> bool {
         let leader = self
             .role
@@ -26,27 +26,27 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         leader.is_some_and(|it| it.silent_ticks() <= 1)
     }
 
-    /// The id that it was created with.
+    /// The incarnation id that was passed to [`new`](Self::new).
     pub fn id(&self) -> u64 {
         self.incarnation.id().0
     }
 
-    /// The time that it was last told.
+    /// The time that the host has last set.
     pub fn now(&self) -> Now {
         self.now
     }
 
-    /// The coordinators have given up the requests that they sent before this time.
+    /// Requests that were sent before this time have timed out at their coordinators.
     pub fn timed_out_before(&self) -> Duration {
         self.view().timed_out_before()
     }
 
-    /// The settings that it was last told.
+    /// The current settings.
     pub fn config(&self) -> Config {
         self.config
     }
 
-    /// The store that it was created with.
+    /// The replica's store.
     pub fn store(&self) -> &S {
         self.driver.store()
     }
@@ -61,13 +61,14 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         Some(self.group[self.group.index_of_caller(caller)?].id())
     }
 
-    /// Whether the store belongs to the order, so that no other writes may reach it.
+    /// Whether the order controls the store, so that no other writes may reach it.
     pub fn holds_store(&self) -> bool {
         matches!(self.life, Life::Ordered(_) | Life::Lost { .. })
             || self.store().phase() != StorePhase::Detached
     }
 
-    /// Whether it takes operations. Otherwise it replies [`Refused`](crate::Reply::Refused).
+    /// Whether this replica accepts operations. Otherwise it replies
+    /// [`Refused`](crate::Reply::Refused).
     pub fn is_available(&self) -> bool {
         self.view().is_available()
     }
@@ -114,18 +115,21 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// The term in which it is the elected leader. It may have been deposed without knowing.
+    /// The term in which this replica is the elected leader. It may have been deposed without
+    /// knowing.
     pub fn elected_term(&self) -> Option<Term> {
         Some(self.role.elected_leader()?.term())
     }
 
-    /// The entries that the store has executed; `None` if its data is not known to the order.
+    /// The position of the last entry that the store has executed; `None` if the store's data has
+    /// no log position.
     pub fn position(&self) -> Option<OrderPosition> {
         self.view().position()
     }
 
-    /// Whether the store may lack a write that this replica has answered. A direct read must wait until that
-    /// ends, and [`note_direct_read`](Self::note_direct_read) ends it soon.
+    /// Whether this replica may have answered a write that its store has not executed yet. A read
+    /// that goes straight to the store must wait while this is true, and
+    /// [`note_direct_read`](Self::note_direct_read) shortens that wait.
     pub fn is_ahead_of_store(&self) -> bool {
         self.driver.confirmed() > self.driver.applied()
     }
@@ -135,7 +139,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.losses.report("")
     }
 
-    /// The store's position, with the last confirmed entry if the store lacks it.
+    /// The store's position, plus the last confirmed entry if the store has not executed it yet.
     pub fn received(&self) -> Option<OrderPosition> {
         Some(OrderPosition {
             confirmed: self.is_ahead_of_store().then(|| self.driver.confirmed()),
@@ -143,17 +147,19 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         })
     }
 
-    /// How many entries it has confirmed before its store had executed them.
+    /// How many entries this replica has confirmed before its store had executed them.
     pub fn confirmed_on_receipt(&self) -> u64 {
         self.driver.confirmed_on_receipt()
     }
 
-    /// How many quorum reads it has answered from its own store, as a follower.
+    /// How many follower reads this replica has served: quorum reads that it has answered from its
+    /// own store.
     pub fn rack_reads(&self) -> u64 {
         self.pending.reads().answered()
     }
 
-    /// When the store's next batch needs a turn, as a time since the start.
+    /// When to call [`advance`](Self::advance) so that the store gets the entries that are being
+    /// batched. The time is a [`Now::since_start`].
     pub fn collects_until(&self) -> Option<Duration> {
         self.driver.collects_until()
     }
@@ -163,7 +169,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         LogReader::of(self.life.log()?)
     }
 
-    /// The numbers of the last entry that an answer may have come from, and of the last committed entry.
+    /// The index of the last entry that an answer may have come from, and the commit index.
     pub fn executed_and_committed(&self) -> Option<(u64, u64)> {
         Some((
             self.driver.confirmed().0,
@@ -171,13 +177,14 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         ))
     }
 
-    /// What the replica has confirmed, with the starts of the last `terms` terms; `None` outside the order. Call it
-    /// directly after [`advance`](Self::advance) to learn which entries that turn's answers have come from.
+    /// The entries that this replica has confirmed, with the starts of the last `terms` terms;
+    /// `None` outside the order. Call this directly after [`advance`](Self::advance) to learn which
+    /// entries that turn's answers have come from.
     pub fn holding(&self, terms: usize) -> Option<Holding> {
         self.holding_at(self.driver.confirmed(), terms)
     }
 
-    /// The same for the entries that the store has executed.
+    /// Like [`holding`](Self::holding), but for the entries that the store has executed.
     pub fn applied_holding(&self, terms: usize) -> Option<Holding> {
         self.holding_at(self.driver.applied(), terms)
     }
@@ -198,31 +205,32 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         })
     }
 
-    /// Whether it reads the log of another datacenter.
+    /// Whether this replica reads the log of another datacenter, the home.
     pub fn is_reader(&self) -> bool {
         self.role.reader().is_some()
     }
 
-    /// How many cuts wait for the store to become idle.
+    /// How many snapshot requests (cuts) wait for the store to become idle.
     pub fn waiting_cuts(&self) -> usize {
         self.driver.waiting_cuts()
     }
 
-    /// Whether the tick at the present time found a replica working on a slow or large request.
+    /// Whether a tick at the current time has found any replica working on a slow or large request.
     pub fn has_slow_request(&self) -> bool {
         self.workload.has_worked_at(self.now)
     }
 
-    /// Whether a majority of the present voters has all committed entries, or has no chance to. The
-    /// operator must not change the voters again before that.
+    /// Whether the last membership change is complete: a majority of the current voters has all
+    /// committed entries, or cannot get them. The operator must not change the voters again before
+    /// that.
     pub fn has_settled_racks(&self) -> bool {
         let leading = self.role.leader().zip(self.life.log());
         leading.is_none_or(|(leader, log)| leader.has_committed_racks(log))
             || !self.view().is_followed_by_majority()
     }
 
-    /// Whether the process may end: no follower waits for entries, the store has all of them, and a successor
-    /// has had this replica's vote.
+    /// Whether the process may exit: no follower waits for entries, the store has all entries, and
+    /// a successor has got this replica's vote.
     pub fn is_at_rest(&self) -> bool {
         let view = self.view();
         let is_done = self.life.log().is_none_or(|log| view.applied == log.last());

@@ -1,4 +1,5 @@
-//! A replica whose store has rejected an effect, and its leader. [`rejection`](crate::rejection) has the design.
+//! What a replica and its leader do when the replica's store has rejected an effect. See
+//! [`rejection`](crate::rejection) for the design.
 
 use bytes::Bytes;
 
@@ -18,7 +19,7 @@ use crate::state::Role;
 use crate::store::{Dialect as _, Store, StorePhase};
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
-    /// Whether this request names a key that may be wrong in the store.
+    /// Whether this request uses a key whose value in the store may be wrong.
     pub fn doubts(&self, payload: &Bytes) -> bool {
         self.driver.damage().is_some_and(|damage| {
             let keys = S::Dialect::keys(payload);
@@ -27,14 +28,15 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     }
 
     pub(super) fn handle_rejection(&mut self) {
-        // The applied position has passed the rejected effect.
+        // Invalidate the applied position, which wrongly claims that the store has the rejected
+        // effect.
         self.change_data_id(0);
         let Some(log) = self.life.log() else { return };
         match self.store().phase() {
             StorePhase::Following => {}
-            // The store is lost next.
+            // The next event reports the store as lost.
             StorePhase::Detached => return self.note_failed_repair(),
-            // The rejection was in the data before the present log.
+            // The rejection concerns data from before the current log.
             _ => return,
         }
         if let Err(why) = self.driver.note_rejection(self.now, log) {
@@ -53,7 +55,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             .note_failed_repair(self.group.newest_store_rank().max(remote));
     }
 
-    /// Only a copy can mend the store.
+    /// Abandons the repair. Only a full copy can fix the store.
     fn give_up_repair(&mut self, why: &str) {
         self.note_failed_repair();
         let why = format!("it has rejected an effect of the leader's store, and {why}");
@@ -76,7 +78,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             }
             (Stage::Repairing, _) if is_idle => {
                 self.driver.finish_repair();
-                // Files that were saved meanwhile have an applied position without its data.
+                // Use a new data id, because files that were saved during the repair have an
+                // applied position that their data does not match.
                 let data_id = self.incarnation.unique();
                 self.change_data_id(data_id);
                 self.must_review = true;
@@ -92,8 +95,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if self.lag.is_too_far() || is_stranded || self.life.log().is_some_and(Log::has_ended) {
             self.give_up_repair("no leader has the entries around it");
         } else if awaits_join && epoch::mandate(&view).is_none() {
-            // A damaged store joins no leader. A former reader without the seal must not salvage either: a shorter
-            // log could end in an earlier epoch of its datacenter, which would let it campaign.
+            // A replica with a damaged store cannot join a leader. A former reader that has not
+            // read the old home's seal must not salvage either. Its shortened log could end in an
+            // earlier epoch of its own datacenter, which would let it campaign.
             self.give_up_repair("its datacenter has become the home before the repair");
         } else if let Some((leader, status)) = self.repairing_leader() {
             if !status.repairs_rejections {
@@ -108,7 +112,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 return;
             }
             if self.keeps_confirmed_entries() {
-                // A damaged store joins no leader, and any leader that it may follow has those entries.
+                // A replica with a damaged store cannot join the new leader. That leader has the
+                // confirmed entries, so a full copy loses nothing.
                 if awaits_join {
                     return self.give_up_repair("the leader has changed before the repair");
                 }
@@ -133,12 +138,14 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// A commit may have counted the entries that were confirmed on receipt, so no salvage may drop them.
+    /// Whether this replica has entries that it confirmed on receipt. A commit may have counted
+    /// them, so a salvage must not drop them.
     fn keeps_confirmed_entries(&self) -> bool {
         self.is_ahead_of_store() && self.protections.has(Protection::ConfirmedEntries)
     }
 
-    /// Whether no replica can have the right values any more. Any that had them would lead by now.
+    /// Whether no replica can have the right values any more. A replica with those values would
+    /// have become leader by now.
     fn is_beyond_repair(&self) -> bool {
         let is_spent = |peer: &Peer| {
             let status = peer.heard();
@@ -148,7 +155,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.election.ticks_leaderless() >= 2 * ALONE && self.group.peers().all(is_spent)
     }
 
-    /// The leader whose log continues the own log, here or at the home.
+    /// The leader to ask for a repair: the leader that this replica has joined, or the home's
+    /// leader for a reader.
     fn repairing_leader(&self) -> Option<(Recipient, &Status)> {
         if self.role.reader().is_some() {
             let (caller, _) = reading::leader(&self.view())?;
@@ -169,7 +177,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
 
     pub(super) fn handle_repair_request(&mut self, sender: Recipient, request: RepairRequest) {
         match &mut self.role {
-            // Nothing is written after a seal.
+            // The log takes no writes once it is sealed for a switchover.
             Role::Leader(leader) if leader.term().heir().is_some() => {
                 self.out.send_to(sender, Body::RepairRefused(request));
             }
@@ -184,7 +192,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Passes the values that the store has read to the work that has asked for them.
+    /// Passes the values that the store has read to the salvage, merge or repair that has requested
+    /// them.
     pub(super) fn handle_dump(&mut self, ticket: u64, values: Option<Bytes>) {
         if self.driver.damage().map(Damage::stage) == Some(Stage::Salvaging(ticket)) {
             return match values {
@@ -202,8 +211,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Replaces the entries in doubt, and all later ones, by one unelected entry with the store's `values`. That
-    /// entry follows them instead if they were confirmed, so only the rejected effect is lost.
+    /// Replaces the entries in doubt, and all later entries, by one entry of an unelected term with
+    /// the store's `values`. If those entries were confirmed, they stay and the new entry follows
+    /// them, so only the rejected effect is lost.
     fn salvage(&mut self, values: Bytes) {
         self.step_down();
         let keeps_entries = self.keeps_confirmed_entries();
@@ -217,7 +227,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if keeps_entries {
             span.after = span.last;
         }
-        // Their requests may have taken effect, so they are neither answered nor executed again.
+        // The dropped entries' requests may have taken effect. So they fail with an unknown
+        // outcome, and are not executed again.
         let mut ids = last_ids(log.within(span));
         if !self.protections.has(Protection::SalvagedIds) {
             ids.clear();

@@ -23,15 +23,15 @@ use crate::store::{Dialect as _, Failure, Requester, Store, StorePhase};
 use crate::volume::Volume;
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
-    /// Accepts an operation, which ends in an [`Output::Reply`](crate::Output::Reply) or times out silently. A coordinator
-    /// that turns to another replica must submit all its unanswered operations again, in order, except
-    /// [local](Operation::local) writes.
+    /// Accepts an operation, which ends in an [`Output::Reply`](crate::Output::Reply) or times out
+    /// without a reply. A coordinator that fails over to another replica must submit all its
+    /// unanswered operations again, in order, except [local](Operation::local) writes.
     pub fn submit(&mut self, waiter: Waiter, mut operation: Operation) {
         // Only the leader has the right value of a damaged key.
         if operation.local && !operation.write && self.doubts(&operation.payload) {
             operation.local = false;
         }
-        // A connection may have chosen its level before the ring became durable.
+        // A connection may have chosen its consistency level before the ring became durable.
         operation.quorum |= operation.write && self.config.is_durable();
         let new = Submission {
             waiter,
@@ -47,15 +47,18 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// A coordinator has sent a classical write, so it has taken back all its operations. Some of them may have
-    /// crossed the last [`Reply::Returned`](crate::Reply::Returned), and would be executed again when the order begins.
+    /// Drops a coordinator's operations when it sends a classical (leaderless) write, which shows
+    /// that it has taken them all back. Some may have arrived after the last
+    /// [`Reply::Returned`](crate::Reply::Returned) was sent, and would be executed again when the
+    /// order begins.
     pub fn note_classical_write(&mut self, waiter: Waiter) {
         if !self.pending.is_empty() && !self.holds_store() {
             self.pending.forget_coordinator(waiter);
         }
     }
 
-    /// Decides whether the own store answers reads now, and learns which keys the new entries have written.
+    /// Decides whether follower reads are allowed now, and records which keys the new entries have
+    /// written.
     pub(super) fn review_rack_reads(&mut self) {
         if !self.pending.has_rack_reads() {
             return;
@@ -121,7 +124,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let is_open = !leader.is_resigning()
             && !log.has_ended()
             && driver.store().phase() == StorePhase::Leading;
-        // Cuts and repairs need an idle store, so they go before further operations.
+        // Snapshots (cuts) and repairs need an idle store, so they go before further operations.
         if !is_open
             || driver.waiting_cuts() > 0
             || !leader.prepare_repairs(
@@ -159,13 +162,15 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// A read at the last leader may have found data expired, and its store may not have deleted that data. So a
-    /// leader whose clock is behind waits until the data has expired by its own clock too.
+    /// Whether a new leader must wait so that expired data does not reappear. A read at the
+    /// previous leader may have seen data as expired that the store only hides and does not delete.
+    /// A leader whose clock is behind waits until that data has expired by its own clock too.
     fn could_revive_expired_data(&self) -> bool {
         self.now.since_start < self.log_time && self.store().hides_expired_data()
     }
 
-    /// Each quorum read has an entry, which arrives after that read. Any peer may have written the entry.
+    /// Updates `log_time` when entries arrive. Each quorum read has an entry, which arrives after
+    /// the read. Any peer may have written it, so assume the clock that is furthest ahead.
     fn note_log_time(&mut self) {
         let channels = self
             .remotes
@@ -176,7 +181,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.log_time = self.log_time.max(self.now.since_start + lead);
     }
 
-    /// In a large group, the read index is the next entry. An idle store would cause none.
+    /// Answers the read index requests. In a large group the read index is the next entry, so an
+    /// idle leader appends an entry for it.
     fn give_read_index(&mut self) {
         let (Role::Leader(leader), last) = (&mut self.role, self.life.last()) else {
             return;
@@ -187,7 +193,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Makes an entry of a batch that the own store has executed.
+    /// Appends an entry for a batch that this replica's store has executed.
     pub(super) fn log_batch(&mut self, effects: Bytes, mut answers: Vec<(Requester, Bytes)>) {
         if let Some(repetition) = self.driver.take_repetition() {
             return self.log_repetition(effects, repetition);
@@ -245,7 +251,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Makes an entry of a batch of a merge.
+    /// Appends an entry for a batch that the store has replayed in a merge.
     fn log_repetition(&mut self, effects: Bytes, repetition: Repetition) {
         let unknown = S::Dialect::error(Failure::UnknownOutcome);
         let (entry, writes) = repetition.into_entry(effects, &unknown);
@@ -255,19 +261,20 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
         let tally = self.tally().filter(|_| !entry.effects.is_empty());
         self.write_entry(entry, tally);
-        // The other replica gives these writes up, so only this log may have them.
+        // The joining replica discards these writes, so this log may have the only copy.
         if let Some(log) = self.life.log_mut() {
             log.acknowledge(log.last(), writes);
         }
     }
 
-    /// Returns the number of the log's last entry.
+    /// Appends a no-op entry, and returns the last log index.
     pub(super) fn write_empty_entry(&mut self) -> LogIndex {
         self.write_entry(Entry::default(), self.tally());
         self.life.last()
     }
 
-    /// The tally for the next entry, without that entry's writes. A ring without a home counts nothing.
+    /// The tally (running count of writes) for the next entry, without that entry's writes. A ring
+    /// without a home has no tally.
     fn tally(&self) -> Option<Tally> {
         self.config.desired?.home?;
         let mut tally = self.life.log()?.tally_at(self.life.last());
@@ -280,7 +287,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         Some(tally)
     }
 
-    /// Gives an entry of this replica its id, and appends it.
+    /// Gives a new entry its term and index, and appends it.
     pub(super) fn write_entry(&mut self, mut entry: Entry, tally: Option<Tally>) {
         if let Some(tally) = tally {
             entry.set_tally(tally);
@@ -319,7 +326,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Appends entries of the leader. Returns false at an entry that is not the next.
+    /// Appends entries from the leader. Stops and returns false at an entry whose index is not the
+    /// next.
     pub(super) fn append(&mut self, entries: Vec<Entry>, clock_shift: i64) -> bool {
         self.note_log_time();
         let Some(log) = self.life.log_mut() else {
@@ -341,8 +349,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         true
     }
 
-    /// Shows the archive that nothing was written until now. Call it only while the leader may execute
-    /// requests: to the consensus, this entry is then the same as the entry of a read.
+    /// Appends an empty entry with a timestamp, which shows the archive that nothing was written
+    /// until now. Call this only while the leader may execute requests: to the consensus, the entry
+    /// is then the same as the entry of a read.
     fn stamp_idle_log(&mut self) {
         if self.layout.is_stamp_due(self.now, &self.config)
             && self.store().is_idle()
@@ -353,7 +362,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     }
 
     pub(super) fn take_receipts(&mut self) {
-        // The steps of a move, and the extension, expect answered writes in the store.
+        // A move of keys between groups, and local writes, expect every answered write to be in the
+        // store.
         let is_free = !self.layout.keys_may_move() && self.extension.is_none();
         let term = receipts::term(&self.view()).filter(|_| is_free);
         if let Some(log) = self.life.log() {
@@ -361,8 +371,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// A client reads the store directly. The next turn feeds the store all confirmed entries, and for a while
-    /// further entries are confirmed only after the store has executed them.
+    /// Reports that a client reads the store directly. The next turn sends the store all confirmed
+    /// entries, and for a while further entries are confirmed only after the store has executed
+    /// them.
     pub fn note_direct_read(&mut self) {
         self.driver.interrupt_receipts(self.life.last());
     }
@@ -409,7 +420,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         follower.confirm(confirmed, &self.group, &mut self.out);
     }
 
-    /// Draws the conclusions from the confirmations: which entries commit, and who is admitted.
+    /// Uses the followers' confirmations to advance the commit index and to admit restarted
+    /// replicas.
     pub(super) fn commit(&mut self) {
         let (Some(leader), Some(log)) = (self.role.elected_leader(), self.life.log_mut()) else {
             return;
@@ -450,7 +462,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// [`Situation`] decides which operations are answered, and says what each answer promises.
+    /// Answers the pending operations. [`Situation`] decides which are answered, and documents what
+    /// each answer guarantees.
     pub(super) fn answer_pending(&mut self) {
         if !self.pending.is_empty() {
             let situation = Situation::of(&self.view(), &self.observations);
@@ -479,7 +492,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         };
         if let Some(log) = self.life.log_mut() {
             self.ancestry.learn_from(log);
-            // A replica that is replaced before the first write begins with an empty store, and joins at the start.
+            // Keep the start of an unused log. A replica that is replaced before the first write
+            // has an empty store, and can then join at entry 0.
             let is_unused = log.last().0 < FIRST_ENTRIES && !log.has_effects_after(log.first());
             let spread = if is_unused && log.first() == LogIndex::ZERO {
                 LogIndex::ZERO

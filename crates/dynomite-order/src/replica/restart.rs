@@ -67,7 +67,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// The backlog may be read before or after the store resumes.
+    /// Continues the count of writes from before the restart. The backlog with that count may be
+    /// read before or after the store resumes.
     fn continue_tally(&mut self) {
         if let Some(log) = self.life.log_mut() {
             log.continue_tally(&self.observations.former());
@@ -93,8 +94,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Whole files count at once, so their peers must be able to tell them from an old copy, also after all
-    /// replicas were down. So serials grow while the log does, and each replica saves those of its peers.
+    /// In a durable ring, increases the hard state's serial while the log grows, and saves the
+    /// peers' serials. A restarted replica with complete files counts at once, so peers must be
+    /// able to detect a stale volume, even after all replicas were down.
     pub(super) fn renew_serials(&mut self) {
         let (Some(volume), Some(desired)) = (&mut self.volume, self.config.desired) else {
             return;
@@ -115,14 +117,16 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.config.is_durable() && durability::awaits_position(&self.view(), &self.driver)
     }
 
-    /// Only applied positions of this data id are valid from now on; none if it is 0.
+    /// From now on, only applied positions with this data id are valid. With 0, no position is
+    /// valid.
     pub(super) fn set_data_id(&mut self, data_id: u64) {
         if let Some(volume) = &mut self.volume {
             volume.set_data_id(data_id);
         }
     }
 
-    /// A peer has heard hard states up to this serial from earlier starts of this replica.
+    /// Checks for a stale volume. A peer has seen hard state serials up to `known` from earlier
+    /// incarnations of this replica.
     pub(super) fn check_hard_state(&mut self, known: u64) {
         if let Some(volume) = &mut self.volume
             && volume.is_exposed_by(known)
@@ -132,7 +136,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 "the saved votes are older than a peer remembers: this replica awaits its admission"
             );
             self.admission = Admission::Awaited;
-            // The desired state may come after the first heartbeat, but only a durable ring saves its peers.
+            // Saved peer serials show that the ring is durable. The settings cannot tell yet,
+            // because they may arrive after the first heartbeat.
             if !volume.hard_state().peers().is_empty() {
                 self.set_data_id(0);
                 if self.life.log().is_some() {
@@ -142,7 +147,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// The other replicas have admitted this one, whatever it has forgotten.
+    /// Records that the other replicas have admitted this replica, whatever it has forgotten.
     pub(super) fn note_admission(&mut self) {
         if durability::awaits_files(&self.view()) {
             return;
@@ -153,8 +158,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Goes on from the applied position in the store; [`facts`](Self::facts) shows how that goes. The replica
-    /// must not serve, and nothing but its engines may have changed the store since that position was saved.
+    /// Resumes from the applied position in the store; [`facts`](Self::facts) reports the progress.
+    /// The replica must be on standby, and only this node's engines may have changed the store
+    /// since that position was saved.
     pub fn resume(&mut self) {
         self.drop_log();
         if self.view().saves_position() {
@@ -176,7 +182,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             .ok_or(Refusal::NoPosition);
         self.resume = match found.and_then(|it| durability::usable(&self.view(), it)) {
             Err(why) => Resume::Refused(why),
-            // The host asks again.
+            // The host calls `resume` again later.
             Ok(found) if durability::awaits_witness(&self.view(), &found) => Resume::Off,
             Ok(found) => {
                 let position = durability::resumed_at(&found, self.incarnation.unique());
@@ -209,7 +215,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         };
     }
 
-    /// Takes back the entries that the last store has not executed. No other running replica may have them.
+    /// Appends the entries of the kept log that the store's files do not include. No other running
+    /// replica may have them.
     fn continue_with(&mut self, kept: &Log, files: Cursor) {
         if kept.history() == files.history
             && kept.reaches(files.entry)
@@ -235,7 +242,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             && self.store().phase() == StorePhase::Following
     }
 
-    /// Asks for the next piece of a backlog, once the store has executed the last one.
+    /// Requests the next entries from a peer's backlog, once the store has executed the previous
+    /// entries.
     pub(super) fn fetch(&mut self) {
         if self.backfills()
             && let Some(log) = self.life.log()

@@ -18,7 +18,8 @@ use crate::state::{Admission, Role};
 use crate::store::{Store, StorePhase};
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
-    /// Asks each rule in turn, and carries out its decision before it asks the next.
+    /// Evaluates the rules for roles in sequence, and carries out each decision before it evaluates
+    /// the next rule.
     pub(super) fn review_roles(&mut self) {
         if !std::mem::take(&mut self.must_review) || self.election.has_shut_down() {
             return;
@@ -51,7 +52,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         // entry of term 4 after its vote in term 5, and the winner of term 5 would lack a committed entry.
         if let Some(term) = election::vote(&self.view()) {
             self.election.vote(term);
-            // Whole files vote with all their entries, even if no peer has vouched for them yet.
+            // In a durable ring, a replica whose files have all its confirmed entries votes with a
+            // complete log, even if no peer has checked its serial yet. So the vote does not delay
+            // its admission.
             if !(self.view().recovers_from_disk() && admission::has_paid_debt(&self.view())) {
                 self.admission.note_vote();
             }
@@ -59,7 +62,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if election::is_superseded(&self.view()) {
             self.step_down();
         }
-        // A former leader on standby follows nobody. Its name could outrank the next leader's own successor.
+        // Stop announcing a successor once there is a leader. A former leader on standby follows
+        // nobody, and its stale choice could override the next leader's choice.
         if self.view().hears_leader() {
             self.election.name_successor(None);
         }
@@ -72,7 +76,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if let Some(term) = election::candidacy(&self.view()) {
             tracing::info!(term = term.election(), "this replica asks for votes");
             self.election.campaign(term);
-            // A single replica wins at once. It must not resign again before it may campaign again.
+            // A single replica wins at once. Count the term now, so that it does not step down
+            // again before the backoff lets it campaign.
             self.election.count_term();
             if self.role.follower().is_some() {
                 self.step_down();
@@ -104,7 +109,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     fn review_handover(&mut self) {
         let view = self.view();
         let is_due = handover::is_due(&view);
-        // A single rack has a leader only while its size changes.
+        // A ring with a single rack uses the order only during a rescale.
         let ends_order = self.config.desired.is_none() && self.group.size() == 1 && !is_due;
         let may_wait =
             (is_due && handover::is_planned(&view) || ends_order) && self.store().has_watches();
@@ -116,7 +121,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Asks for the entries before the own log, if a merge needs them.
+    /// Asks a follower for entries from before the start of this leader's log, if a merge needs
+    /// them.
     fn borrow_entries(&mut self) {
         let loan = merging::loan(&self.view()).and_then(|(lender, span)| {
             let status = lender.heard()?;
@@ -132,7 +138,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             );
             self.out.send(peer, Body::Borrow(span.after, span.last));
         } else if !lends && state.can_lead() && !leader.is_resigning() {
-            // Release 0.5 lends nothing, so it must merge the writes itself.
+            // A follower of release 0.5 cannot send its entries, so it must become the leader and
+            // merge the writes itself.
             leader.resign_for(state.id);
         }
     }
@@ -161,7 +168,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
         self.election.end_candidacy();
         self.lag.note_elected_leader();
-        // The voters have passed the same test as the replicas that admit a follower.
+        // The winner is admitted, because its voters meet the same condition as the replicas that
+        // admit a follower.
         self.note_admission();
         self.lead(term, founders);
         self.write_empty_entry();
@@ -179,7 +187,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.role = Role::Leader(Box::new(leader));
     }
 
-    /// Neither leads nor follows from now on.
+    /// Leaves the current role, so that this replica neither leads nor follows.
     pub(super) fn step_down(&mut self) {
         match std::mem::take(&mut self.role) {
             Role::Waiting => return,
@@ -191,7 +199,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             Role::Follower(_) | Role::Reader(_) => {}
         }
         self.election.note_leader_gone();
-        // The leader that has ended the order has executed only what the log shows.
+        // If the leader has ended the order, the log shows all that it has executed, so no request
+        // is in doubt.
         if !self.life.log().is_some_and(Log::has_ended) {
             self.pending.note_leader_gone();
         }
@@ -214,7 +223,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Asks the leader for its entries, once the store follows and has executed the own log.
+    /// Sends the leader a `Join`, once the store is a follower and has executed this replica's
+    /// whole log.
     pub(super) fn join_leader(&mut self) {
         if !self.role.follower().is_some_and(Follower::must_join)
             || self.store().phase() != StorePhase::Following
@@ -231,7 +241,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let takes_entries = status.is_some_and(|it| it.merges_entries)
             && self.protections.has(Protection::WholeSuffix);
         let attempt = Attempt(self.incarnation.unique());
-        // The leader takes a request only from a replica that says it follows.
+        // Send a heartbeat first: the leader keeps a session only with a replica whose heartbeat
+        // says that it follows.
         self.send_statuses();
         let (Role::Follower(follower), Some(log)) = (&mut self.role, self.life.log()) else {
             return;
@@ -242,7 +253,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             self.must_review = true;
             return;
         };
-        // A copy will follow the merge, so the leader need not read any values.
+        // A full copy will follow the merge, so the leader need not read any values.
         if repair::has_definition(format, log.after(common.number)) {
             keys.clear();
         }
@@ -291,7 +302,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 "an uncommitted change of an index cannot be undone: the store needs a copy"
             );
             self.lag.give_up_repair(follower.term());
-            // Nothing is merged after a seal.
+            // Nothing is merged once the log is sealed for a switchover.
             if follower.term().heir().is_none() {
                 self.lag.note_merge(log.position().entry());
             }
@@ -310,7 +321,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             return;
         };
         log.learn_ids(self.now.since_start, &welcome.origins);
-        // A leader that is a new copy itself sends no ids, and says that it is unfit.
+        // A leader that was just copied itself sends no request ids, and reports its store as not
+        // `fit`.
         let knows_ids = self.group[from]
             .status()
             .is_some_and(|it| it.state.store.fit || it.state.has_own_data);
@@ -325,7 +337,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Changes log and store in one step; [`repair`] says why.
+    /// Replaces the uncommitted suffix in the log and in the store in one step. See [`repair`] for
+    /// the reason.
     fn replace_suffix(&mut self, common: EntryId, welcome: Welcome, clock_shift: i64) {
         let Some(log) = self.life.log_mut() else {
             return;

@@ -15,14 +15,14 @@ use crate::remote::Channel;
 use crate::rules::{epoch, reading};
 use crate::view::View;
 
-/// The last news of one datacenter, from its best replica.
+/// The latest information about one datacenter, from its most up-to-date replica.
 #[derive(Debug, Clone, Copy, Default)]
 struct Observation {
     id: DatacenterId,
     at: Duration,
     epoch: Epoch,
     position: Option<OrderPosition>,
-    /// When the following side last lacked no write, in milliseconds since 1970.
+    /// When the following datacenter last had all writes of the home, in milliseconds since 1970.
     in_sync_at: u64,
     store_rank: u64,
     layout: LayoutNote,
@@ -31,7 +31,7 @@ struct Observation {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Observations {
     by_name: BTreeMap<String, Observation>,
-    /// The end of the last log that this replica had, also in an earlier start.
+    /// The last position of this replica's previous log, possibly from before a restart.
     former: Option<OrderPosition>,
     undelivered: Option<(Epoch, u64)>,
 }
@@ -41,7 +41,8 @@ impl Observations {
         self.former = Some(position);
     }
 
-    /// The backlog of an earlier start ends with this tally.
+    /// Records the tally (running count of writes) at the end of the backlog from before the
+    /// restart.
     pub(crate) fn note_backlog(&mut self, history: u64, tally: Tally) {
         self.former.get_or_insert(OrderPosition {
             history,
@@ -50,7 +51,8 @@ impl Observations {
         });
     }
 
-    /// A new log goes on with this tally, so that a home knows its undelivered writes after an outage.
+    /// The end of the previous log. A new log continues its count of writes, so that after an
+    /// outage a home still knows how many writes it has not delivered.
     pub(crate) fn former(&self) -> OrderPosition {
         self.former.unwrap_or_default()
     }
@@ -75,7 +77,7 @@ impl Observations {
         }
         for seen in self.by_name.values_mut() {
             seen.store_rank = oldest_store(view, seen.id).unwrap_or(seen.store_rank);
-            // Only the home knows during a partition that nothing is missing.
+            // During a partition, only the home can know that the other side has missed no write.
             let is_known = seen.at == view.now.since_start || seen.id != epoch::in_force(view).home;
             if is_known && lag(view, seen).is_some_and(|it| it.writes == 0) {
                 seen.in_sync_at = view.now.unix_millis;
@@ -88,7 +90,8 @@ impl Observations {
         let (own, home, known) = (self.own(view)?, home_position(view)?, epoch::in_force(view));
         let (is_related, own, home) = (own.history == home.history, own.tally, home.tally);
         if is_related && home.fork < own.fork && own.fork < known.start().counter {
-            // The home has outbid the promotion from which this data descends.
+            // This data descends from a forced promotion that the current home has overruled with a
+            // higher epoch.
             return Some((known, own.writes.saturating_sub(own.fork_writes)));
         }
         let epoch = Term {
@@ -105,11 +108,12 @@ impl Observations {
                 || own.history == 0
                 || home_position(view).is_some_and(|home| home.history != own.history)
         });
-        // The count is 0 after a second promotion that has passed this data, so any promotion keeps it.
+        // Data that any promotion has left behind counts, even with a count of 0: a second
+        // promotion resets that count.
         is_unrelated || self.writes_past_fork(view).is_some()
     }
 
-    /// The name of the home in force, if the desired state or a channel has told it.
+    /// The name of the current home, if the settings or a channel have supplied it.
     pub(crate) fn name_of_home(&self, view: &View) -> Option<String> {
         let (known, desired) = (epoch::in_force(view), view.home()?);
         let seen = self.by_name.iter().find(|(_, it)| it.id == known.home);

@@ -15,8 +15,9 @@ use crate::state::Role;
 use crate::store::Store;
 use crate::view::View;
 
-/// Ticks of silence after which a replica that answers has dropped this node. An engine probes its
-/// token's replicas every second.
+/// Ticks without a message after which a peer that still answers our requests must have removed
+/// this node from its peers. Otherwise it would send something: an engine probes its token's
+/// replicas every second.
 const DROPPED: u32 = 5 * SECOND;
 
 pub(crate) fn facts(
@@ -52,7 +53,7 @@ pub(crate) fn facts(
         cannot_repeat: driver.recovery().cannot_repeat(),
         rejections: driver.recovery().rejections(),
         apart: view.lag.is_apart() && merging::lender(view).is_none(),
-        // Without an order, clocks are not measured again.
+        // Without the order, clock offsets are not measured, so the last value would be stale.
         clock_ahead_ms: if is_ordered {
             view.group.clock_ahead()
         } else {
@@ -105,8 +106,9 @@ fn unheard_seconds(group: &Group) -> Option<u64> {
     missing.map(|ticks| u64::from(ticks / SECOND)).min()
 }
 
-/// A replica that answers this node also hears it. So two replicas never blame each other, and the
-/// replicas of a token are never all dropped.
+/// Whether most other voters have removed this node from their peers: they answer it, but send it
+/// nothing. A replica that answers this node can also receive from it. So two replicas never blame
+/// each other, and the replicas of a token are never all dropped.
 pub(crate) fn is_dropped(view: &View, answers: impl Fn(PeerId) -> bool) -> bool {
     let voters = || view.group.voters();
     let ignores =

@@ -1,9 +1,10 @@
 //! Answers that bypass the log, and go only to the replica that has asked.
 //!
-//! An answer in the log survives its leader, but every replica must receive and keep it. A read can be
-//! executed again, so its answer is always direct. The answer of a write is direct only when the log
-//! has no room, and an error takes its place there. A direct answer names the entry of its batch, and
-//! waits for that entry like any answer. That confirms the leadership for a read.
+//! An answer in the log survives its leader, but every replica must receive and keep it. A read can
+//! be executed again, so its answer is always direct. The answer of a write is direct only if it
+//! exceeds the log's limits for answers, and the log then holds an error in its place. A direct
+//! answer carries the index of its batch's entry, and waits for that entry like any answer. For a
+//! read, that wait confirms that the leader was not deposed.
 
 use bytes::{Bytes, BytesMut};
 
@@ -16,8 +17,9 @@ use crate::message::{Body, DirectAnswer};
 use crate::output::Outbox;
 use crate::store::{Dialect, Failure, Requester};
 
-/// Delivers the direct answers of the batch that becomes the log's next entry. Returns the answers for
-/// that entry, and the bytes of the direct ones. `leader` is `None` if the term is over.
+/// Sends the direct answers of the batch that becomes the log's next entry. Returns the answers for
+/// that entry, and the total size of the direct answers. `leader` is `None` if this replica no
+/// longer leads.
 pub(crate) fn distribute<D: Dialect>(
     answers: Vec<(Requester, Bytes)>,
     leader: Option<&Leader>,
@@ -63,8 +65,8 @@ pub(crate) fn distribute<D: Dialect>(
     (exact(logged), direct_bytes)
 }
 
-/// The answers of an entry with salvaged values. These ids keep the retries of its requests from taking effect a
-/// second time.
+/// The answers for an entry with salvaged values: "unknown outcome" for each id. These ids keep
+/// retried requests from taking effect twice.
 pub(crate) fn unknown<D: Dialect>(origins: &[(u64, u64)]) -> Bytes {
     let mut answers = BytesMut::new();
     for &(origin, id) in origins {
@@ -73,7 +75,7 @@ pub(crate) fn unknown<D: Dialect>(origins: &[(u64, u64)]) -> Bytes {
     exact(answers)
 }
 
-/// The bytes without the spare capacity of their buffer: the log counts only the bytes.
+/// Drops the buffer's spare capacity, because the log's memory limit counts only the length.
 fn exact(bytes: BytesMut) -> Bytes {
     Vec::from(bytes).into_boxed_slice().into()
 }

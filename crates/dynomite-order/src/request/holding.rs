@@ -7,24 +7,24 @@ use dynomite_protocol::order::{EntryId, Term};
 use crate::log::{Cursor, Log};
 use crate::wire::fields;
 
-/// Terms that an [`Ancestry`] remembers.
+/// How many terms an [`Ancestry`] remembers.
 const MAX_TERMS: usize = 64;
 
-/// What a replica tells a coordinator about its store.
+/// The entries that a replica holds, as it reports them to a coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "the format of the message")]
 pub struct Holding {
-    /// The last entry that the store has executed. Beside answers it is the last confirmed entry, so no answer
-    /// has come from a later entry.
+    /// The last entry that the store has executed. When this is sent together with answers, it is
+    /// the last confirmed entry instead, so no answer has come from a later entry.
     pub executed: Cursor,
-    /// The last of these entries that is committed. No answer at quorum has come from a later entry.
+    /// The last committed entry up to `executed`. No quorum answer has come from a later entry.
     pub committed: Cursor,
     pub is_elected_leader: bool,
     /// The replica is in a datacenter that follows a home.
     pub is_reader: bool,
     /// The replica is an admitted voter.
     pub counts: bool,
-    /// The executed entries are on its disk.
+    /// The executed entries are synced to the replica's disk.
     pub is_synced: bool,
     pub terms: Vec<TermStart>,
 }
@@ -41,7 +41,7 @@ fields! {
     TermStart { term after }
 }
 
-/// Where the last terms began. A log forgets that when it is trimmed.
+/// Where each of the latest terms began. The log itself forgets that when it is compacted.
 #[derive(Debug, Clone, Default)]
 pub struct Ancestry(VecDeque<TermStart>);
 
@@ -80,10 +80,11 @@ impl Ancestry {
         self.0.range(first..).copied().collect()
     }
 
-    /// Whether a log that ends at `end` is known to have the entry `wanted`. A higher number proves nothing,
-    /// because an election may have replaced the entry.
+    /// Whether a log that ends at `end` is known to have the entry `wanted`. A higher index proves
+    /// nothing, because a later leader may have overwritten the entry.
     pub fn includes(&self, mut end: Cursor, wanted: Cursor) -> bool {
-        // The first election gives a history to the entries before it.
+        // Entries from before the first election have history 0, and become part of the history
+        // that this election creates.
         if wanted.history != end.history && wanted.history != 0 {
             return false;
         }

@@ -1,5 +1,6 @@
-//! Requests at a replica. Each goes to the leader, again to every later leader, and is answered when
-//! the own store has executed its entry. So a client reads its own writes in its rack.
+//! Requests at a replica. Each request goes to the leader, and again to every later leader. It is
+//! answered when this replica has confirmed its entry, so a client reads its own writes in its
+//! rack.
 
 pub(crate) mod answers;
 mod holding;
@@ -13,7 +14,7 @@ pub(crate) use self::pending::Pending;
 pub(crate) use self::verdict::Situation;
 use crate::interface::{Attempt, CallerId, Now, Operation, Waiter};
 
-/// Who has brought an operation to this replica.
+/// Who has sent an operation to this replica.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Sender {
     Coordinator(Waiter),

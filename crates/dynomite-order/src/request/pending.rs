@@ -1,4 +1,4 @@
-//! The operations that wait for their answers, in the order of each coordinator.
+//! The operations that wait for their answers, queued in order for each coordinator.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -20,11 +20,13 @@ use crate::store::{Dialect, EffectFormat, Failure, ReadTicket, Store};
 struct Waiting {
     operation: Operation,
     since: Duration,
-    /// The number of its entry, and the answer in it.
+    /// The index of the operation's entry, and its answer, once they have arrived.
     outcome: Option<(LogIndex, Bytes)>,
-    /// Present while the own store has the read, or has answered it. The entry is then its read index.
+    /// Present for a follower read that this replica's store is executing or has answered. The
+    /// index in `outcome` is then the read index.
     own: Option<OwnRead>,
-    /// So many answers of the leader are on their way, and would overtake an earlier read.
+    /// How many answers from the leader are in flight and must be ignored, because they would
+    /// overtake an earlier read.
     outdated_answers: u32,
 }
 
@@ -35,7 +37,8 @@ enum OwnRead {
 }
 
 impl Waiting {
-    /// Whether it is still unknown if the leader must get this read.
+    /// Whether this follower read still waits for the local store, so that it may yet have to go to
+    /// the leader.
     fn awaits_own_store(&self) -> bool {
         self.operation.in_rack && !matches!(self.own, Some(OwnRead::Answered(_)))
     }
@@ -46,19 +49,20 @@ impl Waiting {
 struct Queue {
     sender: Sender,
     requests: VecDeque<Waiting>,
-    /// The last id that the present leader was sent.
+    /// The last id that was sent to the current leader.
     forwarded: u64,
-    /// The last id that any leader was sent, and the same without the present leader.
+    /// The last id that was sent to any leader, and the last id that was sent to an earlier leader.
     sent: u64,
     in_doubt: u64,
-    /// Some requests may have their entry in the log already.
+    /// Whether the log must be searched for answers, because some requests may already have their
+    /// entry.
     must_search: bool,
 }
 
 impl Queue {
     fn find(&self, id: u64) -> Result<usize, usize> {
         let id_at = |at: usize| self.requests.get(at).map(|it| it.operation.id);
-        // Mostly a request is new, or the ids have no gaps.
+        // Fast paths: usually a request is new, or the ids have no gaps.
         if self.requests.back().is_none_or(|it| it.operation.id < id) {
             return Err(self.requests.len());
         }
@@ -98,8 +102,8 @@ impl Queue {
             .filter(|it| it.outcome.is_none())
     }
 
-    /// Sends the read at `first` to the leader after all. The reads behind it go there again, or a
-    /// connection could see a new value and then an old one.
+    /// Sends the follower read at `first` to the leader after all. The later reads go to the leader
+    /// again too, or a connection could see a new value and then an old value.
     fn redirect(&mut self, first: usize, protections: Protections) {
         let forwarded = self.forwarded;
         self.forwarded = forwarded.min(self.requests[first].operation.id.saturating_sub(1));
@@ -115,7 +119,7 @@ impl Queue {
         for read in reads.take(count) {
             let is_at_leader = read.own.take().is_none() && read.operation.id <= forwarded;
             read.outdated_answers += u32::from(is_at_leader && read.outcome.is_none());
-            // A request that was given up has entry 0, and stays so.
+            // A request that has already failed has entry 0, and keeps its error.
             read.outcome.take_if(|(entry, _)| *entry > LogIndex::ZERO);
             read.operation.in_rack = false;
         }
@@ -211,7 +215,8 @@ impl Pending {
         self.by_origin.values_mut().flat_map(|it| &mut it.requests)
     }
 
-    /// The first answer stays, so a direct answer replaces the error that stands for it in the log.
+    /// Records an answer. The first answer wins, so a direct answer takes precedence over the
+    /// placeholder error in the log.
     pub(crate) fn note_answer(&mut self, number: LogIndex, answer: DirectAnswer) {
         if answer.origin == READ_INDEX {
             self.note_read_index(answer.id, number);
@@ -239,13 +244,13 @@ impl Pending {
         &mut self.reads
     }
 
-    /// Whether a read may need the own store, or has used it.
+    /// Whether any pending read is a follower read, or may become one.
     pub(crate) fn has_rack_reads(&self) -> bool {
         let mut requests = self.by_origin.values().flat_map(|it| &it.requests);
         requests.any(|it| it.operation.in_rack)
     }
 
-    /// Gives the own store the new reads that it can answer.
+    /// Sends this replica's store the new reads that it can answer as follower reads.
     pub(crate) fn read_in_rack(&mut self, applied: LogIndex, store: &mut impl Store) {
         for queue in self.by_origin.values_mut() {
             for read in queue
@@ -275,7 +280,8 @@ impl Pending {
         }
     }
 
-    /// Sends all reads to the leader without an `attempt`, and those of another attempt too.
+    /// Allows follower reads in the session `attempt`, or forbids them with `None`. On a change,
+    /// the follower reads in progress go to the leader.
     pub(crate) fn allow_rack_reads(&mut self, attempt: Option<Attempt>, protections: Protections) {
         if self.reads.set_attempt(attempt) {
             for queue in self.by_origin.values_mut() {
@@ -286,7 +292,8 @@ impl Pending {
         }
     }
 
-    /// Learns which keys the new entries write. It must precede each use of the own store and of its answers.
+    /// Records which keys the new entries write. Call this before each follower read is started or
+    /// answered.
     pub(crate) fn examine(
         &mut self,
         now: Now,
@@ -302,13 +309,14 @@ impl Pending {
         }
     }
 
-    /// Fails the heavy requests that a failed leader was sent.
+    /// Fails the heavy requests that were sent to a leader whose store has failed. A retry could
+    /// break the next leader too.
     pub(crate) fn give_up_heavy<D: Dialect>(&mut self) {
         for queue in self.by_origin.values_mut() {
             let requests = queue.requests.iter_mut();
             for request in requests.take_while(|it| it.operation.id <= queue.forwarded) {
                 if request.outcome.is_none() && D::is_heavy(&request.operation.payload) {
-                    // Entry 0 always counts as committed, so the error leaves at once.
+                    // Entry 0 always counts as committed, so the error is sent at once.
                     request.outcome = Some((LogIndex::ZERO, D::error(Failure::NotSentAgain)));
                 }
             }
@@ -330,8 +338,9 @@ impl Pending {
         }
     }
 
-    /// Fails the requests that an earlier leader may have executed. Only a leader recognises a retry, so their
-    /// coordinators must not distribute them after the order.
+    /// Fails the requests that an earlier leader may have executed. Only a leader detects
+    /// duplicates, so their coordinators must not retry them without a leader after the order has
+    /// ended.
     pub(crate) fn give_up_doubtful<D: Dialect>(&mut self) {
         for queue in self.by_origin.values_mut() {
             let requests = queue.requests.iter_mut();
@@ -350,8 +359,8 @@ impl Pending {
         }
     }
 
-    /// The last leader may have dropped a write, and answered the reads behind it. The next leader executes
-    /// that write, so it must answer those reads again.
+    /// Marks all requests to be sent again. The last leader may have dropped a write, and answered
+    /// the later reads. The next leader executes that write, so it must answer those reads again.
     pub(crate) fn forward_again(&mut self) {
         for queue in self.by_origin.values_mut() {
             queue.forwarded = 0;
@@ -362,7 +371,7 @@ impl Pending {
             let requests = queue.requests.iter_mut();
             let behind = requests.skip_while(|it| it.operation.repeatable || it.outcome.is_some());
             for read in behind.filter(|it| it.operation.repeatable) {
-                // A request that was given up has entry 0, and stays so.
+                // A request that has already failed has entry 0, and keeps its error.
                 read.outcome.take_if(|(entry, _)| *entry > LogIndex::ZERO);
             }
         }
@@ -375,7 +384,7 @@ impl Pending {
         retried.map(|it| ((it.origin, it.id), it.retries)).collect()
     }
 
-    /// The log was replaced.
+    /// Forgets all answers and searches the log for them again, because the log was replaced.
     pub(crate) fn search_again(&mut self) {
         self.forget_answers_after(LogIndex::ZERO);
         self.by_origin
@@ -434,7 +443,7 @@ impl Pending {
         queue.requests.insert(at, request);
     }
 
-    /// Drops requests that their coordinators have given up.
+    /// Drops the requests that have timed out at their coordinators.
     pub(crate) fn expire(&mut self, timed_out: Duration) {
         let is_late = |request: &mut Waiting| request.since < timed_out;
         for queue in self.by_origin.values_mut() {
@@ -442,11 +451,12 @@ impl Pending {
         }
     }
 
-    /// The operations that the present leader has not been sent, and can take now.
+    /// The operations that were not yet sent to the current leader, and that may be sent now.
     pub(crate) fn take_unsent(&mut self, has_quorum: bool) -> Vec<Operation> {
         let mut operations = Vec::new();
         for queue in self.by_origin.values_mut() {
-            // Later requests wait behind a request that needs a majority or the own store, to keep their order.
+            // To keep their order, later requests wait behind a request that waits for a majority
+            // or for a follower read.
             let is_ready =
                 |it: &&mut Waiting| (has_quorum || !it.operation.quorum) && !it.awaits_own_store();
             let mut last = queue.forwarded;
@@ -459,7 +469,7 @@ impl Pending {
         operations
     }
 
-    /// Tells each coordinator all that [`Situation::verdict`] allows.
+    /// Sends each coordinator all answers that [`Situation::verdict`] allows.
     pub(crate) fn answer<D: Dialect>(
         &mut self,
         now: Now,
@@ -502,7 +512,8 @@ impl Pending {
             let Some(dismissal) = situation.dismissal(waited, last_id) else {
                 return true;
             };
-            // A reader learns it from the end of its stream.
+            // A reader in another datacenter gets no reply. It notices the end of its stream
+            // instead.
             if let Sender::Coordinator(waiter) = queue.sender {
                 out.push(Output::Reply(waiter, dismissal));
             }

@@ -1,4 +1,5 @@
-//! Quorum reads that a follower answers from its own store, so that their values stay in its rack.
+//! Follower reads, also called rack reads: quorum reads that a follower answers from its own store,
+//! so that the values do not cross racks.
 //!
 //! ```text
 //!   follower's store      follower                         leader
@@ -9,13 +10,15 @@
 //!                            ▼ answers "1", and nil
 //! ```
 //!
-//! The *read index* is the leader's last entry after it was asked. So it lies after every acknowledged write,
-//! and after all that the follower's store had executed. With more than three voters it is a new entry, whose
-//! commit shows that the leader still led. Once the index is committed, the follower's answer equals the
-//! leader's, unless an entry since the read has written one of its keys.
+//! The *read index* is the leader's last entry when the follower's request arrives. So it covers
+//! every acknowledged write, and all entries that the follower's store had executed. With more than
+//! three voters it is a new entry, whose commit shows that the leader was not deposed. Once the
+//! read index is committed, the follower's answer equals the leader's, unless an entry since the
+//! read has written one of its keys.
 //!
-//! The store is asked first, so a read that only the leader can answer travels with the request for the index.
-//! The store need not have the latest entries, so a follower goes on confirming them on receipt.
+//! The follower asks its store first, so a read that only the leader can answer is sent together
+//! with the read index request. The store need not have the latest entries, so the follower can
+//! continue to confirm them on receipt.
 
 use bytes::Bytes;
 use dynomite_protocol::dnode::ExecutionHints;
@@ -29,57 +32,62 @@ use crate::store::{Dialect as _, ReadTicket, Store};
 /// The origin of a request for a read index. No coordinator has this id.
 pub(super) const READ_INDEX: u64 = 0;
 
-/// What the own store's work costs, in the bytes that would cross between racks for the same processor time.
-/// Beside writes, a small answer comes from the leader for free, because the two exchange messages anyway.
+/// The costs that decide whether follower reads pay off, as the bytes that could cross between
+/// racks for the same CPU time. While there are writes, a small answer from the leader is almost
+/// free, because leader and follower exchange messages anyway.
 const COST_OF_MISS: i64 = 128;
 const COST_OF_CONFLICT: i64 = 1024;
 const COST_BESIDE_WRITES: i64 = 2048;
-/// The least credit at each tick, and the most.
+/// The minimum to which each tick raises the credit, and the maximum credit.
 const FIRST_CREDIT: i64 = 4096;
 const MOST_CREDIT: i64 = 16 << 10;
 
-/// Bytes of answers that wait for their index, if many large answers arrive at once. The leader refuses more.
+/// Limit on the bytes of answers that wait for their read index, in case many large answers arrive
+/// at once. Further reads go to the leader.
 const HELD_BYTES: u64 = 256 << 20;
 
-/// The own store's answer to a read.
+/// The answer of the follower's store to a read.
 #[derive(Debug, Clone)]
 pub(super) struct OwnAnswer {
     pub reply: Bytes,
-    /// The store had executed at least this entry.
+    /// The store had executed at least this entry when it answered.
     pub applied: LogIndex,
-    /// The first request for an index that leaves after this answer has at least this id.
+    /// The first read index request that is sent after this answer has at least this id.
     pub request: u64,
 }
 
-/// What becomes of a read that its coordinator allows in the rack.
+/// What happens to a read that its coordinator allows as a follower read.
 pub(super) enum Offer {
     Taken,
     ForLeader,
-    /// The store has enough open reads.
+    /// The store has too many reads in flight, so this read is offered again later.
     Later,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RackReads {
-    /// The follower's attempt, while it [may read](crate::rules::rack_reads).
+    /// The follower's session with its leader, while [follower reads are
+    /// allowed](crate::rules::rack_reads).
     attempt: Option<Attempt>,
-    /// Counts the changes of `attempt`, so that no earlier answer of the store counts.
+    /// Counts the changes of `attempt`, so that answers from before a change are ignored.
     period: u64,
     writes: RecentWrites,
-    /// The bytes of all answers of the store: so far, at the last request for an index, and at the last
-    /// request that has its index. They also serve as the ids of those requests.
+    /// The total bytes of the store's answers: now, at the last read index request, and at the last
+    /// request that the leader has answered. These totals also serve as the ids of those requests.
     read: u64,
     asked: u64,
     indexed: u64,
-    /// The bytes that have stayed in the rack, less their costs. While it is negative, reads go straight to the leader.
+    /// The bytes that follower reads have kept in the rack, less their costs. While this is
+    /// negative, reads go straight to the leader.
     credit: i64,
-    /// The last write at the time of the last request.
+    /// The last entry that had written a key when the last read index request was sent.
     written: LogIndex,
     answered: u64,
 }
 
 impl RackReads {
-    /// Returns whether the reads that have begun must go to the leader.
+    /// Sets the session. Returns whether it has changed, so that the follower reads in progress
+    /// must go to the leader.
     pub(super) fn set_attempt(&mut self, attempt: Option<Attempt>) -> bool {
         let has_changed = self.attempt != attempt;
         if has_changed {
@@ -150,8 +158,9 @@ impl RackReads {
         })
     }
 
-    /// One request serves all answers that wait. It is an ordinary read, which mostly has no payload. While a request is
-    /// open, the next leaves only with other operations.
+    /// The next read index request, if one is due. It serves all waiting answers, and is an
+    /// ordinary read, usually without a payload. While a request is in flight, the next is sent
+    /// only together with other operations.
     pub(crate) fn take_request(
         &mut self,
         attempt: Option<Attempt>,
@@ -184,7 +193,7 @@ impl RackReads {
         self.indexed = self.indexed.max(request);
     }
 
-    /// Whether the leader would give this answer at the end of the log.
+    /// Whether the answer is still valid: no entry in the log has written its keys since the read.
     pub(super) fn still_holds(
         &mut self,
         answer: &OwnAnswer,
@@ -198,7 +207,8 @@ impl RackReads {
         holds
     }
 
-    /// Tries the store again, and repeats a request that the leader may have dropped.
+    /// Restores the credit so that follower reads are tried again, and repeats a read index request
+    /// that the leader may have dropped.
     pub(crate) fn tick(&mut self) {
         self.credit = self.credit.max(FIRST_CREDIT);
         self.asked = self.indexed;

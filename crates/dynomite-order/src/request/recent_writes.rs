@@ -1,4 +1,5 @@
-//! The last entry that has written each key. Keys share places, so an answer may name a later entry.
+//! A hash table with the last entry that has written each key. Keys may collide, so a lookup may
+//! give a later entry than the true one.
 
 use std::time::Duration;
 
@@ -16,12 +17,14 @@ const PLACES: u16 = 1 << 14;
 pub(super) struct RecentWrites {
     /// The first write allocates the table.
     by_place: Vec<LogIndex>,
-    /// The last entry that may have written any key, and the last that has written a key.
+    /// `all` is the last entry that may have changed every key, as a flush does. `any` is the last
+    /// entry that has written anything.
     all: LogIndex,
     any: LogIndex,
-    /// The last entry that the table has.
+    /// The last entry that was added to the table.
     examined: LogIndex,
-    /// The entries after `old` are recent. `next_old` takes its place at that time.
+    /// The entries after `old` count as recent. `next_old` has the next value of `old`, and when it
+    /// takes effect.
     old: LogIndex,
     next_old: (LogIndex, Duration),
 }
@@ -32,13 +35,13 @@ fn place_of(key: &[u8]) -> usize {
 }
 
 impl RecentWrites {
-    /// For another log, in which the same numbers may mean other entries.
+    /// Clears the table for another log, in which the same indexes may mean different entries.
     pub(super) fn clear(&mut self) {
         *self = Self::default();
     }
 
-    /// Takes in the new entries of the log. After a pause in which no read `is_open`, only those that the store
-    /// lacks are read.
+    /// Adds the new entries of the log. After an idle time, and if no follower read `is_open`, it
+    /// skips the entries that the store has already executed.
     pub(super) fn examine(
         &mut self,
         now: Now,
@@ -86,7 +89,8 @@ impl RecentWrites {
         self.all > number || self.any > number && keys().iter().any(is_written)
     }
 
-    /// The same for the entries of the last moments, and all that the store lacks.
+    /// Whether one of the keys may have been written in the last few milliseconds, or by an entry
+    /// that the store has not executed.
     pub(super) fn has_recent(&self, applied: LogIndex, keys: impl FnOnce() -> Vec<Bytes>) -> bool {
         self.has_after(self.old.min(applied), keys)
     }

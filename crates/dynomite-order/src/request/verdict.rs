@@ -1,4 +1,4 @@
-//! When a coordinator gets the answer to an operation, and what that answer promises.
+//! When a coordinator gets the answer to an operation, and what that answer guarantees.
 //!
 //! The replica that got the operation answers it, whether it leads or not:
 //!
@@ -7,11 +7,12 @@
 //! | at quorum, or through a reader | this replica has confirmed the entry, and knows that the entry is committed |
 //! | at `DC_ONE` | the same; or before the commit, at a follower that has joined its leader, at a leader that [may execute](crate::leader::Leader::may_execute), or after the order has ended |
 //!
-//! A replica confirms an entry when its store has executed it, or [on receipt](crate::rules::receipts).
-//! An entry is committed when a majority of the voters, all admitted, have confirmed it and the
-//! first entry of the leader's elected term. Only the stores of a durable ring sync first. The [leader](crate::leader::Leader::commit)
-//! counts confirmations, and tells its followers. With two or three voters, a
-//! [follower](crate::follower::Follower::completes_majority) need not be told.
+//! A replica confirms an entry when its store has executed it, or [on
+//! receipt](crate::rules::receipts). An entry is committed when a majority of the voters, all
+//! admitted, have confirmed it and the first entry of the leader's elected term. Only the stores of
+//! a durable ring sync first. The [leader](crate::leader::Leader::commit) counts confirmations, and
+//! sends its followers the commit index. With two or three voters, a
+//! [follower](crate::follower::Follower::completes_majority) commits by itself.
 //!
 //! For example, A leads B and C, and a quorum `SET` arrives at B. A executes it as entry 42. B answers as soon as
 //! it has confirmed 42, because A and B are a majority. With five voters, B waits for A's commit.
@@ -39,16 +40,16 @@ pub(super) enum Verdict<'a> {
     /// Every later leader has the operation, and reads from this replica's store see it. No other
     /// verdict gives the store's answer to an operation that needs a quorum.
     ///
-    /// The promise ends where a ring gives data up: in an election [without enough admitted
-    /// voters](crate::rules::admission::are_enough), and when the home is moved by force.
+    /// This guarantee ends where a ring accepts the loss of data: in an election [without enough
+    /// admitted voters](crate::rules::admission::are_enough), and when the home is moved by force.
     Final(&'a Bytes),
-    /// Reads from this replica's store see the operation, but an election may drop its entry, which
-    /// has this number. This replica then asks the new leader to repeat the write. If both have written
-    /// the key, the leader's value stays.
+    /// Reads from this replica's store see the operation, but its entry, which has this index, is
+    /// uncommitted, and an election may drop it. This replica then asks the new leader to merge the
+    /// write. If both have written the key, the leader's value wins.
     Tentative(LogIndex, &'a Bytes),
-    /// Promises nothing: the operation takes effect once or never.
+    /// An error that guarantees only that the operation takes effect at most once.
     Failed(Failure),
-    /// The same, because the home is out of reach.
+    /// Like `Failed`, because the home is unreachable.
     NoHome(&'a AbsentHome),
     /// No answer yet, but later operations of the coordinator may have one.
     Waits,
@@ -63,7 +64,7 @@ enum Prospect {
     Commit,
     /// The majority has been missing for longer than an election takes.
     NoMajority,
-    /// The same at a reader, where writes at `DC_ONE` fail too.
+    /// Like `NoMajority`, but at a reader, where writes at `DC_ONE` fail too.
     NoHome(AbsentHome),
     /// The order is over: no further entry is written or committed.
     Ended,
@@ -80,10 +81,11 @@ pub(crate) struct Situation {
     /// False while an uncommitted entry is likely to be dropped: between two leaders, and at a leader
     /// that may just have been deposed.
     answers_tentatively: bool,
-    /// Errors overtake the requests that go on waiting, go to another replica, or are given back.
+    /// Whether errors may be sent ahead of earlier requests that still wait, go to another replica,
+    /// or are handed back.
     may_overtake: bool,
     is_available: bool,
-    /// How long operations wait for an order to begin.
+    /// How long operations wait for the order to begin, before they are handed back.
     patience: Duration,
 }
 
@@ -138,15 +140,16 @@ impl Situation {
         !matches!(self.prospect, Prospect::Ended | Prospect::Unordered)
     }
 
-    /// `outcome` is the number of the operation's entry with its answer, if they have arrived.
-    /// `last_id` is the last id of its coordinator that the log knows to be executed.
+    /// `outcome` is the index of the operation's entry with its answer, if they have arrived.
+    /// `last_id` is the coordinator's last request id that the log knows to be executed.
     pub(super) fn verdict<'a>(
         &'a self,
         operation: &Operation,
         outcome: Option<&'a (LogIndex, Bytes)>,
         last_id: u64,
     ) -> Verdict<'a> {
-        // Direct reads wait until the own store has all confirmed entries, so a client reads its own writes here.
+        // A read that goes straight to the store waits until the store has all confirmed entries,
+        // so a client reads its own writes here.
         let confirmed = outcome.filter(|(number, _)| *number <= self.confirmed);
         if let Some((number, reply)) = confirmed {
             if *number <= self.committed {
@@ -166,13 +169,14 @@ impl Situation {
         if is_hopeless {
             return Verdict::Failed(Failure::NoQuorum);
         }
-        // The log has passed this id and has no answer for it: the entry was trimmed or came in a
-        // copy, or the id was skipped. A leader will not execute it now, unless it is a plain read.
+        // The log has a later id, but no answer for this id: the entry was compacted or came in a
+        // full copy, or the id was skipped. A leader will not execute the operation now, unless it
+        // is a repeatable read.
         let runs_again = operation.repeatable && self.is_ordered();
         if outcome.is_none() && operation.id <= last_id && !runs_again {
             return Verdict::Failed(Failure::UnknownOutcome);
         }
-        // An operation that lacks only its commit must not hold up later operations at `DC_ONE`.
+        // An operation that only waits for its commit must not block later operations at `DC_ONE`.
         if confirmed.is_some() || self.may_overtake || operation.hints.runs_aside {
             Verdict::Waits
         } else {
@@ -180,7 +184,8 @@ impl Situation {
         }
     }
 
-    /// The reply that hands all unanswered operations back, of which the oldest has `waited` so long.
+    /// The reply that hands all unanswered operations back to their coordinator, if that is due.
+    /// The oldest operation has `waited` this long.
     pub(super) fn dismissal(&self, waited: Duration, last_id: u64) -> Option<Reply> {
         if !self.is_available {
             return Some(Reply::Refused);

@@ -1,15 +1,17 @@
-//! Recovery without a synced log, as in Viewstamped Replication: when a restarted replica counts for a majority again.
+//! *Admission*: when a restarted replica counts towards a majority again. This is recovery without
+//! a synced log, as in Viewstamped Replication.
 //!
 //! | it remembers | it counts when |
 //! |---|---|
-//! | its votes, and where its log ended, as whole files of a durable ring show | its store has that entry |
-//! | only its votes | its store has caught up with an elected leader, which is of its promised term or later |
-//! | nothing, but its leader has heard its clean shutdown | a majority, itself included, confirms a new entry of that leader |
+//! | its votes, and where its log ended, as the complete files of a durable ring show | its store has that entry |
+//! | only its votes | its store has caught up with an elected leader of its promised term or a later term |
+//! | nothing, but its leader has seen its clean shutdown | a majority, itself included, confirms a new entry of that leader |
 //! | nothing | enough other replicas confirm a new entry |
 //!
-//! The first two rows also need the same history, and a trusted hard state if there is a volume. A new vote turns
-//! the first row into the second. Three more replicas are admitted: the winner of an election, a founder of its
-//! term that confirms a new entry, and a reader that has had nothing to forget.
+//! The first two rows also need the same history, and a trusted hard state if there is a volume. A
+//! new vote turns the first row into the second. Three more kinds of replica are admitted: the
+//! winner of an election, a [founder](super::election::founders) of its term that confirms a new
+//! entry, and a reader that cannot have forgotten any vote.
 //!
 //! A replica that remembers nothing may have voted for a leader that the others do not know:
 //!
@@ -18,8 +20,8 @@
 //!   If C counted now, A and C would commit a write that B, the later leader, does not have.
 //! ```
 //!
-//! So A first writes an entry, and admits C only when enough *other* replicas have confirmed that entry
-//! in A's term. Here that takes B, which refuses.
+//! So A first writes an entry, and admits C only when enough *other* replicas have confirmed that
+//! entry in A's term. In the example that needs B, which refuses.
 
 use dynomite_protocol::order::{LogIndex, OrderPosition};
 
@@ -32,7 +34,8 @@ use crate::message::Status;
 use crate::state::Admission;
 use crate::view::View;
 
-/// Whether a suspended replica has all entries again that may have committed with its help.
+/// Whether a restarted replica has paid its *debt*: it again has all entries that may have
+/// committed with its confirmation.
 ///
 /// For example, C confirms entry 9, and a power cut takes its store back to entry 7. If C counted now, it could
 /// elect B, which ends at entry 8. So C first catches up with an elected leader.
@@ -51,7 +54,7 @@ pub(crate) fn has_paid_debt(view: &View) -> bool {
     has_entries && debt.history == log.history()
 }
 
-/// Whether a suspended replica counts again.
+/// Whether a restarted replica that remembers its votes may count towards a majority again.
 pub(crate) fn has_recovered_entries(view: &View) -> bool {
     has_paid_debt(view)
         && !durability::awaits_files(view)
@@ -63,7 +66,8 @@ pub(crate) enum Verdict {
     Admit,
     /// A majority has forgotten its votes. It may have elected another leader, whose commits no replica has now.
     AdmitWithLoss,
-    /// The leader resigns, because only a [takeover](needs_takeover) can admit the applicant.
+    /// The leader steps down for a new election, because only a [takeover](needs_takeover) can
+    /// admit the applicant.
     Elect,
 }
 
@@ -71,12 +75,14 @@ pub(crate) enum Verdict {
 /// so a confirmation of that entry is later than any vote that the applicant has forgotten.
 pub(crate) fn verdict(view: &View, leader: &Leader, applicant: &Peer, number: LogIndex) -> Verdict {
     let has = |peer: &Peer| leader.progress(peer.id()).is_some_and(|it| it.has(number));
-    // The majority shows that no later leader has admitted a start that this leader never heard.
+    // The majority shows that no later leader has admitted another incarnation of the applicant,
+    // which this leader never saw.
     let counts = |peer: &Peer| peer.id() == applicant.id() || peer.counts(view.history());
     let restarted_cleanly = applicant.starts().inherits(leader.term())
         && view.group.is_majority(|it| counts(it) && has(it));
-    // A replica whose store hangs confirms nothing. Of three replicas, it is the only possible candidate, and
-    // its status can show that it has not stood. Of more, it could still vote for another.
+    // A replica whose store hangs confirms nothing, but can still help. Of three replicas it is the
+    // only possible rival candidate, and its heartbeat can show that it has not campaigned. In a
+    // larger group it could still vote for another candidate.
     let vouches = |peer: &Peer| {
         let is_loyal = |it: &Status| !it.state.store.fit && it.state.promised <= leader.term();
         view.group.size() <= 3
@@ -97,7 +103,8 @@ pub(crate) fn verdict(view: &View, leader: &Leader, applicant: &Peer, number: Lo
         } else {
             Verdict::Admit
         }
-    // The founders of a new leader may not have said yet that they are admitted.
+    // Wait a second first, because the voters that a new leader admits at once may not have
+    // reported their admission yet.
     } else if leader.age() >= ALONE && view.group.is_majority(has) {
         Verdict::Elect
     } else {
@@ -105,10 +112,12 @@ pub(crate) fn verdict(view: &View, leader: &Leader, applicant: &Peer, number: Lo
     }
 }
 
-/// Whether this replica and those that agree can go on only without a voter that is given up. That voter may lead a
-/// later term, and would undo their commits when it returns. So they hold an election, which outranks that term.
+/// Whether this replica and the peers that agree can continue only by giving up on a missing voter.
+/// That voter may lead a later term, and would undo their commits when it returns. So they hold a
+/// *takeover*: an election that skips enough terms to outrank that voter.
 ///
-/// For example, A leads term 1 and is cut off. B and C elect C in term 2. B restarts and copies A, and C stays away.
+/// For example, A leads term 1 and is cut off. B and C elect C in term 2. B restarts and copies A,
+/// and C stays down.
 pub(crate) fn needs_takeover(view: &View, agrees: impl Fn(&Peer) -> bool) -> bool {
     let is_given_up = |peer: &Peer| peer.is_given_up(view.config);
     view.history() != 0
@@ -120,16 +129,17 @@ pub(crate) fn needs_takeover(view: &View, agrees: impl Fn(&Peer) -> bool) -> boo
 /// write and of every vote. They do if their admitted voters overlap with every majority: 1 of 2, 2 of 3,
 /// 2 of 4, or 3 of 5.
 ///
-/// If too few are admitted, each other voter must agree, say that it has no data, or be
-/// [given up](Peer::is_given_up). The best remaining log then wins, and writes that only the lost stores or the
-/// absent voters had are lost.
+/// If too few voters are admitted, each other voter must agree, report that it has no data, or be
+/// [given up](Peer::is_given_up). The best remaining log then wins, and writes that only the lost
+/// stores or the absent voters had are lost.
 pub(crate) fn are_enough(view: &View, agrees: impl Fn(&Peer) -> bool) -> bool {
     let (group, history) = (view.group, view.history());
     let has_committed = view
         .life
         .log()
         .is_some_and(|log| log.committed() > LogIndex::ZERO);
-    // Until the own history has committed, every other history may be the true one.
+    // A peer's log of another history is ignored only once our history has a commit. Until then,
+    // the other history may be the true one.
     let is_void = |at: OrderPosition| at.history != history && has_committed;
     let knows_nothing = |peer: &Peer| {
         let is_empty = |it: &Status| {

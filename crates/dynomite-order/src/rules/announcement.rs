@@ -1,4 +1,5 @@
-//! What a replica says of itself in its heartbeats. This takes the place of Raft's `RequestVote` and its reply.
+//! The state that a replica reports in its heartbeats. This takes the place of Raft's `RequestVote`
+//! and its reply.
 
 use dynomite_protocol::order::Term;
 
@@ -54,8 +55,9 @@ pub(crate) fn own_state(view: &View) -> PeerState {
     }
 }
 
-/// An unelected leader that hears the winner of its own vote cannot join that winner, and would not help the next
-/// either. Otherwise two candidates that do not hear each other would win its vote in turn, for ever.
+/// Whether this replica grants pre-votes. An unelected leader refuses them while it can reach the
+/// winner of its last vote: it cannot join that winner, and could not join the next. Otherwise two
+/// candidates that cannot reach each other would win its vote in turn, for ever.
 fn welcomes_election(view: &View) -> bool {
     let is_apart = view.role.leader().is_some_and(|it| !it.term().is_elected())
         && view.election.promised().is_elected()
@@ -63,8 +65,8 @@ fn welcomes_election(view: &View) -> bool {
     !view.knows_majority() && !is_apart
 }
 
-/// A vote is told only once it is saved. A candidate may ask at once, because its own vote takes effect
-/// only when it wins.
+/// The promised term to announce. A vote is announced only once it is saved. A candidate may ask
+/// for votes at once, because its own vote takes effect only when it wins.
 fn told_promise(view: &View) -> Term {
     let promised = view.election.promised();
     let saved = view.volume.filter(|_| promised.leader != view.id.0);

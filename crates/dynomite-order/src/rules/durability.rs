@@ -1,7 +1,8 @@
 //! Raft's synced log, for a durable ring: the store's files are the log, and their position is its end.
 //!
-//! The store syncs before it answers. So an entry that a replica has confirmed is on its disk, and these rules
-//! only see to it that the files never rank below that entry.
+//! The store syncs before it answers, so an entry that a replica has confirmed is on its disk.
+//! These rules ensure that after a restart, the position in the files never ranks below that entry
+//! in an election.
 
 use dynomite_protocol::applied_position::{AppliedPosition, Bound, Claim};
 use dynomite_protocol::order::{OrderPosition, Term};
@@ -14,8 +15,9 @@ use crate::store::{Store, Syncing};
 use crate::view::View;
 use crate::volume::Volume;
 
-/// Whether the replica must not be admitted yet, because a copy is still on its way to the store's files.
-/// A store that is not set to sync counts as before, so that a ring can be switched while it serves.
+/// Whether the replica must not be admitted yet, because the store is still writing a full copy to
+/// its files. A store that is not configured to sync is admitted as usual, so that a ring can
+/// become durable while it serves.
 pub(crate) fn awaits_files(view: &View) -> bool {
     view.recovers_from_disk()
         && view.health.syncing == Syncing::Soon
@@ -23,21 +25,22 @@ pub(crate) fn awaits_files(view: &View) -> bool {
         && view.protections.has(Protection::WrittenCopy)
 }
 
-/// Whether the replica counts, and has on its disk what it confirms.
+/// Whether the replica is admitted, and syncs each entry to its disk before it confirms the entry.
 pub(crate) fn counts_on_disk(view: &View) -> bool {
     view.recovers_from_disk()
         && view.health.syncing == Syncing::Always
         && view.admission.is_granted()
 }
 
-/// The term for which the store executes requests. After a seal not even a key may expire, so the store goes
-/// on following.
+/// The term in which the store executes requests as the leader. `None` once the log is sealed for a
+/// switchover: then not even a key may expire, so the store stays a follower.
 pub(crate) fn executing_term(view: &View) -> Option<Term> {
     let term = view.role.leader().filter(|it| !it.is_resigning())?.term();
     term.heir().is_none().then_some(term)
 }
 
-/// How the store is to describe its files; `None` if it must have no applied position.
+/// What the store's applied position should say about its files; `None` if the store must have no
+/// applied position.
 pub(crate) fn label(view: &View) -> Option<Label> {
     let leads = executing_term(view);
     if !view.recovers_from_disk() {
@@ -47,7 +50,8 @@ pub(crate) fn label(view: &View) -> Option<Label> {
         });
     }
     view.life.based_log().filter(|log| !log.has_ended())?;
-    // Until the replica has heard its peers, files that it has resumed from stay as whole as they were.
+    // Files that the replica has resumed from keep their claim to have all confirmed entries while
+    // it waits for its peers' heartbeats.
     let has_all_confirmed = counts_on_disk(view)
         || view.health.syncing != Syncing::Off && admission::has_paid_debt(view);
     let led = leads.filter(|it| {
@@ -69,8 +73,9 @@ pub(crate) fn label(view: &View) -> Option<Label> {
     })
 }
 
-/// Whether the volume could still rank below an entry that the store has executed. Until then, a follower
-/// confirms nothing, and a leader takes no follower and sends no entry.
+/// Whether the position on the volume could still rank below an entry that the store has executed.
+/// While that is so, a follower confirms nothing, and a leader accepts no follower and sends no
+/// entry.
 pub(crate) fn awaits_position(view: &View, driver: &Driver<impl Store>) -> bool {
     let is_saved = view
         .volume
@@ -78,8 +83,9 @@ pub(crate) fn awaits_position(view: &View, driver: &Driver<impl Store>) -> bool 
     counts_on_disk(view) && label(view).is_some_and(|label| !is_saved || !driver.has_label(label))
 }
 
-/// What a replica may take from the position in its files. A durable ring never gives a position up, so that
-/// an election, and no guess, decides which files are the best.
+/// The position that a replica may resume from, given the position in its files. A durable ring
+/// also accepts an inexact position, so that an election, and not a guess, decides which files are
+/// the best.
 pub(crate) fn usable(view: &View, found: AppliedPosition) -> Result<AppliedPosition, Refusal> {
     let found = found.seen_from(view.volume.map_or(0, Volume::data_id));
     let found = found.ok_or(Refusal::OtherDataId)?;
@@ -87,14 +93,16 @@ pub(crate) fn usable(view: &View, found: AppliedPosition) -> Result<AppliedPosit
     is_usable.then_some(found).ok_or(Refusal::NoPosition)
 }
 
-/// An old copy of a leader's volume would outrank all later entries of its term. So some peer must have had the
-/// chance to expose it.
+/// Whether a former leader must wait for a peer's heartbeat before it resumes. A stale snapshot of
+/// its volume would outrank all later entries of its term, so a peer must have the chance to detect
+/// that.
 pub(crate) fn awaits_witness(view: &View, files: &AppliedPosition) -> bool {
     files.bound() == Bound::Term && view.group.peers().all(|it| it.echo() == Uptime(0))
 }
 
-/// The log with which a replica goes on from its files. Unless their position is exact, that log ends in an
-/// entry that no other log has. So this replica copies a leader, or it wins and the others copy it.
+/// The position at which a replica's log begins when it resumes from its files. Unless their
+/// position is exact, that log ends in an entry that no other log has. So this replica copies a
+/// leader, or it wins and the others copy it.
 pub(crate) fn resumed_at(files: &AppliedPosition, unique: u64) -> OrderPosition {
     if files.bound() == Bound::Exact {
         return files.position;

@@ -9,7 +9,7 @@
 //!
 //! 1. It has a log whose [initial data is identified](Log::has_base), and has not announced a
 //!    [clean shutdown](may_shut_down).
-//! 2. It hears the candidate: both connections are up, and the candidate has not fallen silent.
+//! 2. The candidate is reachable: both connections are up, and its heartbeat timeout has not expired.
 //! 3. The candidate's log is at least as up to date as its own, by [`may_vote`]. Once the replica knows of a
 //!    commit, both logs must also have the same history.
 //! 4. The term is above its promise, and the highest among such candidates.
@@ -18,9 +18,9 @@
 //! It then [leaves](is_superseded) any earlier elected term at once. With a volume, it announces the vote only
 //! after its hard state is synced.
 //!
-//! Unlike in Raft, it may vote twice under one counter: for (5, A) and then for (5, B), which is a higher term.
-//! It also votes while it hears a leader, is on standby, is no voter, or is not admitted. The candidate decides
-//! what such a vote is worth, in [`would_elect`].
+//! Unlike in Raft, it may vote twice under one counter: for (5, A) and then for (5, B), which is a
+//! higher term. It also votes while it can reach a leader, is on standby, is not a voter, or is not
+//! admitted. The candidate decides what such a vote is worth, in [`would_elect`].
 //!
 //! Safety rests on [`vote`], [`may_vote`], [`is_superseded`], [`has_won`] and [`may_shut_down`]. The other rules
 //! here only choose who tries, and when.
@@ -47,7 +47,8 @@ use crate::view::View;
 /// term 3, which may be committed. A may vote for B, and B may not vote for A.
 fn may_vote(view: &View, voter: &OrderPosition, candidate: &OrderPosition) -> bool {
     let has_all = candidate.elected >= voter.elected || !view.protections.has(Protection::Replay);
-    // First elections may follow each other, each with its own history. Only one commits.
+    // Several first elections may follow each other, each with its own history id. Only one of
+    // these histories ever commits.
     has_all && (voter.committed == LogIndex::ZERO || voter.history == candidate.history)
 }
 
@@ -62,8 +63,8 @@ pub(crate) fn vote(view: &View) -> Option<Term> {
     best.filter(|term| *term > view.election.promised() && epoch::may_enter(view, term.epoch()))
 }
 
-/// Whether a promise ends the term in which this replica leads or follows. An unelected term commits nothing,
-/// so no promise ends it.
+/// Whether a higher promised term ends the term in which this replica leads or follows. An
+/// unelected term commits nothing, so it is never ended in this way.
 ///
 /// For example, C follows A in term 4, and votes for B in term 5. If C confirmed one more entry, A would commit
 /// an entry that B lacks.
@@ -71,10 +72,12 @@ pub(crate) fn is_superseded(view: &View) -> bool {
     let promised = view.election.promised();
     let (term, limit) = match view.role {
         Role::Leader(leader) => {
-            // A replica with a higher promise cannot follow this leader: a new term brings it back.
+            // A peer that has promised a higher term cannot follow this leader. So the leader steps
+            // down, and a new election brings that peer back.
             let comparable =
                 |at: &OrderPosition| at.history == view.history() || at.committed == LogIndex::ZERO;
-            // A replica that resumes is active only after it has followed.
+            // A replica that resumes after a restart is on standby, and becomes active only after
+            // it has followed a leader.
             let wants_to_follow =
                 |it: &PeerState| it.is_active() || it.is_away() && view.is_followed_by_majority();
             let peers = view
@@ -93,10 +96,11 @@ pub(crate) fn is_superseded(view: &View) -> bool {
 /// Whether this candidate becomes the leader now: [enough replicas](would_elect) promise exactly its term, and
 /// its own vote is saved.
 pub(crate) fn has_won(view: &View) -> bool {
-    // A term with an heir hands over to another datacenter, and its first entry is the seal.
-    // A store that still leads could add effects after the seal.
+    // In a switchover, the term names the next home (its heir), and its first entry is the seal
+    // that closes the log. A store that still leads could add effects after the seal.
     let may_seal = view.election.promised().heir().is_none() || view.phase == StorePhase::Following;
-    // A win admits this replica for its whole log, so its store must no longer be able to reject a part of it.
+    // A win admits this replica with its whole log. So an unadmitted replica's store must first
+    // execute all effects, or it could still reject one.
     let keeps_log = || {
         view.admission.is_granted()
             || view
@@ -118,11 +122,13 @@ fn has_voted(view: &View, peer: &Peer) -> bool {
         .is_some_and(|(it, _)| it.promised == view.election.promised())
 }
 
-/// The replicas that the winner admits as soon as they follow. After a first election they have no votes to forget.
-/// After a [takeover](admission::needs_takeover), no forgotten vote can elect a later leader.
+/// The *founders*: replicas that the winner admits as soon as they follow. After a first election,
+/// they have no earlier votes that they could have forgotten. After a
+/// [takeover](admission::needs_takeover), no forgotten vote can elect a later leader.
 pub(crate) fn founders(view: &View) -> Vec<NodeId> {
     let (is_first, has_voted) = (view.history() == 0, |it: &Peer| has_voted(view, it));
-    // A voter may have been given up only after the candidacy began.
+    // Check the term too: if the voter was given up only after the candidacy began, this term has
+    // not skipped ahead.
     let takes_over = admission::needs_takeover(view, has_voted)
         && takeover_floor(view).is_some_and(|it| view.election.promised() > it);
     let peers = view.group.peers();
@@ -132,17 +138,20 @@ pub(crate) fn founders(view: &View) -> Vec<NodeId> {
         .collect()
 }
 
-/// A takeover's term is above this one. The floor does not grow with each candidacy that fails.
+/// A takeover's term must be above this term. It derives from the log, so it does not grow with
+/// each failed candidacy.
 fn takeover_floor(view: &View) -> Option<Term> {
     Some(view.life.log()?.last_elected().term.later_by(TAKEOVER))
 }
 
-/// Whether the winner may lack committed writes, because the replicas that had them are given up, or have lost
-/// their data. If all replicas were down, the host has chosen the data, and knows more.
+/// Whether the winner may be missing committed writes, because the replicas that had them are given
+/// up or have lost their data. This excludes a restart of all replicas: there the host has chosen
+/// the data, and knows better what is lost.
 pub(crate) fn wins_with_loss(view: &View) -> bool {
     let is_given_up = view.group.voters().any(|it| it.is_given_up(view.config));
     let is_admitted = view.admission.is_granted();
-    // Only a durable ring and a home keep their history after that choice, with a replica that has paid its debt.
+    // Only a durable ring and a home keep their history when the host chooses the data. The chosen
+    // replica is then admitted.
     let may_be_chosen = is_admitted && (view.recovers_from_disk() || view.home().is_some());
     // The replicas of a datacenter that becomes the home have confirmed nothing that they could forget.
     let follows_commits = view.life.log().is_some_and(|log| {
@@ -156,16 +165,18 @@ pub(crate) fn wins_with_loss(view: &View) -> bool {
         && !have_begun(view, |peer| has_voted(view, peer))
 }
 
-/// Whether a majority, of this replica and the voters that agree, has run since it began the order. Those replicas
-/// have forgotten nothing, although the winner of a first election may not have admitted them yet.
+/// Whether a majority, made of this replica and the voters that agree, has not restarted since it
+/// began the order. Those replicas have forgotten nothing, although the winner of a first election
+/// may not have admitted them yet.
 fn have_begun(view: &View, agrees: impl Fn(&Peer) -> bool) -> bool {
     let has_begun = |peer: &Peer| peer.heard().is_some_and(|it| it.state.has_own_data);
     let others = view.group.voters().filter(|it| agrees(it) && has_begun(it));
     others.count() + usize::from(*view.source == Source::Own) >= view.group.majority()
 }
 
-/// Whether this replica announces a clean shutdown, which leaves its last promise with its leader. A replica
-/// with a volume must not, or two later starts could each count without knowing the other's votes.
+/// Whether this replica announces a clean shutdown, which tells its leader its final promised term.
+/// A replica with a volume must not do that. Otherwise two later incarnations could be admitted,
+/// one by the leader and one by its hard state, without knowing each other's votes.
 pub(crate) fn may_shut_down(view: &View) -> bool {
     view.config.leaves
         && view.volume.is_none()
@@ -179,7 +190,8 @@ pub(crate) fn may_shut_down(view: &View) -> bool {
 /// For example, A and C commit a write, and C restarts and copies B, which lacks the write. B and C are a
 /// majority, but only B is admitted. So B cannot win, and the election waits for A.
 fn would_elect(view: &View, agrees: impl Fn(&Peer) -> bool) -> bool {
-    // There are no earlier writes to find if a majority remembers that it has confirmed none.
+    // In a first election there are no earlier writes to preserve, because a majority remembers
+    // that it has confirmed none.
     let is_first = view.history() == 0 && have_begun(view, &agrees);
     // A candidate may stop being a voter during its election.
     view.group.votes()
@@ -202,7 +214,8 @@ pub(crate) fn candidacy(view: &View) -> Option<Term> {
     } else if view.group.is_majority(|it| it.has_heard_recently(view.now)) {
         0
     } else {
-        // A process that was stopped reads old heartbeats first. Their election may have a winner by now.
+        // A process that was frozen first reads stale heartbeats. The election that they show may
+        // have a winner by now.
         OLD_HEARTBEATS
     };
     if election.ticks_electable() < wait {
@@ -219,12 +232,13 @@ pub(crate) fn candidacy(view: &View) -> Option<Term> {
     })
 }
 
-/// Raft's pre-vote, read from the statuses.
+/// Raft's pre-vote: whether the peers' heartbeats show that this replica would win an election.
 fn could_win(view: &View) -> bool {
     let Some(own) = view.life.log().map(Log::position) else {
         return false;
     };
-    // A win would admit it. And a candidate that cannot save its own vote would only keep the others from winning.
+    // A win would admit this replica before its copy is on disk. And a candidate that cannot save
+    // its own vote would only keep the others from winning.
     if durability::awaits_files(view) || view.volume.is_some_and(|it| it.saving_ticks() >= ALONE) {
         return false;
     }
@@ -232,7 +246,8 @@ fn could_win(view: &View) -> bool {
     if !view.may_lead() || view.role.reader().is_some() || is_elected || view.knows_majority() {
         return false;
     }
-    // A leader without a majority is replaced only by replicas that would have one.
+    // A leader without a majority is replaced only if the voters for the new leader could also
+    // follow it and form a majority.
     let has_leader = view.group.with_logs().any(|(state, at)| {
         let is_valid = |term: Term| term.is_elected() && term >= view.election.promised();
         state.leads().is_some_and(is_valid) && at.history == own.history
@@ -263,7 +278,7 @@ pub(crate) fn outlook(view: &View) -> Outlook {
     }
 }
 
-/// Whether no replica for which `competes` holds would lead better.
+/// Whether this replica would be a better leader than every peer for which `competes` holds.
 fn is_best(view: &View, competes: impl Fn(&Peer) -> bool) -> bool {
     let Some(own) = view.life.log().map(Log::position) else {
         return false;
@@ -291,15 +306,16 @@ fn merit(state: &PeerState, position: &OrderPosition) -> impl Ord + use<> {
     )
 }
 
-/// After a second without a leader, the best of the replicas that hear each other leads unelected.
-/// It takes writes at `DC_ONE`.
+/// Whether this replica becomes an unelected leader now, which accepts writes at `DC_ONE`. After a
+/// second without a leader, the best of the replicas that can reach each other does so.
 pub(crate) fn leads_unelected(view: &View) -> bool {
     let is_sealing = view.election.is_candidate() && view.election.promised().heir().is_some();
     if !view.role.is_waiting() || !view.may_lead() || is_sealing || epoch::is_sealed(view) {
         return false;
     }
     let (group, waited) = (view.group, view.election.ticks_leaderless());
-    // A rack that was removed hears nothing from the others, and nobody would merge its writes.
+    // A rack that was removed gets no messages from the other racks, and no leader would merge its
+    // writes.
     if group.is_dismissed() || !group.votes() && group.voters().any(Peer::is_connected) {
         return false;
     }
@@ -312,16 +328,19 @@ pub(crate) fn leads_unelected(view: &View) -> bool {
     } else {
         ALONE + SILENT
     };
-    // Of two racks no other can be elected, so the leader's silence counts as waiting.
+    // With two racks, no other leader can be elected. So the time since the leader's last message
+    // already counts towards the wait.
     let is_silent = |peer: &Peer| peer.silent_ticks() >= ALONE - 2;
     let is_left = group.size() == 2 && waited >= SILENT - 2 && group.peers().all(is_silent);
     waited >= patience || is_left || group.peers().all(Peer::is_away)
 }
 
-/// Whether a replica with a lost store has waited in vain for a replica that it could copy.
+/// Whether a replica whose store is lost has waited in vain for a donor: every peer has no log, or
+/// is given up.
 pub(crate) fn is_last_with_data(view: &View) -> bool {
     let is_empty = |peer: &Peer| peer.heard().is_some_and(|it| it.position.is_none());
-    // A new history would void the files of a durable ring. Its node resumes from them instead.
+    // A new history would invalidate the files of a durable ring. Such a node resumes from its
+    // files instead.
     let has_files = view.recovers_from_disk() && view.saved_data_id() != 0;
     view.election.ticks_leaderless() >= ALONE
         && !has_files

@@ -6,7 +6,9 @@
 //!   forced    B elects a leader in its epoch ─▶ A hears of it, and reads or copies
 //! ```
 //!
-//! These rules have no state of their own. The epoch in force is that of the promised term.
+//! In a planned switchover, the *heir* is the datacenter that becomes the next home, and the *seal*
+//! is the entry after which the old home's log takes no writes. These rules have no state of their
+//! own: the current epoch is the epoch of the promised term.
 
 use dynomite_protocol::home::{DatacenterId, Epoch};
 use dynomite_protocol::order::{EntryId, Term};
@@ -26,12 +28,13 @@ fn last_elected(view: &View) -> EntryId {
     view.life.log().map_or_default(Log::last_elected)
 }
 
-/// The epoch of the desired state, if it names this datacenter.
+/// The epoch in the settings, if they make this datacenter the home.
 pub(crate) fn claim(view: &View) -> Option<Epoch> {
     Some(view.home()?.epoch()).filter(|it| it.home == view.remotes.own())
 }
 
-/// The epoch in which this replica may lead; `None` makes it a reader.
+/// The epoch in which this replica may lead; `None` if its datacenter is not the home, so that it
+/// is a reader.
 pub(crate) fn mandate(view: &View) -> Option<Epoch> {
     let (known, own) = (in_force(view), view.remotes.own());
     let Some(desired) = view.home() else {
@@ -54,14 +57,15 @@ pub(crate) fn mandate(view: &View) -> Option<Epoch> {
         || last.epoch() == known
         || last.epoch().home == own && last.heir().is_none()
         || !view.protections.has(Protection::Seal);
-    // A new copy goes on reading until the former home has sent it the request ids. As a leader it could
-    // get them from nobody, and would fail the writes of one timeout.
+    // A replica that was just copied stays a reader until the former home has sent it the request
+    // ids. As a leader it could not get them, and would fail all writes for one request timeout.
     let inherited = inheritance(view).filter(|_| view.source.detects_duplicates());
     inherited.or((known.home == own && continues).then_some(known))
 }
 
-/// The epoch that begins because the log ends with a committed seal for this datacenter. The former home
-/// cannot take a seal back, so the heir takes over even if its desired state has moved on.
+/// The new epoch that begins because the log ends with a committed seal that hands over to this
+/// datacenter. The former home cannot revoke a seal, so this datacenter takes over even if its
+/// settings have changed again.
 pub(super) fn inheritance(view: &View) -> Option<Epoch> {
     let (seal, known, home) = (last_elected(view), in_force(view), view.remotes.own());
     let number = seal.term.epoch().number + 1;
@@ -72,7 +76,8 @@ pub(super) fn inheritance(view: &View) -> Option<Epoch> {
     inherits.then(|| claim(view).unwrap_or(Epoch { number, home }).max(known))
 }
 
-/// Whether this replica has inherited, and a majority shows that no leader was elected after the seal.
+/// Whether the old home has handed over to this datacenter, and a majority shows that no leader was
+/// elected since.
 pub(crate) fn awaits_first_leader(view: &View) -> bool {
     let sealed = last_elected(view).term.epoch();
     let has_not_voted = |peer: &Peer| {
@@ -82,20 +87,22 @@ pub(crate) fn awaits_first_leader(view: &View) -> bool {
     inheritance(view).is_some() && in_force(view) == sealed && view.group.is_majority(has_not_voted)
 }
 
-/// Whether the log ends with a seal that this replica has not inherited. No effect may follow it.
+/// Whether this home's log ends with a seal, which hands over to another datacenter. No effect may
+/// follow the seal.
 pub(crate) fn is_sealed(view: &View) -> bool {
     view.home().is_some() && mandate(view).is_some_and(|it| sealed_for(view, it).is_some())
 }
 
 fn sealed_for(view: &View, epoch: Epoch) -> Option<DatacenterId> {
-    // A new history has lost the seal, and only the promise remembers it.
+    // A log with a new history no longer has the seal, and only the promised term still shows it.
     let last = Some(last_elected(view).term).filter(|it| it.is_elected());
     let last = last.unwrap_or(view.election.promised());
     last.heir()
         .filter(|_| last.epoch() == epoch && view.protections.has(Protection::Heir))
 }
 
-/// The datacenter that asks for a handover. Nothing is merged after a seal, so it waits for writes at `DC_ONE`.
+/// The datacenter that asks to become the home. Nothing is merged after a seal, so the switchover
+/// waits until `DC_ONE` writes are merged.
 fn applicant(view: &View) -> Option<DatacenterId> {
     let known = in_force(view);
     let asked = view.remotes.channels().filter_map(Channel::asked_epoch);
@@ -103,18 +110,21 @@ fn applicant(view: &View) -> Option<DatacenterId> {
     (view.config.writes_at_quorum || !merging::awaits_writes(view)).then_some(heir)
 }
 
-/// The counter for a candidacy above the `highest` promise; `None` if this replica may not campaign.
+/// The term counter for a candidacy above the `highest` promised term; `None` if this replica may
+/// not campaign.
 pub(crate) fn next_counter(view: &View, highest: Term) -> Option<u64> {
     if view.home().is_none() {
         return Some(highest.next_counter(highest.epoch(), None));
     }
     let epoch = mandate(view).filter(|it| *it >= highest.epoch())?;
-    // An heir's store may yet reject an effect, and the former home is a donor only until it hears of a candidate.
+    // The next home's store must first execute its log. If it rejects an effect it needs a donor,
+    // and the former home is a donor only until it learns of a candidate.
     if inheritance(view).is_some() && view.life.log()?.has_effects_after(view.applied) {
         return None;
     }
-    // A leader with an heir repairs no follower, so a majority must stand still at this replica's last entry.
-    // A rejected effect needs its repair before the seal, because the heir's stores would reject it too.
+    // A leader that seals the log repairs no follower, so a majority must be idle at this replica's
+    // last entry. A rejected effect must be repaired before the seal, because the next home's
+    // stores would reject it too.
     let own = view.life.log()?.position();
 
     let is_at_own_end = |peer: &Peer| {
@@ -132,13 +142,15 @@ pub(crate) fn next_counter(view: &View, highest: Term) -> Option<u64> {
     Some(highest.next_counter(epoch, heir))
 }
 
-/// Whether the leader must be elected again, because its term has the wrong epoch or heir.
+/// Whether the leader must be elected again, because its term has the wrong epoch, or hands over to
+/// the wrong datacenter or to none.
 pub(crate) fn needs_new_term(view: &View) -> bool {
     view.role.elected_leader().is_some_and(|leader| {
         let term = leader.term();
         let heir_is_wrong = match term.heir() {
             Some(_) => view.home().is_none(),
-            // Until its first commit, its followers may need it for a repair.
+            // Wait for this term's first commit. Until then, followers may need this leader for a
+            // repair.
             None => {
                 applicant(view).is_some()
                     && view
@@ -153,8 +165,9 @@ pub(crate) fn needs_new_term(view: &View) -> bool {
     })
 }
 
-/// A reader enters an epoch of its own datacenter only once its desired state has reached that epoch. Desired states are
-/// saved and never go back, so [`has_nothing_to_forget`] can tell by the desired state.
+/// Whether this replica may vote or follow in `epoch`. A reader enters an epoch of its own
+/// datacenter only once its settings have reached that epoch. Settings are saved and never go back,
+/// so [`has_nothing_to_forget`] can rely on them after a restart.
 pub(crate) fn may_enter(view: &View, epoch: Epoch) -> bool {
     let (known, own) = (in_force(view), view.remotes.own());
     epoch.home != own
@@ -165,7 +178,7 @@ pub(crate) fn may_enter(view: &View, epoch: Epoch) -> bool {
             .is_none_or(|desired| desired.epoch().number >= epoch.number)
 }
 
-/// Whether no earlier start of this reader can have voted or confirmed in an epoch to come.
+/// Whether no earlier incarnation of this reader can have voted or confirmed in a future epoch.
 pub(crate) fn has_nothing_to_forget(view: &View) -> bool {
     let known = in_force(view);
     known.home != view.remotes.own()
@@ -181,10 +194,11 @@ pub(crate) fn may_follow(view: &View, term: Term) -> bool {
         || epoch.home == view.remotes.own() && epoch >= in_force(view) && may_enter(view, epoch)
 }
 
-/// A later epoch that another replica knows.
+/// A later epoch that another replica reports, and that this replica must adopt.
 pub(crate) fn news(view: &View) -> Option<Epoch> {
     let (known, named) = (in_force(view), view.home()?.epoch());
-    // Two first homes have unrelated data, and a person must choose.
+    // Epoch 1 is mostly ignored: two datacenters that each began as the home have unrelated data,
+    // and an administrator must choose.
     let counts = |epoch: &Epoch| {
         epoch.number > 1
             || !known.is_named() && (*epoch == named || named.number > 1 && mandate(view).is_none())
@@ -211,7 +225,8 @@ pub(crate) fn is_ready_to_inherit(view: &View) -> bool {
         && view.is_fit()
 }
 
-/// The home stops for good when it is asked, so a datacenter asks only if it could elect a leader now.
+/// The epoch in which this datacenter asks to become the home. The home stops for good when it is
+/// asked, so a datacenter asks only if it could elect a leader now.
 pub(crate) fn request(view: &View) -> Option<Epoch> {
     let is_ready = |peer: &Peer| peer.heard().is_some_and(|it| it.state.may_inherit());
     claim(view).filter(|_| {
@@ -221,10 +236,11 @@ pub(crate) fn request(view: &View) -> Option<Epoch> {
     })
 }
 
-/// The epoch that the first entry of this term begins without a seal. A home that promotes itself only goes on.
+/// The epoch that this term's first entry begins by a forced promotion, without a seal. A home that
+/// promotes itself only continues its log, so that is no fork.
 pub(crate) fn fork(view: &View, term: Term) -> Option<Epoch> {
     let forced = view.home().filter(|it| it.is_forced())?.epoch();
-    // An unelected term names no epoch, but the former home lacks its writes too.
+    // An unelected term has no epoch, but the former home does not have that term's writes either.
     let epoch = if term.is_elected() {
         term.epoch()
     } else {

@@ -11,20 +11,21 @@ use crate::log::Log;
 use crate::message::Status;
 use crate::view::View;
 
-/// How this replica stands to a leader that it hears.
+/// This replica's relation to a reachable leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Relation {
-    /// It can follow.
+    /// This replica can follow that leader.
     Joinable,
-    /// It must follow, and the logs cannot be joined.
+    /// This replica must follow that leader, but the logs cannot be joined.
     TooFar,
-    /// The logs cannot be joined, and nothing says which one counts.
+    /// The logs have diverged and cannot be joined, and nothing decides which log wins.
     Apart,
     /// That leader will step down.
     Superseded,
 }
 
-/// The best leader that this replica can follow, and what separates it from the other leaders.
+/// The best leader that this replica can follow, and what keeps it from following the other
+/// leaders.
 pub(crate) fn choose_leader(view: &View, log: &Log) -> (Option<(PeerId, Term)>, Gap) {
     let joined = view.role.follower().filter(|it| it.has_joined());
     let rank = |(term, elected, _): (Term, EntryId, PeerId)| (term.counter, elected, term);
@@ -40,7 +41,8 @@ pub(crate) fn choose_leader(view: &View, log: &Log) -> (Option<(PeerId, Term)>, 
         let (Some(term), Some(at)) = (leads, &status.position) else {
             continue;
         };
-        // A status is older than the entries that followed it.
+        // Do not compare the logs again for the current leader: its last heartbeat is older than
+        // the entries that it has sent since.
         let relation = if joined.is_some_and(|it| it.follows(peer.id(), term)) {
             Relation::Joinable
         } else {
@@ -53,10 +55,11 @@ pub(crate) fn choose_leader(view: &View, log: &Log) -> (Option<(PeerId, Term)>, 
             best = Some(found);
         }
     }
-    // A leader of a later term may need this replica for its majority.
+    // Follow no earlier term while a later leader is too far ahead: that leader may need this
+    // replica for its majority.
     let is_current = |term: &Term| too_far.is_none_or(|it| term.counter >= it);
     let best = best.filter(|(term, ..)| view.may_follow() && is_current(term));
-    // Beside a majority, only the other side needs a copy.
+    // If this side has a majority, only the diverged side needs a full copy.
     let apart = apart && !view.has_quorum();
     let gap = if too_far.is_some() && best.is_none() && !view.is_followed_by_majority() {
         Gap::TooFar { apart }
@@ -85,7 +88,8 @@ fn relation(view: &View, log: &Log, leader: &Status, term: Term, at: &OrderPosit
     };
     let has_common = common_entry(view, leader).is_some();
     let majority = leader.state.has_majority();
-    // A leader from before the first election joins any log that still has all its entries.
+    // A leader from before the first election will itself join this log, as long as neither log is
+    // compacted.
     let will_join = at.history == 0
         && own.history != 0
         && leader.first == LogIndex::ZERO
@@ -101,16 +105,19 @@ fn relation(view: &View, log: &Log, leader: &Status, term: Term, at: &OrderPosit
     }
 }
 
-/// The last entry that the own log shares with a leader's, if this replica can go on from there.
+/// The last entry that this replica's log shares with a leader's log, if this replica can join from
+/// there.
 pub(crate) fn common_entry(view: &View, leader: &Status) -> Option<EntryId> {
     let (log, term) = (view.life.log()?, leader.state.leads()?);
     let common = log.common_with(leader.first, &leader.terms, Some(term))?;
-    // Every history begins at entry 0, each with other data.
+    // Entry 0 matches in all histories, although each begins with different data. So compare the
+    // histories too.
     let is_same = leader.position?.history == log.history() || log.committed() == LogIndex::ZERO;
     (is_same && view.lag.is_repairable_in(term)).then_some(common)
 }
 
-/// Whether neither the leader's log nor a backlog continues the own log.
+/// Whether this replica needs a full copy, because neither the leader's log nor a backlog has the
+/// entries that follow its log.
 pub(crate) fn needs_copy(view: &View) -> bool {
     let has_hope = |log| view.backfill.has_hope(view.group, log);
     reading::needs_copy(view)
@@ -119,8 +126,8 @@ pub(crate) fn needs_copy(view: &View) -> bool {
             && merging::lender(view).is_none()
 }
 
-/// Whether the last entry of an order that ends cannot reach this replica. A replica without a vote never leads, so
-/// it cannot write that entry itself.
+/// Whether the order is ending, and its final entry cannot reach this replica. A non-voter never
+/// leads, so it cannot append that entry itself.
 pub(crate) fn misses_end(view: &View) -> bool {
     let is_left = view.role.is_waiting() && view.election.ticks_leaderless() >= ALONE + SILENT;
     view.lag.is_too_far() || is_left && !view.group.votes()

@@ -10,13 +10,14 @@ use crate::limits::{ALONE, HAND_BACK, TICK};
 use crate::store::StorePhase;
 use crate::view::View;
 
-/// A follower that could lead. The lowest is the best.
+/// A follower that could lead. The follower that sorts lowest is the best.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Successor {
     has_other_base: bool,
     is_not_favoured: bool,
     preference: u64,
-    /// Whether a handover is due if this follower is preferred.
+    /// Whether a leadership transfer is due, provided that this follower is preferred over the
+    /// leader.
     is_due: bool,
     id: NodeId,
 }
@@ -26,7 +27,8 @@ fn best_successor(view: &View, leader: &Leader) -> Option<Successor> {
     let candidates = view.group.voters().filter_map(|peer| {
         let (follower, (state, at)) = (leader.moving(peer)?, peer.with_log()?);
         let is_calm = follower.age() >= HAND_BACK && !state.keeps_leader && !view.keeps_leader();
-        // An older store may not know the effects of this store, so it leads at once.
+        // A store of an older version may not understand this store's effects, so its replica takes
+        // over the leadership at once.
         let is_older = state.store_rank() < view.health.rank && follower.confirmed().is_some();
         let is_asked = view.yields() && !state.yields() && follower.confirmed().is_some();
         state.can_lead().then_some(Successor {
@@ -45,7 +47,8 @@ pub(crate) fn successor(view: &View) -> Option<NodeId> {
     Some(best_successor(view, view.role.leader()?)?.id)
 }
 
-/// The follower for which a slow leader resigns now, and the part in which the leader is slower.
+/// The follower to which a slow leader transfers leadership now, and the part in which the leader
+/// is slower.
 pub(crate) fn quicker_successor(view: &View) -> Option<(NodeId, Bottleneck)> {
     let leader = view
         .role
@@ -55,7 +58,8 @@ pub(crate) fn quicker_successor(view: &View) -> Option<(NodeId, Bottleneck)> {
     let candidates = view.group.voters().filter_map(|peer| {
         let (follower, (state, at)) = (leader.moving(peer)?, peer.with_log()?);
         let part = slowness::beside(view, reading, peer)?;
-        // The handover would interrupt a copy or a move, or go to a replica that was slow itself.
+        // A transfer is costly if it would interrupt a copy or a move of keys, or go to a replica
+        // that was slow itself.
         let is_costly = view.keeps_leader() || state.keeps_leader || state.is_slow();
         let is_due = follower.confirmed().is_some()
             && at.base == base
@@ -68,8 +72,8 @@ pub(crate) fn quicker_successor(view: &View) -> Option<(NodeId, Bottleneck)> {
     Some((state.id, part))
 }
 
-/// Whether a new leader executes nothing yet, because a replica with an older store is about to
-/// join it and take over.
+/// Whether a new leader must execute nothing yet, because a replica with an older store version is
+/// about to join it and take over.
 pub(crate) fn awaits_older_store(view: &View, leader: &Leader) -> bool {
     let mut voters = view.group.voters().filter_map(Peer::with_log);
     leader.age() < ALONE
@@ -81,9 +85,10 @@ fn has_majority_of_followers(view: &View, leader: &Leader) -> bool {
     view.group.peers().filter(counts).count() >= view.group.majority()
 }
 
-/// Whether another replica could lead in place of a leader whose store is stuck. That need not be a
-/// [successor](best_successor): a leader takes no follower before its store leads, and an unfit store is better than
-/// one that hangs. A store that has stalled together with the own store says so within a second of it.
+/// Whether another replica could lead in place of a leader whose store is stuck. It need not
+/// qualify as a [successor](best_successor): a leader accepts no follower before its store leads,
+/// and a store that is not `fit` is better than a store that hangs. The extra second lets a peer
+/// whose store has stalled at the same time report that.
 fn has_working_replica(view: &View, leader: &Leader) -> bool {
     let hangs = TICK * view.health.silent_ticks >= view.config.timeout + TICK * ALONE;
     view.group.voters().any(|peer| {
@@ -96,16 +101,17 @@ fn has_working_replica(view: &View, leader: &Leader) -> bool {
     })
 }
 
-/// Whether the leader stops executing requests now.
+/// Whether the leader must begin a leadership transfer now, and so stop executing requests.
 pub(crate) fn is_due(view: &View) -> bool {
     let Some(leader) = view.role.leader().filter(|it| !it.is_resigning()) else {
         return false;
     };
-    // A store may work unseen. Its request stalls the next leader too, so a new leader waits until
-    // the request has timed out.
+    // An unresponsive store may be working on a slow request, which would stall the next leader
+    // too. So a leader waits until the request has timed out before it steps down.
     let silent = view.health.silent_ticks;
     let had_time = TICK * leader.age().saturating_sub(silent).max(silent) >= view.config.timeout;
-    // Without this store no successor could commit either, and undoing a large write may cost a copy.
+    // Without this store, a successor would have no majority either. And undoing a large write may
+    // need a full copy.
     let is_needed = view.health.has_heavy_work
         && TICK * silent < ENDLESS_SCRIPT
         && !has_majority_of_followers(view, leader);
@@ -114,7 +120,7 @@ pub(crate) fn is_due(view: &View) -> bool {
     let yields = best_successor(view, leader)
         .is_some_and(|it| is_unfit || it.is_due && it.preference < view.preference());
     let is_useless = is_unfit && view.health.is_stuck && has_working_replica(view, leader);
-    // Nobody would merge its writes.
+    // Its rack was removed from the ring, so no other leader would merge its writes.
     let is_left_behind =
         view.group.is_dismissed() && (!leader.term().is_elected() || view.refuses_quorum());
     yields
@@ -125,7 +131,8 @@ pub(crate) fn is_due(view: &View) -> bool {
         || view.health.declines && view.phase == StorePhase::Leading
 }
 
-/// Whether a handover that is due has no fault as its cause, so that it can wait for short transactions.
+/// Whether a due leadership transfer is planned and not caused by a fault, so that it can wait for
+/// short transactions.
 pub(crate) fn is_planned(view: &View) -> bool {
     view.is_fit()
         && !view.health.declines
@@ -134,7 +141,8 @@ pub(crate) fn is_planned(view: &View) -> bool {
         && (successor(view).is_some() || epoch::needs_new_term(view))
 }
 
-/// Whether a resigning leader steps down now: its followers have all entries, or will not get them.
+/// Whether a leader that is transferring leadership steps down now: its followers have all entries,
+/// or will not get them.
 pub(crate) fn is_complete(view: &View) -> bool {
     let Some(leader) = view.role.leader() else {
         return false;

@@ -1,8 +1,9 @@
-//! What becomes of writes at `DC_ONE` that only their replica has.
+//! What happens to unreplicated writes: writes at `DC_ONE` that only one replica has.
 //!
-//! A leader [merges](crate::merge) them if its log reaches back to the entry at which the two have parted. The
-//! log of a replica that has restarted since does not. So the replica with the writes names a follower whose log
-//! does, the *lender*, and the leader fetches the earlier entries from there.
+//! A leader can [merge](crate::merge) them only if its log reaches back to the entry at which the
+//! two logs have diverged. That is not so if the leader has restarted since. The replica with the
+//! writes then announces a follower whose log does reach back, the *lender*, and the leader fetches
+//! the earlier entries from that follower.
 
 use dynomite_protocol::order::{LogIndex, LoneWrites, LossCause, OrderPosition};
 
@@ -16,21 +17,22 @@ use crate::log::{Log, Span, last_shared};
 use crate::message::Status;
 use crate::view::View;
 
-/// The last entry that the own log shares with a peer's, as of its last status.
+/// The last entry that this replica's log shares with a peer's log, as of the peer's last
+/// heartbeat.
 fn shared_with(log: &Log, peer: &Status, first: LogIndex) -> Option<LogIndex> {
     let is_related = peer.position?.history == log.history();
     let common = log.common_with(first, &peer.terms, None);
     common.filter(|_| is_related).map(|it| it.number)
 }
 
-/// Whether a peer's last writes are an unelected leader's. A status does not count the acknowledged writes, because
-/// that takes a search of the log.
+/// Whether a peer's log ends with entries of an unelected leader. This approximates "has
+/// acknowledged writes", which a heartbeat does not count because that takes a scan of the log.
 fn ends_unelected(peer: &Status) -> bool {
     peer.position.is_some_and(|it| it.last > it.elected.number)
 }
 
-/// Whether a peer has writes of its own that the elected leader cannot merge. Its log does not lead to that
-/// leader's first entry.
+/// Whether a peer has unreplicated writes that the elected leader cannot merge, because the two
+/// logs diverge before the leader's first entry.
 fn is_stranded(view: &View, peer: &Status) -> bool {
     let is_out_of_reach = |leader: &Status| {
         let leads = leader.state.leads().filter(|it| it.is_elected());
@@ -41,8 +43,9 @@ fn is_stranded(view: &View, peer: &Status) -> bool {
     ends_unelected(peer) && statuses.any(is_out_of_reach)
 }
 
-/// The follower with the entries that a leader needs to merge the own writes. An unfit store may have had a wrong
-/// clock, and then its entries have wrong expiry times.
+/// A follower with the older entries that the leader needs to merge this replica's writes. Its
+/// store must be `fit`: otherwise its clock may have been wrong, and its entries may have wrong
+/// expiry times.
 pub(crate) fn lender(view: &View) -> Option<NodeId> {
     let log = view.life.log()?;
     let has_hope = view.lag.ticks_out_of_reach().is_some_and(|it| it < MERGE)
@@ -61,7 +64,8 @@ pub(crate) fn lender(view: &View) -> Option<NodeId> {
     able.next().map(|it| it.state.id)
 }
 
-/// The lender that another replica names, and the entries that a leader lacks for that replica's merge.
+/// The follower that another replica has announced as its lender, and the entries that this leader
+/// needs from it for that replica's merge.
 pub(crate) fn loan<'a>(view: &View<'a>) -> Option<(&'a Peer, Span)> {
     let (leader, log) = view.role.leader().zip(view.life.log())?;
     view.group
@@ -82,7 +86,8 @@ pub(crate) fn loan<'a>(view: &View<'a>) -> Option<(&'a Peer, Span)> {
         })
 }
 
-/// The last own entry that is committed or merged, or that such a peer has.
+/// The last entry of this log that is committed or merged, or that a peer for which `counts` holds
+/// also has.
 fn last_shared_with(view: &View, log: &Log, counts: fn(&Status) -> bool) -> LogIndex {
     let statuses = view.group.peers().filter_map(Peer::status);
     let statuses = statuses.filter(|it| counts(it));
@@ -107,9 +112,11 @@ pub(crate) fn lone_writes(view: &View) -> Option<LoneWrites> {
     })
 }
 
-/// Whether a replica that serves has just fallen silent, or has writes that the own log lacks.
+/// Whether a serving peer has writes that this replica's log does not have, or has recently become
+/// unreachable and so may have such writes.
 pub(crate) fn awaits_writes(view: &View) -> bool {
-    // The other racks do not list a rack that has left any more.
+    // A rack that was removed waits for nothing, because the other racks no longer list it as a
+    // peer.
     let Some(log) = view.life.log().filter(|_| view.group.votes()) else {
         return false;
     };
@@ -118,7 +125,8 @@ pub(crate) fn awaits_writes(view: &View) -> bool {
     view.group.peers().any(|peer| {
         let is_apart = |it: &Status| {
             let has_more = it.position.is_some_and(|at| {
-                // A deposed leader goes on in its elected term. The present leader has all entries of its own term.
+                // A deposed leader continues to write in its elected term. The current leader has
+                // all entries of its own term.
                 let is_deposed = Some(at.term) != term;
                 match shared_with(log, it, LogIndex::ZERO) {
                     Some(shared) => shared < at.last && (ends_unelected(it) || is_deposed),
@@ -127,17 +135,20 @@ pub(crate) fn awaits_writes(view: &View) -> bool {
             });
             has_more && (term.is_none() || it.state.leads() != term)
         };
-        // After a partition, the first statuses are those that have waited in the connection.
+        // After a partition, the first heartbeats to arrive are stale, because they have waited in
+        // the connection.
         let current = peer.heard().filter(|_| peer.has_heard_recently(view.now));
         peer.last_word().is_some_and(|it| !it.state.is_away())
             && current.map_or(peer.silent_ticks() < MERGE, is_apart)
     })
 }
 
-/// Whether the store has uncommitted entries that the log lacks, as after a copy. No leader of another branch could
-/// undo them, or merge what this replica writes on top of them.
+/// Whether the store has uncommitted entries that are not in the log, as after a full copy. A
+/// leader with a diverging log could neither undo them, nor merge what this replica writes on top
+/// of them.
 pub(crate) fn is_unmergeable(view: &View) -> bool {
-    // Another branch replaces an elected leader's entries only by an election, which needs replicas that serve.
+    // An elected leader's entries can be overwritten only after an election, which needs other
+    // replicas that serve.
     let mut statuses = view.group.peers().filter_map(Peer::last_word);
     let has_rival = statuses.any(|it| !it.state.is_away());
     view.life.log().is_some_and(|log| {
@@ -145,11 +156,13 @@ pub(crate) fn is_unmergeable(view: &View) -> bool {
     })
 }
 
-/// What is lost if the log ends now. The writes stay if all replicas stop, because the freshest files then count.
+/// The acknowledged writes that are lost if this log is dropped now. They survive if all replicas
+/// stop, because the freshest files are then used.
 pub(crate) fn loss(view: &View) -> Option<(LossCause, u64)> {
     let log = view.life.log().filter(|_| !view.life.has_ended())?;
     let (cause, writes) = if view.lag.ticks_out_of_reach().is_some() {
-        // A peer without a majority may have to give these entries up too, and counts only those that it has answered.
+        // Only a peer with a majority counts. Any other peer may have to discard these entries too,
+        // and would record only the writes that it has answered itself.
         let last = last_shared_with(view, log, |it| it.state.has_majority());
         (LossCause::Unmerged, log.acknowledged_writes_after(last))
     } else {
@@ -159,7 +172,8 @@ pub(crate) fn loss(view: &View) -> Option<(LossCause, u64)> {
     (writes > 0).then_some((cause, writes))
 }
 
-/// Whether the last run of a peer may have taken writes with it. `status` is the first of its next run.
+/// Whether unreplicated writes may have been lost when a peer's previous process exited. `status`
+/// is the first heartbeat of its new process.
 pub(crate) fn has_ended_alone(now: Now, log: Option<&Log>, peer: &Peer, status: &Status) -> bool {
     let silence = now.uptime().since(peer.status_at());
     let had_time = silence >= TICK * ALONE + status.sent_at.since(Uptime(0));
@@ -170,20 +184,22 @@ pub(crate) fn has_ended_alone(now: Now, log: Option<&Log>, peer: &Peer, status: 
     })
 }
 
-/// The run of a peer that is cut off, and may have taken writes since it was last heard.
+/// The incarnation of a peer that is cut off, and may have accepted writes since its last
+/// heartbeat.
 pub(crate) fn run_that_is_alone(peer: &Peer) -> Option<NodeId> {
     let last = peer.last_word().filter(|it| it.state.is_active())?;
     (peer.silent_ticks() >= ALONE).then_some(last.state.id)
 }
 
-/// Whether other entries have committed in place of a peer's last entries. A peer that stops does not join, so no
-/// merge takes their writes.
+/// Whether different entries have committed in place of a peer's last entries. A peer that has
+/// stopped never joins the leader, so those entries are not merged.
 fn has_dropped_suffix(log: &Log, peer: &Status) -> bool {
     let end = peer.position.map(|it| it.last.min(log.committed()));
     if let Some(shared) = shared_with(log, peer, LogIndex::ZERO) {
         return Some(shared) < end;
     }
-    // The peer may have missed the first election. Or it has led, and the own log no longer has its last commit.
+    // The logs share no known entry. The peer may have missed the first election, or it has led and
+    // this log has compacted its last commit.
     let has_led = |at: OrderPosition| at.term.leader == peer.state.id.0 && at.last > at.committed;
     (ends_unelected(peer) || peer.position.is_some_and(has_led)) && end > Some(LogIndex::ZERO)
 }

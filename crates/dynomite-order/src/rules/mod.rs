@@ -5,15 +5,15 @@
 //! |---|---|
 //! | `election` | when a replica votes, becomes a candidate, wins, and is deposed |
 //! | `admission` | when the votes and confirmations of a restarted replica count again |
-//! | `durability` | what the files of a durable ring say of themselves |
-//! | `announcement` | what its heartbeats say |
-//! | `following`, `reading` | whose entries it takes, in the home and outside |
+//! | `durability` | which position the files of a durable ring record |
+//! | `announcement` | what a replica's heartbeats report |
+//! | `following`, `reading` | from which replica it gets entries, in the home and outside |
 //! | `merging` | what becomes of writes at `DC_ONE` that no other replica has |
 //! | `receipts` | when a follower confirms entries before its store has executed them |
-//! | `handover` | when a leader resigns |
+//! | `handover` | when a leader transfers its leadership |
 //! | `slowness` | when a replica is much slower than its peers |
 //! | `epoch` | which datacenter may elect a leader |
-//! | `resume` | whether a restarted node goes on from its files |
+//! | `resume` | whether a restarted node resumes from its files |
 
 pub(crate) mod admission;
 pub(crate) mod announcement;

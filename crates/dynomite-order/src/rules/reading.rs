@@ -1,4 +1,4 @@
-//! From which replica of the home a reader takes its entries, and when the reader needs a copy.
+//! From which replica of the home a reader gets its entries, and when the reader needs a full copy.
 
 use dynomite_protocol::order::{EntryId, LogIndex, OrderPosition, Term};
 
@@ -7,8 +7,8 @@ use crate::interface::CallerId;
 use crate::remote::Channel;
 use crate::view::View;
 
-/// The replicas whose commits are those of the epoch in force. An heir also reads the epoch before its own,
-/// up to the seal.
+/// The replicas that a reader may read from: those whose commits belong to the current epoch. In a
+/// switchover, the next home also reads the previous epoch, up to its seal.
 pub(crate) fn sources<'a>(view: &View<'a>) -> impl Iterator<Item = &'a Channel> + use<'a> {
     let (known, own) = (epoch::in_force(view), view.remotes.own());
     view.remotes.channels().filter(move |channel| {
@@ -39,14 +39,14 @@ pub(crate) fn hears_home(view: &View) -> bool {
     sources(view).any(Channel::serves)
 }
 
-/// Whether the home hears a datacenter that this replica does not hear.
+/// Whether the home can reach a datacenter that this replica cannot reach.
 pub(crate) fn misses_datacenter(view: &View) -> bool {
     let heard = view.remotes.heard();
     sources(view).any(|it| it.hears_others_than(heard))
 }
 
-/// The source to read from now. The leader saves a hop, but a reader that catches up stays with the backlog
-/// that it has found.
+/// The source to read from now. The leader is preferred because it saves a hop, but a reader that
+/// is catching up stays with its current source.
 pub(crate) fn choose_source(view: &View) -> Option<CallerId> {
     let (reader, log) = (view.role.reader()?, view.life.log()?);
     let rank = |channel: &&Channel| {
@@ -59,8 +59,9 @@ pub(crate) fn choose_source(view: &View) -> Option<CallerId> {
         let has_more = channel
             .position()
             .is_some_and(|it| it.committed > log.committed());
-        // A source that has restarted sends nothing before its next commit, and the heir that could bring
-        // that commit about may be this reader.
+        // Do not keep a source that neither serves nor has accepted us. A restarted source sends
+        // nothing before its next commit, and in a switchover that commit may depend on this
+        // reader.
         let is_kept = is_present && (channel.serves() || reader.accepted_source().is_some());
         let last_commit = channel
             .position()
@@ -83,12 +84,14 @@ pub(crate) fn choose_source(view: &View) -> Option<CallerId> {
         .map(Channel::caller)
 }
 
-/// Whether a reader hears that the home serves, and no replica there has the rest of its data.
+/// Whether a reader needs a full copy: the home serves, but no replica there has the entries that
+/// follow the reader's log.
 pub(crate) fn needs_copy(view: &View) -> bool {
     let Some((reader, log)) = view.role.reader().zip(view.life.log()) else {
         return false;
     };
-    // A takeover may have given up the replica from which this log has its last commits.
+    // This log's last commits may come from a replica that the home has since given up in a
+    // takeover. Such a source must not count.
     let serving = sources(view).filter(|it| it.serves());
     let states = serving.filter_map(|it| Some(it.peer().heard()?.state));
     let latest = states.filter_map(|it| it.leads().or(it.follows())).max();
@@ -102,7 +105,8 @@ pub(crate) fn needs_copy(view: &View) -> bool {
             && !it.position().is_some_and(is_left_behind)
             && !it.peer().hangs()
     };
-    // An heir with the seal has every write, even if the former home has lost its data since.
+    // The next home has every write once it has read the seal, even if the former home has lost its
+    // data since.
     epoch::inheritance(view).is_none()
         && sources(view)
             .any(|it| it.serves() || it.peer().heard().is_some_and(|it| it.state.has_majority()))
@@ -115,8 +119,9 @@ pub(crate) fn has_other_base(view: &View) -> bool {
     (view.life.log()).is_some_and(|log| positions.all(|it| it.base != log.base()))
 }
 
-/// The entry after which the log has only entries that changed nothing and that the home lacks. A former
-/// home has such entries if it held an election after its seal. Without them it needs no copy.
+/// The entry after which this log has only entries that changed nothing and that the home does not
+/// have. A former home has such entries if it held an election after its seal. Dropping them avoids
+/// a full copy.
 pub(crate) fn before_void_suffix(view: &View) -> Option<EntryId> {
     let log = view
         .life

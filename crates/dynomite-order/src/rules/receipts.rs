@@ -1,7 +1,8 @@
-//! When a follower confirms [infallible](crate::EffectFormat::is_infallible) entries on receipt, as in Raft.
+//! When a follower confirms [infallible](crate::EffectFormat::is_infallible) entries on receipt,
+//! before its store has executed them, as a Raft follower does.
 //!
-//! For a moment, such an entry is only in the memory of the follower's engine. So only a group with all its
-//! replicas in good health works in this way.
+//! For a moment, such an entry is only in the memory of the follower's engine. So a follower does
+//! this only while all replicas are healthy.
 
 use dynomite_protocol::order::Term;
 
@@ -12,12 +13,13 @@ use crate::view::View;
 /// The term whose entries this replica may confirm on receipt.
 pub(crate) fn term(view: &View) -> Option<Term> {
     let term = view.role.follower().filter(|it| it.has_joined())?.term();
-    // A durable ring counts disks, and local writes build on the data in the store.
+    // A durable ring needs each confirmed entry on disk, and local writes in linked datacenters
+    // build on the data in the store.
     let is_plain = view
         .config
         .desired
         .is_some_and(|it| !it.is_durable && it.home.is_none());
-    // Whoever pays for a sync of each write expects answered writes in the files.
+    // A user who configures a sync for each write expects answered writes to be in the files.
     let syncs = view.health.syncing == Syncing::Always;
     let is_ready = view.config.serves
         && view.admission.is_granted()

@@ -1,4 +1,5 @@
-//! A node on standby goes on from the applied position in its store, in place of a copy.
+//! A restarted node on standby *resumes*: it catches up from the applied position in its store,
+//! instead of copying a donor.
 //!
 //! ```text
 //!   Off ─ resume() ─▶ Reading ─ a valid position ─▶ CatchingUp ─ the node serves ─▶ Off
@@ -14,8 +15,8 @@ use crate::state::{Admission, Refusal, Resume, Role};
 use crate::store::StorePhase;
 use crate::view::View;
 
-/// The history of entries that the store may still be loading. The other replicas wait for those as long as
-/// they would wait for an absent replica.
+/// The history of the files that the store may still be loading. The other replicas wait for those
+/// files as long as they would wait for a replica that is down.
 pub(crate) fn history_of_files(view: &View) -> Option<u64> {
     let Admission::Suspended(debt) = view.admission else {
         return None;
@@ -23,7 +24,7 @@ pub(crate) fn history_of_files(view: &View) -> Option<u64> {
     let wait = view.config.desired.and_then(|it| it.wait);
     let is_refused = match view.resume {
         Resume::Refused(Refusal::Interrupted) => false,
-        // A durable ring tries again, unless a donor has all that the files have.
+        // A durable ring tries to resume again, unless a donor has everything that the files have.
         Resume::Refused(Refusal::NoLeader | Refusal::TooFar) => !view.recovers_from_disk(),
         other => matches!(other, Resume::Refused(_)),
     };
@@ -34,7 +35,8 @@ pub(crate) fn history_of_files(view: &View) -> Option<u64> {
     may_resume.then_some(debt.history)
 }
 
-/// Whether the store is as good as a copy of a leader: it keeps up with one, or is ahead of one.
+/// Whether the store is at least as fresh as a copy of a leader would be: it is in sync with a
+/// leader, or ahead of the leaders.
 fn has_caught_up(view: &View) -> bool {
     let Some(own) = view.position() else {
         return false;
@@ -45,18 +47,22 @@ fn has_caught_up(view: &View) -> bool {
         .filter(|(state, _)| state.leads().is_some())
         .peekable();
     match view.role {
-        // The log ends with the seal, and no leader can come before the heir's replicas serve.
+        // The old home has handed over to this datacenter, and no leader can be elected until the
+        // replicas here serve.
         Role::Waiting | Role::Reader(_) if epoch::awaits_first_leader(view) => {
             view.phase == StorePhase::Following
         }
-        // A copy of that leader would destroy writes that only these files may still have.
+        // If the files are ahead of every leader, copying a leader would destroy writes that only
+        // these files may still have.
         Role::Waiting => {
-            // A majority without this replica has all committed writes, and could not fetch the others.
+            // Do not serve if the others form a majority: they have all committed writes, and could
+            // not fetch this replica's further writes.
             let others = view
                 .group
                 .voters()
                 .filter(|it| it.heard().is_some() && it.counts(own.history));
-            // But they may not hear each other.
+            // But the others may be unable to reach each other, so serve after all if they elect no
+            // leader.
             let is_needed = view.election.ticks_leaderless() >= NO_MAJORITY
                 && !view.group.states().any(PeerState::has_majority);
             (others.count() < view.group.majority() || is_needed)
@@ -69,8 +75,9 @@ fn has_caught_up(view: &View) -> bool {
     }
 }
 
-/// Whole files that need a copy first give their vote. Without it, the former leader would have to win, and all
-/// other replicas would copy that one.
+/// Whether a replica of a durable ring that has all its confirmed entries should vote before it
+/// makes a full copy. Without its vote, the former leader would have to win, and all other replicas
+/// would have to copy that leader.
 fn may_help_to_elect(view: &View) -> bool {
     let mut terms = view.group.states().filter_map(PeerState::leads);
     view.recovers_from_disk() && admission::has_paid_debt(view) && !terms.any(Term::is_elected)

@@ -1,5 +1,6 @@
-//! When a replica is much slower than its peers. Each replica measures its own delays, and reads those of its
-//! peers in their heartbeats. A peer of an earlier release reports none, and so is never known to be quicker.
+//! When a replica is much slower than its peers. Each replica measures its own delays, and reads
+//! its peers' delays in their heartbeats. A peer of an older release reports no delays, and so
+//! never counts as faster.
 
 use crate::group::Peer;
 use crate::interface::{Bottleneck, Delays};
@@ -7,20 +8,21 @@ use crate::limits::NOTABLE_DELAY;
 use crate::pace::Reading;
 use crate::view::View;
 
-/// A replica is slow if one of its delays is so many times the longest delay of a peer.
+/// A replica is slow if one of its delays is this many times the longest delay of a peer.
 const MUCH_SLOWER: u32 = 5;
-/// It stays slow while a delay is so many times the peer's delay of the same kind. The handover has given
-/// the peers their load back, and with it longer delays.
+/// A replica stays slow while a delay is this many times the peer's delay of the same kind. The
+/// factor is lower because the peers have their full load again after the leadership transfer, and
+/// so longer delays.
 const STILL_SLOWER: u32 = 2;
 
-/// The part by which this replica is much slower than some peer that could lead.
+/// The part in which this replica is much slower than some peer that could lead.
 pub(crate) fn bottleneck(view: &View, reading: Reading) -> Option<Bottleneck> {
     view.group
         .voters()
         .find_map(|peer| beside(view, reading, peer))
 }
 
-/// The same for one peer.
+/// The part in which this replica is much slower than `peer`, if that peer could lead.
 pub(crate) fn beside(view: &View, reading: Reading, peer: &Peer) -> Option<Bottleneck> {
     let theirs = peer.heard().filter(|it| it.state.can_lead())?.delays?;
     let own = if view.role.leader().is_some() {
@@ -28,7 +30,8 @@ pub(crate) fn beside(view: &View, reading: Reading, peer: &Peer) -> Option<Bottl
     } else {
         reading.delays
     };
-    // Two replicas share their only round trip, so it says nothing about either.
+    // With only two replicas, both measure the same round trip, so it does not show which of them
+    // is slow.
     let has_third = view.group.voters().filter_map(Peer::heard).count() > 1;
     let parts = || {
         Bottleneck::ALL
@@ -45,7 +48,8 @@ pub(crate) fn beside(view: &View, reading: Reading, peer: &Peer) -> Option<Bottl
     })
 }
 
-/// The delays for the heartbeats. A replica that lags, or hears no majority, must not seem a quick successor.
+/// The delays to report in heartbeats. A replica that lags or cannot reach a majority reports none,
+/// so that it does not look like a fast successor.
 pub(crate) fn own_delays(view: &View) -> Option<Delays> {
     let could_lead = view.is_in_sync() && view.group.is_majority(|it| it.heard().is_some());
     view.pace

@@ -4,15 +4,17 @@ use dynomite_protocol::order::OrderPosition;
 
 use crate::volume::Debt;
 
-/// Whether this replica remembers its votes and confirmations. Unless it does, its confirmations commit nothing.
-/// Its vote still adds to a candidate's majority, but not to the [overlap](crate::rules::admission::are_enough)
-/// that the candidate needs as well.
+/// Whether this replica remembers its votes and the entries that it has confirmed. If not, its
+/// confirmations do not count towards a commit. Its vote still adds to a candidate's majority, but
+/// not to the [quorum intersection](crate::rules::admission::are_enough) that the candidate needs
+/// as well.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Admission {
-    /// It may have forgotten some. It follows and serves all the same.
+    /// The replica may have forgotten votes or entries. It still follows and serves.
     Awaited,
     Granted,
-    /// It remembers its votes, but may lack entries that it has confirmed.
+    /// The replica remembers its votes, but may have lost entries that it has confirmed. Those
+    /// entries are its debt.
     Suspended(Debt),
 }
 
@@ -27,15 +29,17 @@ impl Admission {
         }
     }
 
-    /// The replica has confirmed nothing beyond this position.
+    /// Limits the debt, because the replica is known to have confirmed nothing beyond this
+    /// position.
     pub(crate) fn limit_debt(&mut self, position: OrderPosition) {
         if matches!(self, Self::Suspended(debt) if debt.history == position.history) {
             *self = Self::Suspended(position.into());
         }
     }
 
-    /// A suspended replica may vote for a candidate that lacks entries of its debt. That vote must never
-    /// come to count, so from now on only a leader of that term or a later one settles the debt.
+    /// Records a vote. A suspended replica may vote for a candidate that does not have the entries
+    /// in its debt. That vote must never count, so from now on only catching up with a leader of
+    /// that term or a later term pays the debt.
     ///
     /// For example, C owes entry 9, has entry 7, and votes for B, which ends at 8. If fetching 9 settled the
     /// debt, C's heartbeats would then elect B without entry 9.

@@ -14,7 +14,8 @@ use crate::leader::Leader;
 use crate::log::{Cursor, Log};
 use crate::remote::Reader;
 
-/// How the store's data relates to the order.
+/// The replica's lifecycle: whether it takes part in the order, and so has a log that describes its
+/// store's data.
 ///
 /// ```text
 ///   any state ── begin, adopt ──▶ Ordered ── the last entry ──▶ Ended ── the timeout ──▶ Off
@@ -24,11 +25,13 @@ use crate::remote::Reader;
 pub(crate) enum Life {
     #[default]
     Off,
-    /// The store has a prefix of this log, and nothing else changes it.
+    /// The store has executed a prefix of this log, and nothing else changes the store.
     Ordered(Log),
-    /// The store's data became unknown while the node served. `overrun` says that it had open requests.
+    /// The store's data became unknown while the node served. `overrun` says that the store had
+    /// requests in flight.
     Lost { overrun: bool },
-    /// The order ended at this time. Its log still answers requests that are sent again.
+    /// The order was switched off at this time. The log is kept for a while, to answer retried
+    /// requests.
     Ended(Log, Duration),
 }
 
@@ -47,7 +50,8 @@ impl Life {
         }
     }
 
-    /// The log, once it describes the store's data well enough to be shown to others.
+    /// The log, once its initial data has an id (its `base`). Only then is the log announced to
+    /// other replicas.
     pub(crate) fn based_log(&self) -> Option<&Log> {
         self.log().filter(|log| log.has_base())
     }
@@ -80,7 +84,7 @@ impl Life {
         self.log().map_or(LogIndex::ZERO, Log::last)
     }
 
-    /// Whether the store has salvaged values that no leader has replaced or taken yet.
+    /// Whether the store has salvaged values that no leader has replaced or adopted yet.
     pub(crate) fn has_salvaged_values(&self, role: &Role) -> bool {
         self.log().is_some_and(Log::ends_in_salvage)
             && role.leader().is_none()
@@ -100,16 +104,17 @@ impl Life {
     }
 }
 
-/// Where the store's data came from, and so what the replica cannot know.
+/// Where the store's data came from, which determines what the replica may have forgotten.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// It began the order with its own data.
+    /// The replica began the order with its own data.
     Own,
-    /// It may have forgotten the first election.
+    /// The data is a copy, so the replica may have forgotten its vote in the first election.
     Copy,
-    /// A copy that also lacks the request ids up to this entry, until a leader sends them.
+    /// A copy that was made at the time `at`. The request ids up to `entry` are unknown until a
+    /// leader sends them.
     FreshCopy { entry: LogIndex, at: Duration },
-    /// The same, once the coordinators have given up all requests from before the copy.
+    /// A copy without request ids, after all requests from before the copy have timed out.
     AgedCopy { entry: LogIndex },
 }
 
@@ -128,13 +133,14 @@ impl Source {
         }
     }
 
-    /// A new copy does not know which requests it has, until their coordinators have given up.
+    /// Whether duplicate requests can be detected. A new copy does not know which requests it
+    /// includes, so this is false until they have timed out.
     pub(crate) fn detects_duplicates(self) -> bool {
         !matches!(self, Self::FreshCopy { entry, .. } if entry > LogIndex::ZERO)
     }
 
-    /// Returns whether the wait for the coordinators ends now. Any request that has arrived during
-    /// that wait may be in the copy already.
+    /// Turns a fresh copy into an aged copy after one request timeout, and returns whether that
+    /// happened now. Any request that has arrived during that wait may be in the copy already.
     pub(crate) fn age(&mut self, now: Duration, timeout: Duration) -> bool {
         match *self {
             Self::FreshCopy { entry, at } if entry > LogIndex::ZERO && now >= at + timeout => {
@@ -146,14 +152,15 @@ impl Source {
     }
 }
 
-/// Unlike in Raft, a candidacy is not a role: an unelected leader goes on serving while it is a candidate.
+/// Raft's server state. Unlike in Raft, "candidate" is not a role, because an unelected leader
+/// continues to serve while it is a candidate.
 #[derive(Debug, Clone, Default)]
 pub(crate) enum Role {
     #[default]
     Waiting,
     Follower(Follower),
     Leader(Box<Leader>),
-    /// Its datacenter is not the home.
+    /// The replica's datacenter is not the home, so it only reads the home's committed entries.
     Reader(Reader),
 }
 

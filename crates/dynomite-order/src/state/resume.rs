@@ -1,4 +1,5 @@
-//! How far a restarted node is on its way back from its own files. [`rules::resume`](crate::rules::resume) has the steps.
+//! The progress of a restarted node that resumes from its own files.
+//! [`rules::resume`](crate::rules::resume) has the steps.
 
 use dynomite_protocol::order::LogIndex;
 
@@ -32,7 +33,7 @@ pub(crate) enum Resume {
     #[default]
     Off,
     Reading,
-    /// It began at the entry `from`, and has stood at `applied` for `stalled` ticks.
+    /// The node began at the entry `from`, and has been stuck at `applied` for `stalled` ticks.
     CatchingUp {
         from: LogIndex,
         applied: LogIndex,

@@ -7,15 +7,15 @@ use bytes::{Bytes, BytesMut};
 /// A home that cannot execute the requests of this datacenter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AbsentHome {
-    /// Its name, if that is known.
+    /// The home's name, if it is known.
     pub name: Option<String>,
     /// This ring is detached, or has no link Secret.
     pub is_unlinked: bool,
-    /// It serves, but this replica has not caught up with it.
+    /// The home is reachable and serves, but this replica has not caught up with it.
     pub is_heard: bool,
 }
 
-/// The format of a store's effects. Two effects in a row are effects too.
+/// The format of a store's effects. Concatenated effects must also be valid effects.
 pub trait EffectFormat {
     /// Splits effects into their atomic parts. Only a repair calls it.
     fn units<'a>(&self, effects: &'a [u8]) -> Box<dyn Iterator<Item = Unit> + 'a>;
@@ -25,36 +25,42 @@ pub trait EffectFormat {
         unit.keys.clone()
     }
 
-    /// Where a unit appends to keys whose positions must rise, as the ids of a stream do.
+    /// The keys to which a unit appends, with the position of each append, where positions must
+    /// increase, as the ids of a stream do.
     fn positions(&self, _unit: &Unit) -> Vec<(Bytes, u128)> {
         Vec::new()
     }
 
-    /// Whether this key keeps its value through this [unbounded](Unit::unbounded) unit.
+    /// Whether this key keeps its value when this [unbounded](Unit::unbounded) unit, such as a
+    /// flush, is executed.
     fn survives_flush(&self, unit: &Unit, key: &[u8]) -> bool;
 
-    /// The effects for a clock that is `ahead_ms` ahead of their author's.
+    /// The effects with their expiry times shifted to a clock that is `ahead_ms` ahead of the clock
+    /// that produced them.
     fn shifted(&self, effects: &Bytes, ahead_ms: i64) -> Bytes;
 
-    /// Whether the values of their units' keys, with the units' flushes and messages, can stand for these
-    /// effects. Otherwise a store that rejects a part of them is copied.
+    /// Whether these effects can be replaced by the values of their keys, plus their flushes and
+    /// Pub/Sub messages. Otherwise a store that rejects a part of them needs a full copy.
     fn is_repairable(&self, _effects: &[u8]) -> bool {
         false
     }
 
-    /// Whether effects are the store's records, so that they overwrite another execution of their request.
-    /// They fit only the exact records of their author.
+    /// Whether effects are raw storage records, as in Kvrocks, and not commands. They then
+    /// overwrite another execution of their request, but are valid only on top of exactly the
+    /// records of the store that produced them.
     fn is_physical(&self) -> bool {
         false
     }
 
-    /// Takes back those [physical](Self::is_physical) records of a unit that another execution of its request may
-    /// not overwrite. That execution follows, and writes each key again.
+    /// The unit that removes those [physical](Self::is_physical) records of `unit` that another
+    /// execution of the same request might not overwrite. That execution is applied next, and
+    /// writes each key again.
     fn undoing(&self, _unit: &Unit) -> Option<Unit> {
         None
     }
 
-    /// Whether a store of their author's release executes these effects, whatever its keys hold.
+    /// Whether these effects succeed whatever their keys hold, in a store of the same version as
+    /// the store that produced them.
     fn is_infallible(&self, _effects: &[u8]) -> bool {
         false
     }
@@ -69,7 +75,7 @@ pub trait EffectFormat {
         false
     }
 
-    /// The name of one of a unit's commands, for people. It holds no data of users.
+    /// The name of one of a unit's commands, for logs and reports. It contains no user data.
     fn name_of(&self, _command: &[u8]) -> Option<String> {
         None
     }
@@ -80,10 +86,11 @@ pub trait Dialect {
     /// Whether a request could stall a store or exhaust its memory.
     fn is_heavy(payload: &[u8]) -> bool;
 
-    /// The keys that a request names.
+    /// The keys of a request.
     fn keys(payload: &Bytes) -> Vec<Bytes>;
 
-    /// The same keys, for each write at `DC_ONE`. So a common request should need no allocation.
+    /// Visits the keys of a request. This is called for each write at `DC_ONE`, so a common request
+    /// should need no allocation.
     fn visit_keys(payload: &Bytes, mut visit: impl FnMut(&[u8])) {
         for key in Self::keys(payload) {
             visit(&key);
@@ -100,13 +107,15 @@ pub trait Dialect {
 /// Why an operation does not get its store's answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Failure {
-    /// No majority has confirmed it. It may still take effect.
+    /// No majority has confirmed the operation. It may still take effect.
     NoQuorum,
-    /// It may have been executed, but its answer is no longer in the log.
+    /// The operation may have been executed, but its answer is no longer in the log.
     UnknownOutcome,
-    /// It was executed. Its answer was too large for the log, and was lost with a replica.
+    /// The operation was executed. Its answer was too large for the log, and was lost with a
+    /// replica.
     AnswerLost,
-    /// It is heavy, and a store failed while it was open. It may have been executed.
+    /// The operation is heavy and was in flight when a store failed, so it is not retried. It may
+    /// have been executed.
     NotSentAgain,
     /// A local write was not executed, because too many are pending.
     JournalFull,
@@ -118,7 +127,7 @@ pub struct Unit {
     pub commands: Vec<Bytes>,
     /// The keys that the commands read or change.
     pub keys: Vec<Bytes>,
-    /// It changes more than its keys, as a flush does.
+    /// The unit changes more than its keys, as a flush does.
     pub unbounded: bool,
     /// The commands among `commands` that delete all keys, or all keys of a database. Each can be executed alone.
     pub flushes: Vec<Bytes>,
@@ -136,7 +145,8 @@ impl Unit {
         }
     }
 
-    /// Writes the commands whose changes no value of a key can replace.
+    /// Writes the flushes and the changes of definitions, which restoring the values of keys cannot
+    /// replace.
     pub(crate) fn write_keyless(&self, out: &mut BytesMut) {
         for command in self.flushes.iter().chain(&self.definitions) {
             out.extend_from_slice(command);
@@ -149,7 +159,7 @@ impl Unit {
         }
     }
 
-    /// Whether it has a `damaged` key. If so, all its keys become damaged.
+    /// Whether the unit has a `damaged` key. If so, all its keys are added to `damaged`.
     pub(crate) fn spreads(&self, damaged: &mut BTreeSet<Bytes>) -> bool {
         let spreads = self.keys.iter().any(|key| damaged.contains(key));
         if spreads {

@@ -1,4 +1,4 @@
-//! The seam to the replicated state machine.
+//! The interface to the store, which is Raft's replicated state machine.
 
 mod dialect;
 
@@ -8,108 +8,118 @@ use dynomite_protocol::order::{LogIndex, OrderPosition};
 pub use self::dialect::{AbsentHome, Dialect, EffectFormat, Failure, Unit};
 use crate::interface::{Attempt, CutId, Now, Operation};
 
-/// The data of one replica. No method waits: a store works through its calls in order, and shows its
-/// progress by [`phase`](Self::phase), [`applied`](Self::applied) and its events.
+/// The data of one replica. No method blocks: a store works through its calls in order, and reports
+/// its progress through [`phase`](Self::phase), [`applied`](Self::applied) and its events.
 ///
-/// The order relies on two promises:
+/// The order relies on two guarantees:
 ///
 /// * A following store changes only by what it is [fed](Self::feed).
-/// * A leading store reports every change, also an expiry, in [`StoreEvent::Executed`].
+/// * A leading store reports every change, including expiries, in [`StoreEvent::Executed`].
 ///
-/// A store that cannot keep them reports [`StoreEvent::Lost`] or [`StoreEvent::Deviated`].
+/// A store that cannot keep these guarantees reports [`StoreEvent::Lost`] or
+/// [`StoreEvent::Deviated`].
 pub trait Store {
-    /// The format of its requests and answers.
+    /// The format of the store's requests and answers.
     type Dialect: Dialect;
 
-    /// The format of its effects.
+    /// The format of the store's effects.
     fn effect_format(&self) -> &'static dyn EffectFormat;
 
-    /// Its present role.
+    /// The store's current role.
     fn phase(&self) -> StorePhase;
 
-    /// How well it works.
+    /// The store's current health.
     fn health(&self) -> StoreHealth;
 
-    /// Whether it has executed all that it was sent, and has reported all effects.
+    /// Whether the store has executed everything that it was sent, and has reported all effects.
     fn is_idle(&self) -> bool;
 
-    /// While it owes an answer: a number that changes whenever it answers anything.
+    /// Present while a reply from the store is outstanding: a number that changes whenever the
+    /// store replies to anything.
     fn awaited_answer(&self) -> Option<u64>;
 
     /// Whether [`poll_event`](Self::poll_event) has an event.
     fn has_events(&self) -> bool;
 
-    /// Takes its oldest event.
+    /// Removes and returns the store's oldest event.
     fn poll_event(&mut self) -> Option<StoreEvent>;
 
     /// Called with each tick of the replica. See [`OrderPosition::in_sync`].
     fn tick(&mut self, is_in_sync: bool);
 
-    /// Begins to follow. Its data is the result of the entries up to `applied`.
+    /// Makes the store a follower. Its data is the result of the entries up to `applied`.
     fn attach(&mut self, applied: LogIndex);
 
-    /// Begins to lead. Called only while it follows and is idle.
+    /// Makes the store a leader. Called only while it follows and is idle.
     fn promote(&mut self);
 
-    /// Stops all changes of its data. Called again for as long as it stays in the lead.
+    /// Begins the demotion, which stops all changes of the store's data. Called repeatedly while
+    /// the store is still leading.
     fn demote(&mut self);
 
-    /// Follows again from entry `last`, if all its effects were polled. Called until it does.
+    /// Makes the store a follower again at entry `last`, once all its effects were polled. Called
+    /// repeatedly until it follows.
     fn finish_demotion(&mut self, now: Now, last: LogIndex);
 
-    /// Leaves the order, and takes writes from others again.
+    /// Takes the store out of the order, so that it accepts writes from other sources again.
     fn release(&mut self);
 
-    /// Gives up all open work, and is detached at once. Its data stays as it is.
+    /// Abandons all work in flight, and detaches the store at once. Its data stays as it is.
     fn reset(&mut self);
 
-    /// While it follows: executes the effects of the entries up to `number`.
+    /// While following: executes the effects of the entries up to `number`, and updates the applied
+    /// position as `marking` says.
     fn feed(&mut self, effects: Vec<Bytes>, number: LogIndex, marking: Marking);
 
-    /// While it is detached: reads its applied position, for [`StoreEvent::AppliedPosition`].
+    /// While detached: reads the store's applied position, for [`StoreEvent::AppliedPosition`].
     fn read_applied_position(&mut self);
 
-    /// While it follows: the last entry that it has executed. `None` in other phases.
+    /// While following: the last entry that the store has executed. `None` in other phases.
     fn applied(&self) -> Option<LogIndex>;
 
-    /// While it follows: the entries after `number` were given up, and no longer count as applied.
+    /// While following: reports that the entries after `number` were dropped from the log, and no
+    /// longer count as applied.
     fn rewind_to(&mut self, number: LogIndex);
 
-    /// Whether a following store can answer this quorum read in the leader's place.
+    /// Whether this quorum read can be a follower read, which a follower's store answers in the
+    /// leader's place.
     fn may_read(&self, payload: &[u8]) -> bool;
 
-    /// While it follows: executes such a read, for [`StoreEvent::Read`]. Returns false if it has no room for it now.
+    /// While following: executes a follower read, for [`StoreEvent::Read`]. Returns false if too
+    /// many reads are in flight.
     fn read(&mut self, ticket: ReadTicket, payload: &Bytes) -> bool;
 
-    /// A read that tells the leader's store which keys were read here since the last call. It is empty unless
-    /// that store evicts keys by their use.
+    /// A read request that tells the leader's store which keys were read here since the last call.
+    /// It is empty unless the eviction policy depends on key usage, as LRU does.
     fn take_uses(&mut self) -> Bytes;
 
-    /// Whether it leads and takes another operation now.
+    /// Whether the store leads and can accept another operation now.
     fn has_room(&self) -> bool;
 
-    /// While it has room: begins work of its own that must precede the `next` operation, and that may be a batch.
-    /// Returns false while operations must wait.
+    /// While the store can accept operations: begins internal work that must precede the `next`
+    /// operation, and that may form a batch of its own. Returns false while operations must wait.
     fn prepare_for(&mut self, _next: Option<&Operation>) -> bool {
         true
     }
 
-    /// While it leads: adds an operation to the open batch. A batch must not mix writes that need a
-    /// quorum with other writes, because a merge repeats only the latter, and repeats whole entries.
+    /// While leading: adds an operation to the open batch. A batch must not mix quorum writes with
+    /// `DC_ONE` writes, because a merge replays only `DC_ONE` writes, and always replays whole
+    /// entries.
     ///
-    /// A read that runs aside joins the batch that is open when its answer is there. So its entry follows all writes
-    /// that it can have seen.
+    /// A read that runs aside, on a separate connection, joins the batch that is open when its
+    /// answer arrives. So its entry follows all writes that it can have seen.
     fn execute(&mut self, operation: &Operation, requester: Requester);
 
-    /// While it leads and has no open batch: executes another replica's effects as one batch, even if they are none.
+    /// While leading with no open batch: executes another replica's effects as one batch, even if
+    /// `units` is empty.
     fn repeat(&mut self, units: &[Unit]);
 
     /// Closes the open batch, if there is one. Each batch becomes one entry.
     fn end_batch(&mut self);
 
-    /// Reads the present values of these keys, for [`StoreEvent::Dumped`]. A following store is asked only
-    /// if its effects are not [physical](EffectFormat::is_physical). The store asks for their sizes first, so it
-    /// must get no operation until that event.
+    /// Reads the current values of these keys, for [`StoreEvent::Dumped`]. A follower's store is
+    /// asked only if its effects are not [physical](EffectFormat::is_physical). The store reads the
+    /// sizes first and the values later, so it must get no operation until that event.
     fn dump(&mut self, ticket: u64, keys: impl Iterator<Item = Bytes>, limit: DumpLimit);
 
     /// Whether a leading store may hide expired data from a read, without an effect that deletes that data.
@@ -117,44 +127,48 @@ pub trait Store {
         false
     }
 
-    /// Says whether another replica could take the writes that this store refuses.
+    /// Tells the store whether another replica could take over the writes that this store refuses.
     fn set_substitute(&mut self, exists: bool);
 
-    /// Whether a leading store has watches, or is about to. They end with its lead.
+    /// Whether clients have an open `WATCH` at this leading store, or are about to. A `WATCH` ends
+    /// when the store stops leading.
     fn has_watches(&self) -> bool {
         false
     }
 
-    /// Says whether new watches are given back to their coordinators, which try them again.
+    /// Sets whether a new `WATCH` is handed back to its coordinator, which retries it.
     fn defer_watches(&mut self, _defers: bool) {}
 
-    /// Says whether writes that add data get an error, because the volumes are nearly full.
+    /// Sets whether writes that add data get an error, because the volumes are nearly full.
     fn refuse_growth(&mut self, refuses: bool);
 
-    /// While it is idle at `position`: finds the point for a copy, for [`StoreEvent::Cut`].
+    /// While idle at `position`: finds the matching offset in the store's own replication stream,
+    /// for a copy. The result is a [`StoreEvent::Cut`].
     fn cut(&mut self, id: CutId, position: OrderPosition);
 }
 
-/// How much a dump may read. All requests of the token wait for it.
+/// How much data [`Store::dump`] may read. All requests of the token wait during that read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DumpLimit {
-    /// A refusal costs only the copy of a replica that the majority does not need.
+    /// A low limit. If it is exceeded, the only cost is a full copy for a replica that the majority
+    /// does not need.
     Quick,
-    /// A refusal may cost the majority, or writes.
+    /// A high limit, because exceeding it may cost the majority, or lose writes.
     Full,
 }
 
-/// What becomes of a store's applied position with some effects.
+/// How to update a store's applied position together with a batch of effects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Marking {
     Keep,
-    /// The store's files never have an earlier applied position with any of the effects, or `text` without all.
+    /// Sets the position to `text`. The store's files must never have the old position with any of
+    /// the effects, or `text` without all of them.
     Set {
-        /// The position of files that have only a part of the effects.
+        /// The position to record while the files have only a part of the effects.
         meanwhile: Option<Bytes>,
         text: Bytes,
     },
-    /// The applied position goes before the first effect.
+    /// Deletes the applied position before the first effect is executed.
     Remove,
 }
 
@@ -178,27 +192,28 @@ pub enum StorePhase {
     Releasing,
 }
 
-/// What a store observes of itself. Apart from `syncing`, it decides which replica leads, never what commits.
+/// A store's health. Apart from `syncing`, it decides which replica leads, never what commits.
 #[derive(Debug, Clone, Copy, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub struct StoreHealth {
-    /// The rank of its release and its modules; 0 if unknown. A store may not know the effects of a higher rank.
+    /// The rank of the store's version and its modules; 0 if unknown. A store may not understand
+    /// the effects of a store with a higher rank.
     pub rank: u64,
-    /// Ticks for which it has owed an answer and shown no work.
+    /// Ticks for which a reply has been outstanding, and the store has shown no sign of work.
     pub silent_ticks: u32,
-    /// It has been silent for too long.
+    /// The store has been unresponsive for too long.
     pub is_stuck: bool,
-    /// It works on a slow request, or a large request, answer or effect is on its way.
+    /// The store works on a slow request, or a large request, answer or effect is in flight.
     pub has_heavy_work: bool,
-    /// It has worked on one request for longer than any request may take.
+    /// The store has worked on one request for longer than any request may take.
     pub is_endless: bool,
-    /// It refuses writes because it cannot save.
+    /// The store refuses writes because it cannot save to disk.
     pub cannot_save: bool,
-    /// It says itself that its volume is nearly full.
+    /// The store itself reports that its volume is nearly full.
     pub is_nearly_full: bool,
-    /// It leaves operations unanswered, so that they go to the next leader.
+    /// The store deliberately leaves operations unanswered, so that they go to the next leader.
     pub declines: bool,
-    /// Another store or a backup copies it.
+    /// The store is being copied, by another store or for a backup.
     pub is_copied: bool,
     pub syncing: Syncing,
 }
@@ -208,13 +223,15 @@ pub struct StoreHealth {
 pub enum Syncing {
     #[default]
     Off,
-    /// Its settings are not read yet, or its files still lack the data of a copy.
+    /// The store's settings have not been read yet, or the data of a full copy is not yet in its
+    /// files.
     Soon,
     Always,
 }
 
 impl Syncing {
-    /// `is_set` is `None` while the settings are unknown.
+    /// `is_set` says whether the store is configured to sync each write, and is `None` while that
+    /// is unknown.
     pub fn of(is_set: Option<bool>) -> Self {
         match is_set {
             None => Self::Soon,
@@ -234,7 +251,8 @@ pub struct Requester {
     pub takes_resp3: bool,
     /// The [retries](Operation::retries) of a write at `DC_ONE`.
     retries: Option<u64>,
-    /// The attempt of the follower that has forwarded it; `None` for the leader's own request.
+    /// The session of the follower that has forwarded the operation; `None` if it was submitted at
+    /// the leader.
     attempt: Option<Attempt>,
 }
 
@@ -265,7 +283,7 @@ impl Requester {
     }
 }
 
-/// Names a read of a following store. The store hands it back with the answer.
+/// Identifies a follower read. The store hands the ticket back with the answer.
 #[derive(Debug, Clone, Copy)]
 pub struct ReadTicket {
     pub origin: u64,
@@ -275,13 +293,14 @@ pub struct ReadTicket {
     pub period: u64,
 }
 
-/// The point in a store's own replication stream at which it has exactly the entries of `position`.
+/// A *cut*: the point in a store's own replication stream at which the store has exactly the
+/// entries up to `position`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoreCut {
     pub position: OrderPosition,
     pub replication_id: String,
     pub offset: u64,
-    /// How many keys the store has there.
+    /// How many keys the store has at that point.
     pub keys: u64,
 }
 
@@ -296,8 +315,9 @@ pub enum StoreEvent {
     PositionErased,
     /// The effects and answers of one batch.
     Executed(Bytes, Vec<(Requester, Bytes)>),
-    /// A following store's answer to a read; `None` if the leader must answer. A following store hides keys by
-    /// its own clock, so that holds for every answer that an expiry could have shortened.
+    /// A follower's store has answered a read; `None` if the leader must answer instead. A
+    /// follower's store hides expired keys by its own clock, so the answer is `None` whenever an
+    /// expiry could have removed something from it.
     Read(ReadTicket, Option<Bytes>),
     /// The ticket of a dump, and the effects that restore its keys; `None` if they are too large.
     Dumped(u64, Option<Bytes>),
@@ -307,12 +327,14 @@ pub enum StoreEvent {
     Cut(CutId, Option<StoreCut>),
     /// The store has refused a write from the other side of a partition, with this error.
     NotRepeated(String),
-    /// The store may have changed outside the log.
+    /// The store's data may have changed outside the log.
     Deviated(&'static str),
-    /// A follower's store has rejected some effect after the last entry that it had [applied](Store::applied).
-    /// It goes on with the later effects, unless it is lost next.
+    /// A follower's store has rejected some effect after the last entry that it had
+    /// [applied](Store::applied). It continues with the later effects, unless the next event is
+    /// [`Lost`](Self::Lost).
     Rejected,
-    /// The store is detached, and its data is unknown. `overrun` says that it had open requests.
+    /// The store is detached, and its data is unknown. `overrun` says that it had requests in
+    /// flight.
     Lost { why: String, overrun: bool },
 }
 
@@ -350,7 +372,8 @@ impl Outcome {
 /// One outcome for each step, or the error with which the store has refused them all.
 pub type Outcomes = Result<Vec<Outcome>, Bytes>;
 
-/// Names a transaction that a layer above the consensus has given the store. Only that layer reads the fields.
+/// Identifies a transaction that a layer above the consensus has given the store. Only that layer
+/// reads the fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ticket {
     pub generation: u64,

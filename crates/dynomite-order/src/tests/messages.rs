@@ -6,7 +6,8 @@ use crate::Message;
 use crate::interface::NodeId;
 use crate::message::{Body, Majority, Status, Voting};
 
-/// The fields of a status in their order, each with its width in bytes. Optional values are absent.
+/// The fields of a heartbeat in wire order, each with its width in bytes. Optional values are
+/// absent.
 const LAYOUT: &str = "id:8 away:1 active:1 counter:8 candidate:8 stands:1 admitted:1 began:1 fit:1 \
     copied:1 orphaned:1 overrun:1 preference:8 leads:1 majority:1 just_elected:1 follows:1 \
     successor:8 position:1 first:8 terms:8 joined:8 admits:1 stamp:8 wall:8 echo:8 echo_of:8 \
@@ -15,7 +16,7 @@ const LAYOUT: &str = "id:8 away:1 active:1 counter:8 candidate:8 stands:1 admitt
     delays:1 knows_databases:1 peers_know_databases:1 first_group:1 knows_receipts:1 \
     is_nearly_full:1 lender:8 gives_read_index:1 merges_entries:1 misses_recipient:1 hangs:1";
 
-/// A status in which the named fields are 1, and all others 0.
+/// A heartbeat in which the fields listed in `set` are 1, and all other fields are 0.
 fn encoded(set: &str) -> Bytes {
     let mut bytes = vec![b'b'];
     for (name, width) in LAYOUT.split(' ').filter_map(|it| it.split_once(':')) {

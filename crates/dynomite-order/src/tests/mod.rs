@@ -1,8 +1,9 @@
 //! Two checks of the protocol: `model` visits every state of an abstraction, and `replicas` runs this
 //! crate through its public interface.
 //!
-//! In both, a value is the list of the writes that made it, and each request is answered with the whole
-//! list. So `SET NX` got the lock if its list has one element, and `INCR` drew the length.
+//! In both, a value is the list of the writes that produced it, and each request is answered with
+//! the whole list. So a write can stand for `SET NX`, which got the lock if its list has one
+//! element, or for `INCR`, which returned the list's length.
 
 mod messages;
 mod model;

@@ -1,4 +1,4 @@
-//! The files of a volume: the recorded samples of each format, and every way to damage them.
+//! The files of a volume: the recorded samples of each format, and every way to corrupt them.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use crate::{
 const HARD_STATE: &[u8] = include_bytes!("recorded/ballot");
 const SEGMENT: &[u8] = include_bytes!("recorded/0000000000-9-0.log");
 const SEGMENT_NAME: &str = "0000000000-9-0.log";
-/// Formats 1 and 2, each with the writes in its tally.
+/// Samples of formats 1 and 2, each with the number of writes that its tally counts.
 const POSITIONS: [(&str, u64); 2] = [
     (include_str!("recorded/bookmark"), 0),
     (include_str!("recorded/bookmark-2"), 120),
@@ -149,7 +149,7 @@ fn the_recorded_position_of_a_durable_leader_outranks_its_followers_only_on_its_
     }
 }
 
-/// Earlier releases take these marks for answers to the request id 0, and ignore them.
+/// Older releases treat this metadata as answers to the request id 0, and ignore it.
 #[test]
 fn the_recorded_marks_of_a_repair_open() {
     let mut entry = Entry::repairing(LogIndex(2), Bytes::new(), Bytes::new());
@@ -224,7 +224,7 @@ fn uncommitted_entries_are_read_only_after_a_committed_entry_has_followed_them()
     }
 }
 
-/// A volume on which the store leaves so many bytes.
+/// A volume on which the store leaves this many bytes for the backlog.
 struct Small(BTreeMap<String, Vec<u8>>, u64);
 
 impl Files for Small {
@@ -335,7 +335,7 @@ fn the_archive_tells_the_end_of_a_backlog_from_a_gap_and_a_fork() {
     }
     let unreadable = BacklogReader::new(files.list(), |_: &str| Err(()));
     assert_eq!(unreadable.after(cursor(3)), Err(()));
-    // The engine is in the middle of a record.
+    // The engine is in the middle of writing a record.
     let (name, next) = sample_file(2, cursor(7), &entries[3..]);
     for content in damaged(&next) {
         files.insert(name.clone(), content);

@@ -1,7 +1,9 @@
 //! Raft's hard state: what a replica must remember after a restart, and whether that memory can be trusted.
 //!
-//! An old copy of a volume has an intact hard state that lacks later votes. So each save has a *serial*, the
-//! peers remember the highest serial that they have heard, and one of them must vouch for a hard state.
+//! A stale volume, such as a restored snapshot, has an intact hard state without the later votes.
+//! To detect that, each save gets a version number, its *serial*, and the peers remember the
+//! highest serial that they have seen. A hard state is trusted only once a peer reports that it
+//! knows no higher serial.
 
 use bytes::Bytes;
 use dynomite_protocol::order::{EntryId, OrderPosition, Term};
@@ -13,54 +15,58 @@ use crate::wire::fields;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct HardState {
     pub promised: Term,
-    /// `None` if the replica may have forgotten votes before it wrote this hard state.
+    /// The entries that the replica must recover after a restart. `None` if it may have forgotten
+    /// votes before it wrote this hard state.
     pub debt: Option<Debt>,
     /// See `AppliedPosition::data_id`; 0 if no applied position is valid.
     pub data_id: u64,
 }
 
-/// The highest serial that a replica has heard from a peer.
+/// The highest hard state serial that a peer has reported to this replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PeerSerial {
     /// A hash of the peer's rack.
     pub rack: u64,
-    /// The start that has saved this serial; none if that start is over.
+    /// The peer's incarnation that has saved this serial; [`NodeId::NONE`] if that incarnation has
+    /// ended.
     pub start: NodeId,
     pub serial: u64,
 }
 
-/// So many peers fit into the one sector that a host writes.
+/// This many peers fit into the single disk sector that a host writes.
 const MOST_PEERS: usize = 16;
 
-/// Format 2 of the file adds the peers, which earlier releases ignore. Only a durable ring writes it.
+/// The content of the file. Format 2 adds the peers, which older releases ignore. Only a durable
+/// ring writes format 2.
 #[derive(Default)]
 struct Content {
     own: (u64, HardState),
     peers: Vec<PeerSerial>,
 }
 
-/// Whether the hard state that was found at the start is the newest.
+/// Whether the hard state that was found at startup is known to be the newest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Trust {
-    /// No peer that knew an earlier start has spoken.
+    /// No peer that knew an earlier incarnation has sent a heartbeat yet.
     Unchecked,
     /// A peer knows no newer hard state. Another peer still may.
     Vouched,
-    /// The replica's admission no longer rests on that hard state.
+    /// The replica's admission no longer depends on that hard state.
     Settled,
 }
 
-/// The file of the hard state. One save is on its way at a time.
+/// The file of the hard state. Only one save is in flight at a time.
 #[derive(Debug, Clone)]
 pub(crate) struct HardStateFile {
     saved: (u64, HardState),
     saving: Option<(u64, HardState)>,
     trust: Trust,
-    /// The serial that was found at the start, and the highest serial that any earlier start has had.
+    /// The serial that was found at startup, and the highest serial that any earlier incarnation is
+    /// known to have had.
     found: u64,
     highest: u64,
     peers: Vec<PeerSerial>,
-    /// Why an equal hard state is saved again.
+    /// Reasons to save the file again although the hard state is unchanged.
     has_new_peers: bool,
     has_new_data: bool,
 }
@@ -102,7 +108,8 @@ impl HardStateFile {
         &self.peers
     }
 
-    /// The file gets the serials of these peers, and a new serial of its own if the volume `has_new_data`.
+    /// Sets the peers' serials for the next save. If the volume `has_new_data`, that save also gets
+    /// a new serial of its own.
     pub(super) fn note_peers(&mut self, mut peers: Vec<PeerSerial>, has_new_data: bool) {
         peers.truncate(MOST_PEERS);
         self.has_new_peers |= self.peers != peers;
@@ -118,7 +125,7 @@ impl HardStateFile {
         self.saving.is_some()
     }
 
-    /// The serial that peers may remember; 0 until this start has saved one of its own.
+    /// The serial that peers may remember; 0 until this incarnation has saved a new serial.
     pub(crate) fn serial(&self) -> u64 {
         if self.saved.0 > self.found {
             self.saved.0
@@ -131,13 +138,13 @@ impl HardStateFile {
         self.trust != Trust::Unchecked
     }
 
-    /// The replica was admitted without the help of the hard state.
+    /// Records that the replica was admitted without relying on the hard state.
     pub(super) fn settle(&mut self) {
         self.trust = Trust::Settled;
     }
 
-    /// A peer has heard serials up to `known` from earlier starts. Returns whether that exposes the
-    /// hard state on which the admission rests.
+    /// Handles a peer's report that it has seen serials up to `known` from earlier incarnations.
+    /// Returns whether that shows the hard state to be stale while the admission depends on it.
     pub(super) fn is_exposed_by(&mut self, known: u64) -> bool {
         self.highest = self.highest.max(known);
         if known == 0 || self.trust == Trust::Settled {
@@ -161,9 +168,11 @@ impl HardStateFile {
         }
         (self.has_new_peers, self.has_new_data) = (false, false);
         let serial = match (self.is_trusted(), has_changed) {
-            // An old copy must not outgrow the memory of its peers by restarting.
+            // Keep the serial. Otherwise a stale volume could restart until its serial exceeds what
+            // its peers remember.
             (false, _) => self.found,
-            // Otherwise two peers would answer each other's serials for ever.
+            // Only the peers' serials have changed. A new serial would make the peers save too, and
+            // that would never end.
             (true, false) => self.saved.0,
             (true, true) => self.saved.0.max(self.highest).saturating_add(1),
         };
@@ -184,12 +193,13 @@ impl HardStateFile {
     }
 }
 
-/// The entries that a replica may have confirmed before it restarted or lost its store. Raft syncs such
-/// entries; here the replica must get them back before it counts.
+/// The entries that a replica may have confirmed before it restarted or lost its store. Raft syncs
+/// such entries. Here the replica must get them back (*pay its debt*) before it counts towards a
+/// majority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Debt {
     pub history: u64,
-    /// The last of them; `None` if it may be any entry up to the promised term.
+    /// The last of these entries; `None` if it may be any entry up to the promised term.
     pub up_to: Option<EntryId>,
 }
 

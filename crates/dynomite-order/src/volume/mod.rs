@@ -1,10 +1,11 @@
-//! What outlasts a restart. The replica does no IO: it hands its host a [`VolumeJob`].
+//! Raft's persistent state: what survives a restart. The replica does no IO, and hands its host a
+//! [`VolumeJob`] instead.
 //!
-//! | type | stored as | holds | if it is lost or damaged |
+//! | type | stored as | holds | if it is lost or corrupt |
 //! |---|---|---|---|
-//! | [`HardState`] | the file `hard_state` | the promise, and the entries that the replica owes | the node copies, and awaits its admission |
-//! | `AppliedPosition` | the store's *applied position*, at `POSITION_KEY` | the position of the store's files | the node copies |
-//! | [`Backlog`](crate::Backlog) | the files `backlog/*.log` | the last committed entries | a peer that needs them asks another replica, or copies |
+//! | [`HardState`] | the file `ballot` | the promised term, and which entries the replica must recover | the node copies a donor, and awaits its admission |
+//! | `AppliedPosition` | the store's *applied position*, at `POSITION_KEY` | the log position of the store's files | the node copies a donor |
+//! | [`Backlog`](crate::Backlog) | the files `backlog/*.log` | the last committed entries | a peer that needs them asks another replica, or copies a donor |
 
 mod hard_state;
 
@@ -22,17 +23,17 @@ use crate::output::{Outbox, Output, VolumeCondition, VolumeJob};
 #[derive(Debug, Clone)]
 pub(crate) struct Volume {
     hard_state: HardStateFile,
-    /// For how many ticks the present save of the hard state has lasted.
+    /// For how many ticks the current save of the hard state has lasted.
     saving_ticks: u32,
     condition: VolumeCondition,
     data_id: u64,
-    /// The size that the backlog was last told, and the last entry that it was given.
+    /// The size limit that was last sent to the backlog, and the last entry that was sent to it.
     limit: Option<u64>,
     archived: LogIndex,
-    /// The first and the last number of the uncommitted entries that it was last given.
+    /// The first and the last index of the uncommitted entries that were last sent to the backlog.
     held: (LogIndex, LogIndex),
     has_recalled: bool,
-    /// The end of the log when the serial last grew for that reason.
+    /// The last log index when the serial was last increased because the log had grown.
     renewed_at: LogIndex,
 }
 
@@ -103,12 +104,12 @@ impl Volume {
         self.data_id
     }
 
-    /// The store has other data, and the replica another log or none.
+    /// Records that the store's data was replaced, so that the replica has a new log or no log.
     pub(crate) fn set_data_id(&mut self, data_id: u64) {
         (self.data_id, self.archived) = (data_id, LogIndex::ZERO);
     }
 
-    /// Earlier applied positions are invalid, although the log goes on.
+    /// Invalidates earlier applied positions, although the log continues.
     pub(crate) fn change_data_id(&mut self, data_id: u64) {
         self.data_id = data_id;
     }
@@ -124,7 +125,8 @@ impl Volume {
         (self.limit > Some(0)).then_some(self.archived)
     }
 
-    /// Gives the backlog the new committed entries. Unless it `flushes`, they must fill a record.
+    /// Sends the backlog the newly committed entries. Unless `flushes` is set, it waits until they
+    /// fill a record.
     pub(crate) fn archive(&mut self, log: &Log, flushes: bool, out: &mut Outbox) {
         self.archived = self.archived.min(log.committed()).max(log.first());
         while self.archived().is_some_and(|it| it < log.committed()) {
@@ -144,7 +146,7 @@ impl Volume {
         }
     }
 
-    /// Gives the backlog the entries after the last commit, because the process is about to end.
+    /// Sends the backlog the uncommitted entries, because the process is about to exit.
     pub(crate) fn hold_uncommitted(&mut self, log: &Log, out: &mut Outbox) {
         let Some(after) = self.archived().filter(|it| *it < log.last()) else {
             return;
@@ -159,7 +161,8 @@ impl Volume {
         }
     }
 
-    /// Asks once for the tally with which the backlog of the last start ends.
+    /// Asks the backlog, once, for the last tally (running count of writes) from before the
+    /// restart.
     pub(crate) fn recall_tally(&mut self, out: &mut Outbox) {
         if !std::mem::replace(&mut self.has_recalled, true) {
             out.give(Job::Recall);

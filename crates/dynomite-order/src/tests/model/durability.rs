@@ -1,8 +1,8 @@
 //! The files of a durable ring, and the log with which a replica resumes from them.
 //!
-//! A power cut is a step of one replica, and a run has any number of them. So all replicas, or only some, lose
-//! their power in every state. A replica whose volume never returns takes no further step.
-//! [`Bounds::restarts`] limits only the volumes that come back empty, old or half-copied.
+//! A power cut is a step of one replica, and a run has any number of them. So in every state, any
+//! subset of the replicas can lose power. A replica whose volume never returns takes no further
+//! step. [`Bounds::restarts`] limits only the volumes that come back empty, stale or half-copied.
 
 use super::restart::Restart;
 use super::state::{
@@ -14,9 +14,10 @@ use super::step::{Step, take_log};
 /// What the applied position says after a power cut.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Found {
-    /// The files have so many entries.
+    /// The files have exactly this many entries.
     Exact(u8),
-    /// The store was inside a large write or a repair, and had got this far in its leader's log.
+    /// The store was in the middle of a large write or a repair, and had got this far in its
+    /// leader's log.
     AtLeast(u8),
     Term,
 }
@@ -24,7 +25,8 @@ pub(super) enum Found {
 impl<const N: usize> State<N> {
     /// Calls `offer` with each applied position that a power cut can leave.
     pub(super) fn power_cuts(&self, bounds: &Bounds, own: &Replica, mut offer: impl FnMut(Found)) {
-        // That power cut leaves a half-copied volume.
+        // A power cut during a copy leaves a half-copied volume, which `Restart::HalfCopied`
+        // covers.
         if own.before_copy.is_some() {
             return;
         }
@@ -51,7 +53,8 @@ impl<const N: usize> State<N> {
         }
     }
 
-    /// Entries of the promised term and of later terms also arrive by [`Step::Take`].
+    /// Offers the backfills from earlier terms. Entries of the promised term and of later terms
+    /// arrive by [`Step::Take`].
     pub(super) fn backfills(&self, bounds: &Bounds, own: &Replica, mut offer: impl FnMut(Step)) {
         if !bounds.is_durable() || own.role == Role::Leader {
             return;
@@ -109,8 +112,9 @@ impl<const N: usize> State<N> {
         new
     }
 
-    /// The files have a donor's data and applied position, or the data from before the copy. Neither has the data id
-    /// of the hard state, so the replica copies again.
+    /// The replica after a power cut during a copy. Its files have the donor's data and applied
+    /// position, or the data from before the copy. Neither matches the data id in the hard state,
+    /// so the replica copies again.
     pub(super) fn half_copied(&self, bounds: &Bounds, own: &Replica, donor: &Replica) -> Replica {
         let mut new = self.restarted(bounds, own, Restart::Crash(0));
         if !bounds.has(Rule::DataId) && donor.applied_position == StoredPosition::Term {
@@ -138,7 +142,8 @@ impl Replica {
         self.before_copy.is_some() && bounds.has(Rule::WrittenCopy)
     }
 
-    /// A replica copies a log that it cannot join, and whole files may be told to copy at any time.
+    /// Whether this replica may copy `donor`. It copies a log that it cannot join. A replica whose
+    /// files have all its confirmed entries may be told to copy at any time.
     pub(super) fn may_copy(&self, bounds: &Bounds, donor: &Self) -> bool {
         let is_ahead = self.is_whole(bounds) && self.position(bounds) > donor.position(bounds);
         self.role == Role::Follower
@@ -179,7 +184,7 @@ pub(super) fn can_join(own: &[Entry], other: &[Entry]) -> bool {
     differing.all(|it| it.content != Content::Unknown)
 }
 
-/// The last entry that has moved a follower's applied position for sure.
+/// The last entry that is certain to have advanced a follower's applied position.
 fn marked(bounds: &Bounds, log: &[Entry]) -> u8 {
     let moves = |pair: &[Entry]| match pair[1].content {
         Content::Write(_) | Content::Unknown => true,
@@ -190,7 +195,8 @@ fn marked(bounds: &Bounds, log: &[Entry]) -> u8 {
     moving.last().map_or(1, |(_, number)| number)
 }
 
-/// The log of files with this data, whose writes after `floor` add nothing to their rank.
+/// The log that represents files with this data. The writes after `floor` do not raise the log's
+/// rank in an election.
 fn above_floor(data: &[Entry], floor: usize) -> List<Entry> {
     let mut log = List::default();
     for entry in &data[..floor] {

@@ -15,8 +15,9 @@ use self::state::Request::{Read, ReadInRack, Write, WriteAtOne};
 use self::state::{Bounds, Memory, Request, Rule, State, Violation};
 use self::step::Step;
 
-/// Visits every state within the bounds, and prints the way to a violation. A run with all rules goes
-/// deep first, which needs little memory. The others go wide first, which finds a shortest way.
+/// Visits every state within the bounds, and prints the path to a violation. A run with all rules
+/// searches depth-first, which needs little memory. The other runs search breadth-first, which
+/// finds a shortest path.
 fn search<const N: usize>(bounds: &Bounds) -> Option<Violation> {
     let start = State::<N>::new(bounds);
     let mut seen = HashSet::from([start.fingerprint()]);
@@ -50,7 +51,7 @@ fn search<const N: usize>(bounds: &Bounds) -> Option<Violation> {
     None
 }
 
-/// Follows one way, and returns the violation at its end, or its first step that is not possible.
+/// Follows one path. Returns the violation at its end, or its first step that is not possible.
 fn walk<const N: usize>(bounds: &Bounds, way: &[(usize, Step)]) -> Result<Option<Violation>, Step> {
     let mut state = State::<N>::new(bounds);
     for &(replica, step) in way {
@@ -174,7 +175,8 @@ fn each_rule_for_reads_at_a_follower_is_needed() {
         let bounds = rack_read(Memory::Nothing, 1, Some(rule));
         assert_eq!(search::<3>(&bounds), stale, "without {rule:?}");
     }
-    // The other harms take five replicas: a deposed leader and one follower are no majority.
+    // The other violations need five replicas, where a deposed leader and one follower are not a
+    // majority.
     let take = |term, length| Step::Take { term, length };
     #[rustfmt::skip]
     let way = [
@@ -269,7 +271,8 @@ fn each_rule_for_receipts_is_needed() {
     }
 }
 
-/// The harm takes five replicas and too many steps for a search. Replica 0 is cut off with the clean shutdown.
+/// The violation needs five replicas and too many steps for a search. Replica 0 has seen the clean
+/// shutdown, and is then cut off.
 #[test]
 fn an_heir_needs_a_majority() {
     use Step::{Admitted, Copy, Execute, Propose, Stand, Vote, Win};
@@ -337,7 +340,8 @@ fn each_rule_for_durable_rings_is_needed() {
     }
 }
 
-/// Replica 2 lacks the last write. The former leader must not copy before the election, and may afterwards.
+/// Replica 2 does not have the last write. The former leader must not copy before the election, and
+/// may copy afterwards.
 #[test]
 fn the_followers_elect_without_their_leader_after_a_power_cut() {
     use Step::{Backfill, Copy, Execute, Mark, PowerCut, Stand, Take, Vote, Win};
@@ -357,8 +361,9 @@ fn the_followers_elect_without_their_leader_after_a_power_cut() {
     assert_eq!(walk(&[(2, Stand(2)), (1, Vote(2))]), Err(Vote(2)));
 }
 
-/// The harm takes four terms, which are too many for a search. Term 3 commits a write of term 1. A replica
-/// whose files forget term 3 then elects the leader of term 2, which lacks that write.
+/// The violation needs four terms, which are too many for a search.
+/// Term 3 commits a write of term 1. A replica whose files forget term 3 then elects the leader of
+/// term 2, which does not have that write.
 #[test]
 fn durable_files_must_keep_the_first_entry_of_a_term() {
     use Step::{Execute, Mark, Stand, Vote, Win};

@@ -1,4 +1,5 @@
-//! A follower reads its own store, gets a read index, and answers once that entry is committed.
+//! Follower reads: a follower reads its own store, gets a read index, and answers once that entry
+//! is committed.
 
 use super::state::{Bounds, Content, Replica, Request, Role, Rule, State, Value, writes};
 use super::step::Step;
@@ -85,7 +86,8 @@ impl<const N: usize> State<N> {
             }
             self.replicas[leader].log.length()
         } else {
-            // Followers commit and answer first, so this may still be the leader's commit index.
+            // Followers commit and answer before the leader knows, so the leader's commit index may
+            // still be the term's first entry.
             self.terms[usize::from(self.replicas[leader].promised)].start + 1
         };
         if let Some(read) = &mut self.replicas[follower].rack_read {

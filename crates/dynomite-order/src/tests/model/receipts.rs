@@ -28,7 +28,8 @@ impl Replica {
         self.applied.map_or(self.log, |it| self.log.prefix(it))
     }
 
-    /// Votes use the received entries. All other steps need them in the store.
+    /// Whether `step` must wait until the store has executed the received entries. Votes need them
+    /// only in the log.
     pub(super) fn awaits_store(&self, bounds: &Bounds, step: Step) -> bool {
         match step {
             Step::Stand(_) | Step::Vote(_) | Step::Restart(_) => false,
@@ -52,7 +53,8 @@ impl Replica {
         }
     }
 
-    /// The engine keeps its promise, and drops its log. The next store loads so many entries.
+    /// The replica after its store has died. The engine keeps its promised term and drops its log,
+    /// and the next store loads `length` entries.
     pub(super) fn without_store(&self, bounds: &Bounds, length: u8) -> Self {
         let mut new = self.without_receipts();
         let owed = if bounds.has(Rule::ReceivedDebt) {

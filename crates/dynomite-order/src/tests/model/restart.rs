@@ -1,23 +1,25 @@
-//! The ways in which a replica of the model restarts, and what it then owes.
+//! The ways in which a replica of the model restarts, and which entries it must then recover before
+//! it counts.
 
 use super::state::{Admission, Bounds, Memory, Replica, Role, Rule, State, Store, StoredPosition};
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Restart {
-    /// Without a volume, or with a damaged one.
+    /// A restart without a volume, or with a corrupt volume.
     Empty,
     CleanShutdown,
-    /// The hard state has the end of the log, and the store's files have so many entries.
+    /// An orderly stop: the hard state records the end of the log, and the store's files have this
+    /// many entries.
     Stop(u8),
-    /// The same without the end of the log.
+    /// Like `Stop`, but the hard state does not record the end of the log.
     Crash(u8),
-    /// Only the store dies, and its files have so many entries.
+    /// Only the store dies, and its files have this many entries.
     Store(u8),
     /// The store rejects an entry that was confirmed on receipt, and no leader repairs it.
     Rejection,
-    /// The volume is that of the first state.
+    /// The replica restarts with a stale volume, from the model's initial state.
     OldVolume,
-    /// The power fails during a copy of this replica, in a durable ring.
+    /// The power fails while the replica copies the replica with this index, in a durable ring.
     HalfCopied(usize),
 }
 
@@ -36,7 +38,7 @@ impl<const N: usize> State<N> {
         if has_volume {
             offer(Restart::Stop(own.log.length()));
         }
-        // The guarantee ends when a majority has forgotten.
+        // The guarantee ends when a majority is not admitted, so no restart may lead to that.
         if self.count(|it| !it.is_admitted()) + usize::from(own.is_admitted()) >= Self::MAJORITY {
             return;
         }
@@ -106,7 +108,7 @@ impl<const N: usize> State<N> {
                 } else {
                     own.position(bounds).0
                 };
-                // Whichever leader it catches up with has at least this position.
+                // Any leader that the replica catches up with has at least this position.
                 let caught_up = (
                     new.promised,
                     self.terms[usize::from(new.promised)].log.length(),
@@ -128,7 +130,8 @@ impl Replica {
         matches!(self.admission, Admission::Owes(debt) if self.position(bounds) >= debt || !bounds.has(Rule::Debt))
     }
 
-    /// Its heartbeats repeat its last vote, which counts from now on.
+    /// Admits a replica that has recovered its entries. Its heartbeats repeat its last vote, which
+    /// counts from now on.
     pub(super) fn pay(&mut self) {
         self.admission = Admission::Granted;
         if let Some(counts) = &mut self.votes[usize::from(self.promised)] {

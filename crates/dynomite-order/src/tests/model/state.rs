@@ -9,78 +9,85 @@ pub(super) const KEYS: usize = 2;
 const TERMS: usize = 5;
 const REQUESTS: usize = 4;
 
-/// A rule that a run can take out.
+/// A safety rule that a run can disable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rule {
-    /// A replica that has voted takes no entry of an earlier leader.
+    /// A replica that has voted accepts no entry from the leader of an earlier term.
     Promise,
     /// A write is answered only when a majority has it.
     Majority,
-    /// A replica votes only for a candidate whose log is as advanced as its own.
+    /// Raft's election restriction: a replica votes only for a candidate whose log is at least as
+    /// up to date as its own.
     Replay,
-    /// Entries of unelected leaders do not make a log more advanced.
+    /// Entries of unelected leaders do not make a log more up to date.
     ElectedPosition,
-    /// Entries of earlier terms commit only with the first entry of the present term.
+    /// Entries of earlier terms commit only with the first entry of the current term.
     Start,
-    /// A candidate withdraws when it takes an entry of an elected term.
+    /// A candidate withdraws when it appends an entry of an elected term.
     Withdrawal,
     /// The keys of an uncommitted suffix get the leader's values.
     Repair,
-    /// They get them in the same step in which the log is replaced.
+    /// Those keys get the leader's values in the same step in which the log is replaced.
     AtomicRepair,
-    /// A restarted replica counts only after enough others have admitted it.
+    /// A restarted replica counts towards a majority only after enough other replicas have admitted
+    /// it.
     Admission,
     /// A read is answered only when a later entry commits.
     ReadEntry,
     /// A follower's read index is the leader's last entry, and not its commit index.
     ReadIndex,
-    /// It is a new entry, unless the leader and that follower are a majority.
+    /// The read index is a new entry, unless the leader and that follower are a majority.
     IndexMajority,
-    /// A follower answers from its own store only when that entry is committed.
+    /// A follower answers from its own store only when its read index is committed.
     ReadCommit,
-    /// It does so only if no entry since its read has written the key.
+    /// A follower answers from its own store only if no entry since its read has written the key.
     ReadConflict,
-    /// A leader looks in its log for a write that is sent again.
+    /// A leader looks for a retried write in its log before it executes the write.
     Duplicates,
-    /// A promise is on the volume before it takes effect.
+    /// A vote is saved on the volume before it takes effect.
     SavedVote,
     /// A restarted replica counts only when it has all entries that it may have confirmed.
     Debt,
-    /// After a vote, only an entry of that term or a later one settles a debt.
+    /// After a restarted replica has voted, it counts again only when it has an entry of that term
+    /// or a later term.
     VoteRaisesDebt,
     /// The store's files and their position change in one step.
     AppliedPosition,
-    /// An old copy of a volume is exposed.
+    /// A stale volume is detected by its serial.
     Serial,
     /// A clean shutdown counts only in the term that its replica has promised.
     ShutdownTerm,
-    /// A clean shutdown admits only the first successor that the leader hears.
+    /// A clean shutdown admits only the first new incarnation that the leader sees.
     OneHeir,
-    /// A majority confirms the entry that admits that successor.
+    /// A majority must confirm the entry that admits a replica after its clean shutdown.
     HeirMajority,
-    /// The files of a leader outrank those of its followers.
+    /// In an election, the files of a former leader outrank the files of its followers.
     LeaderRank,
-    /// An old copy of a leader's volume loses that rank.
+    /// A stale snapshot of a leader's volume does not outrank the followers.
     ExposedRank,
-    /// A leader syncs its term's applied position before it executes.
+    /// A new leader syncs its term to its applied position before it executes requests.
     MarkBeforeWrites,
-    /// It also does so before it takes a follower.
+    /// A new leader syncs its term to its applied position before it accepts a follower.
     MarkBeforeFollowers,
-    /// A term's first entry moves a follower's applied position, although it has no effects.
+    /// A term's first entry advances a follower's applied position, although it has no effects.
     MarkedStart,
-    /// Files keep a lower bound of their position inside a large write or a repair.
+    /// During a large write or a repair, the store's files keep a lower bound of their log
+    /// position.
     Floor,
     /// A copy counts only once it is in the store's files.
     WrittenCopy,
-    /// A donor's applied position is not valid in its copy.
+    /// A donor's applied position is not valid in a copy of that donor.
     DataId,
-    /// Whole files are never replaced by a copy of a donor that is behind them.
+    /// Files with all confirmed entries are never replaced by a copy of a donor that is behind
+    /// them.
     DonorPosition,
-    /// A vote does not raise a debt that is paid, so whole files stay whole.
+    /// A vote does not delay the admission of a replica whose files already have all its confirmed
+    /// entries.
     PaidVote,
-    /// A replica whose store dies owes all that it has received, and not only what that store had executed.
+    /// A replica whose store dies must recover all entries that it has received, not only those
+    /// that the store had executed.
     ReceivedDebt,
-    /// No salvage drops an entry that was confirmed on receipt.
+    /// A salvage never drops an entry that was confirmed on receipt.
     ConfirmedEntries,
     /// A store executes all received entries before it leads.
     ApplyBeforeLead,
@@ -108,7 +115,7 @@ pub(super) enum Request {
     ReadInRack(usize),
 }
 
-/// How far a run goes.
+/// The limits of a run.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Bounds {
     pub(super) requests: &'static [Request],
@@ -204,7 +211,8 @@ pub(super) enum Content {
     Empty,
     Write(u8),
     Read(u8),
-    /// The end of files without an exact position. In an elected term, it outranks all other entries.
+    /// The end of files without an exact position. In an elected term, it outranks all other
+    /// entries of that term.
     Unknown,
 }
 
@@ -238,15 +246,15 @@ pub(super) enum Role {
 #[derive(Clone, Copy, Default, PartialEq, Hash)]
 pub(super) enum Admission {
     Awaited,
-    /// The leader of this term has written this entry for it.
+    /// The leader of this term has written the entry with this index for the replica's admission.
     Proposed(u8, u8),
-    /// It remembers its votes, and counts from this position on.
+    /// The replica remembers its votes, and counts again once it has reached this position.
     Owes((u8, u8)),
     #[default]
     Granted,
 }
 
-/// What the files of a durable ring say of themselves.
+/// Which position the files of a durable ring record.
 #[derive(Clone, Copy, Default, PartialEq, Hash)]
 pub(super) enum StoredPosition {
     #[default]
@@ -265,18 +273,21 @@ pub(super) struct Replica {
     /// Empty between a restart and the copy.
     pub(super) log: List<Entry>,
     pub(super) store: Store,
-    /// How many entries the store has executed, while it lacks entries that were confirmed on receipt.
+    /// How many entries the store has executed. Present while it is behind entries that were
+    /// confirmed on receipt.
     pub(super) applied: Option<u8>,
-    /// Keys whose values it has yet to fetch, without [`Rule::AtomicRepair`].
+    /// The keys whose values the replica has yet to fetch. Only used without
+    /// [`Rule::AtomicRepair`].
     pub(super) damaged: [bool; KEYS],
-    /// Its messages in each term, which outlast a restart: whether it was admitted when it voted,
-    /// and the last entry that it has confirmed while it was admitted.
+    /// The replica's messages in each term, which survive its restart: whether it was admitted when
+    /// it voted, and the last entry that it has confirmed while it was admitted.
     pub(super) votes: [Option<bool>; TERMS],
     pub(super) confirmed: [u8; TERMS],
-    /// The term of its last clean shutdown, and whether that term's leader has heard a successor.
+    /// The term of the replica's last clean shutdown, and whether that term's leader has seen a new
+    /// incarnation.
     pub(super) clean_shutdown: Option<(u8, bool)>,
     pub(super) applied_position: StoredPosition,
-    /// The writes in its files, while its last copy is only in memory.
+    /// The writes in the replica's files, while its last copy is only in memory.
     pub(super) before_copy: Option<List<u8>>,
     pub(super) rack_read: Option<RackRead>,
 }
@@ -286,7 +297,7 @@ impl Replica {
         self.admission == Admission::Granted
     }
 
-    /// The term and the number of its last elected entry.
+    /// Raft's `lastLogTerm` and `lastLogIndex`, counting only entries of elected terms.
     pub(super) fn position(&self, bounds: &Bounds) -> (u8, u8) {
         let entries = self
             .log
@@ -307,15 +318,15 @@ impl Replica {
 
 #[derive(Clone, Copy, Default, Hash)]
 pub(super) struct Term {
-    /// The position of its candidate.
+    /// The log position of the term's candidate.
     pub(super) candidate: Option<(u8, u8)>,
-    /// How many replicas have won it.
+    /// How many replicas have won this term.
     pub(super) leaders: u8,
     pub(super) log: List<Entry>,
-    /// The length of its leader's log at the election, and its store then.
+    /// The length of the leader's log at the election, and the leader's store at that time.
     pub(super) start: u8,
     pub(super) base: Store,
-    /// Its leader takes no follower yet.
+    /// The term's leader accepts no follower yet.
     pub(super) is_closed: bool,
 }
 
@@ -329,12 +340,12 @@ impl Term {
     }
 }
 
-/// What has become of a request.
+/// The state of one client request.
 #[derive(Clone, Copy, Default, Hash)]
 pub(super) struct Call {
-    /// The last term that it was sent in, or the term that has answered it.
+    /// The last term in which the request was sent, or the term that has answered it.
     pub(super) term: Option<u8>,
-    /// The requests that were answered before it began.
+    /// The requests that were answered before this request began.
     pub(super) follows: [bool; REQUESTS],
     pub(super) answer: Option<Value>,
 }
@@ -350,12 +361,13 @@ pub(super) struct State<const N: usize> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Violation {
     TwoLeadersInOneTerm,
-    /// Two holders of a lock, a number drawn twice, or a stale read.
+    /// Two holders of a lock, the same counter value returned twice, or a stale read.
     NotLinearizable,
     ExecutedTwice,
-    /// A majority lacks the value of an acknowledged write.
+    /// A majority does not have the value of an acknowledged write.
     ValueOnMinority,
-    /// The disks with an acknowledged write are no majority, even with the volumes that were lost.
+    /// The disks with an acknowledged write are not a majority, even if the lost volumes are
+    /// counted.
     OnTooFewDisks,
     StoreDiffersFromLog,
     LeaderLacksAcknowledgedWrite,
@@ -363,7 +375,7 @@ pub(super) enum Violation {
 
 impl<const N: usize> State<N> {
     pub(super) const MAJORITY: usize = N / 2 + 1;
-    /// So many replicas have one in common with every majority.
+    /// A set of this many replicas intersects every majority.
     pub(super) const ENOUGH: usize = N - Self::MAJORITY + 1;
 
     /// Replica 0 leads in term 1, and all know it.
@@ -407,8 +419,9 @@ impl<const N: usize> State<N> {
         if self.count(|it| it.store.iter().any(repeats)) > 0 {
             return Some(Violation::ExecutedTwice);
         }
-        // A run without a rule goes on past these two invariants, until the harm shows.
-        // Without `Start` or a rule for restarts, that would take too many states.
+        // A run with a disabled rule continues past these two invariants, until clients see the
+        // violation. The exceptions are runs without `Start` or without a rule for restarts, where
+        // that would take too many states.
         let is_strict = matches!(bounds.without, None | Some(Rule::Start))
             || bounds.memory != Memory::Nothing
                 && bounds.has(Rule::AppliedPosition)
@@ -452,7 +465,7 @@ impl<const N: usize> State<N> {
         None
     }
 
-    /// The same for states that differ only in the order of their replicas.
+    /// A hash that is equal for states that differ only in the order of their replicas.
     pub(super) fn fingerprint(&self) -> u64 {
         let rest = hash(&(&self.terms, &self.calls, self.restarts));
         self.replicas.iter().map(hash).fold(rest, u64::wrapping_add)
@@ -465,7 +478,7 @@ fn hash(value: &impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// A state is hundreds of small fields, for which the standard hasher is slow.
+/// A fast hasher. A state has hundreds of small fields, for which the standard hasher is slow.
 struct Mixer(u64);
 
 impl Hasher for Mixer {

@@ -1,8 +1,8 @@
 //! The protocol, one step at a time.
 //!
-//! The log of a term has one author and only grows, and any prefix of it may reach any replica at any
-//! time, or never. That covers loss, delay and partitions without a model of the network. Any replica
-//! may stand at any time, which covers all timers.
+//! The log of a term has one author and only grows, and any prefix of it may reach any replica at
+//! any time, or never. That covers loss, delay and partitions without a model of the network. Any
+//! replica may become a candidate at any time, which covers all timers.
 
 use super::state::{
     Admission, Bounds, Content, Entry, KEYS, List, Replica, Request, Role, Rule, State, Store,
@@ -17,12 +17,13 @@ use super::restart::Restart;
 pub(super) enum Step {
     /// Executes a request, as an elected or an unelected leader.
     Execute(u8),
-    /// Takes a prefix of a term's log, and confirms it.
+    /// Adopts a prefix of a term's log, and confirms it.
     Take {
         term: u8,
         length: u8,
     },
-    /// Takes committed entries of a term from any backlog, whatever it has promised. It confirms nothing.
+    /// Fetches committed entries of a term from any backlog, whatever its promised term. It
+    /// confirms nothing.
     Backfill {
         term: u8,
         length: u8,
@@ -34,13 +35,13 @@ pub(super) enum Step {
     AnswerOwn,
     /// Confirms the next entry of its leader on receipt.
     Receive,
-    /// Its store executes the next of those entries.
+    /// The replica's store executes the next entry that was confirmed on receipt.
     Apply,
-    /// Takes the log of another replica that leads unelected.
+    /// Adopts the log of another replica that leads unelected.
     FollowUnelected(usize),
     /// Fetches the values of damaged keys.
     Fetch,
-    /// As the leader, repeats what another replica has acknowledged at `DC_ONE`.
+    /// As the leader, replays the writes that another replica has acknowledged at `DC_ONE`.
     Merge(usize),
     Stand(u8),
     Vote(u8),
@@ -50,15 +51,15 @@ pub(super) enum Step {
     PowerCut(Found),
     /// As a new leader, syncs the applied position of its term.
     Mark,
-    /// Gets its copy into its files.
+    /// Writes its full copy from memory to its files.
     WriteCopy,
-    /// Finds that it has all that it owes.
+    /// Finds that it has recovered all entries that it may have confirmed before its restart.
     Pay,
     /// Copies the store of any other replica.
     Copy(usize),
     /// As the leader, writes the entry for another replica's admission.
     Propose(usize),
-    /// Hears that it is admitted.
+    /// Learns that it is admitted.
     Admitted,
 }
 
@@ -116,7 +117,8 @@ impl<const N: usize> State<N> {
                 let has_joined = other.promised <= own.promised;
                 let is_proposed =
                     matches!(other.admission, Admission::Proposed(term, _) if term >= own.promised);
-                // Copies have no limit in a durable ring, so an entry for each debt would never end.
+                // Write no admission entry for a replica that only has to catch up. Copies are
+                // unlimited in a durable ring, so the search would never end.
                 let pays = bounds.is_durable() && matches!(other.admission, Admission::Owes(_));
                 when(
                     has_joined && !other.is_admitted() && !is_proposed && !pays,
@@ -147,7 +149,7 @@ impl<const N: usize> State<N> {
             if its.is_closed || !can_join(&own.log, &its.log) {
                 continue;
             }
-            // Entries from before the term come piece by piece only if there is nothing to repair.
+            // Entries from before the term arrive one by one only if there is nothing to repair.
             let first = if its.log.starts_with(&own.log) {
                 own.log.length()
             } else {
@@ -186,7 +188,8 @@ impl<const N: usize> State<N> {
             return false;
         }
         let Some(sent_in) = call.term else {
-            // Equal requests come in their order: in another order only their names differ.
+            // Equal requests begin in id order. Any other order would give the same states with
+            // different ids.
             let is_before = |other: u8| {
                 bounds.request(other) == bounds.request(id)
                     && self.calls[usize::from(other)].term.is_none()
@@ -369,7 +372,8 @@ impl<const N: usize> State<N> {
             let (Content::Write(id) | Content::Read(id)) = entry.content else {
                 continue;
             };
-            // Files keep no answer for a write above their floor.
+            // A write that is only in files above their known position has term 0 and no stored
+            // answer.
             let is_due = entry.term > 0 && self.is_committed(term, number) && !bounds.is_at_one(id);
             let call = &mut self.calls[usize::from(id)];
             if is_due && call.answer.is_none() {
@@ -389,7 +393,8 @@ fn mergeable(bounds: &Bounds, leader: &Replica, other: &Replica) -> Vec<u8> {
         .collect()
 }
 
-/// A replica executes what it lacks. The keys of its uncommitted suffix get the leader's `values`.
+/// A replica adopts `log` and executes the entries that it is missing. The keys of its uncommitted
+/// suffix get the leader's `values`.
 pub(super) fn take_log(bounds: &Bounds, own: &mut Replica, log: List<Entry>, values: Store) {
     let common = common(&own.log, &log);
     own.store = bounds.apply(own.store, &log[common..]);

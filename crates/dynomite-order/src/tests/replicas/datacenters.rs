@@ -17,12 +17,13 @@ type Place = (usize, usize);
 #[derive(Debug, Clone, Copy)]
 enum Trouble {
     Local(usize, Fault),
-    /// The messages between a datacenter and all others wait, until its channels are given up.
+    /// The messages between a datacenter and all others are held back, until its channels time out.
     Partition(usize),
-    /// One replica loses its channels, and the messages on them.
+    /// One replica loses its channels, and the messages in flight on them.
     Unplug(Place),
     Mend,
-    /// The desired state of this datacenter names it as the home. Each replica gets it at another time.
+    /// A switchover: this datacenter's settings make it the home. Each replica gets the settings at
+    /// a different time.
     Switch(usize),
     Force(usize),
 }
@@ -30,7 +31,7 @@ enum Trouble {
 #[derive(Clone)]
 struct Channel {
     id: CallerId,
-    /// Each end, with its incarnation and the messages on their way to it.
+    /// Each end, with its incarnation and the messages in flight to it.
     ends: [(Place, u64, VecDeque<Message>); 2],
     is_up: bool,
 }
@@ -51,7 +52,7 @@ struct Globe {
 }
 
 impl Globe {
-    /// Rings with different histories, of which the first is then named as the home.
+    /// Three rings with different histories. The first ring is then configured as the home.
     fn new(racks: [usize; 3], has_volumes: bool, without: Option<Protection>) -> Self {
         let sides = NAMES
             .into_iter()
@@ -122,7 +123,8 @@ impl Globe {
             Trouble::Unplug(place) => self.unplugged.push(place),
             Trouble::Mend => (self.partitioned, self.unplugged) = (Vec::new(), Vec::new()),
             Trouble::Switch(side) | Trouble::Force(side) => {
-                // A promotion stands still if its force is withdrawn half-way.
+                // Once forced, a datacenter stays forced, because a promotion gets stuck if the
+                // force is withdrawn half-way.
                 self.forced[side] |= matches!(trouble, Trouble::Force(_));
                 let is_forced = self.forced[side];
                 if is_forced {
@@ -177,7 +179,7 @@ impl Globe {
         }
     }
 
-    /// The part of the sidecars and the network, for one channel.
+    /// Plays the role of the sidecars and the network for one channel.
     fn carry(&mut self, at: usize) {
         let Channel { id, ends, is_up } = &mut self.channels[at];
         let is_plugged = ends.iter().all(|it| !self.unplugged.contains(&it.0));
@@ -232,7 +234,8 @@ impl Globe {
         Ok(())
     }
 
-    /// Ends all faults. The last desired state must then hold, and each datacenter must serve a quorum read.
+    /// Ends all faults. The last configured home must then be in force, and each datacenter must
+    /// serve a quorum read.
     fn recover(&mut self) -> Result<(), Violation> {
         self.inject(Trouble::Mend);
         self.sides
@@ -258,7 +261,7 @@ impl Globe {
                     self.sides[side].judged_by(&mut self.judge, |it| it.submit(0, false, true));
                 self.run_until(|globe| globe.judge.has_succeeded(id))
             };
-            // A new copy lets the requests of one timeout fail.
+            // Retry once, because a leader that was just copied fails the requests of one timeout.
             read().or_else(|it| {
                 if it == Violation::NoRecovery {
                     read()
@@ -306,7 +309,8 @@ fn forced_promotions_end_with_one_home_and_equal_stores() {
     play_seeds(true);
 }
 
-/// The heir commits its first entry and is outbid. Its backlog still has that entry when it is the home again.
+/// The new home commits its first entry, and is then overruled by a forced promotion. Its backlog
+/// still has that entry when it becomes the home again.
 #[test]
 fn a_reader_leaves_a_source_whose_backlog_has_void_entries() -> Result<(), Violation> {
     use Trouble::{Force, Local, Switch};
@@ -333,7 +337,7 @@ fn a_switchover_fails_no_request_and_copies_nothing() -> Result<(), Violation> {
     Ok(())
 }
 
-/// The operator takes a node out of its Service as soon as it reports that.
+/// The operator takes a node out of its Service as soon as the node reports that it needs a copy.
 #[test]
 fn no_reader_asks_for_a_copy_at_any_step_of_a_handover_in_the_home() -> Result<(), Violation> {
     let calm = Globe::new([3, 3, 1], true, None);
@@ -365,7 +369,7 @@ fn no_reader_asks_for_a_copy_at_any_step_of_a_handover_in_the_home() -> Result<(
 #[test]
 fn rejected_effects_cost_no_datacenter_a_copy() -> Result<(), Violation> {
     let mut globe = Globe::new([3, 3, 1], true, None);
-    // The readers find the repair entry beside the faulty effect, also in a backlog.
+    // The readers get the repair entry together with the faulty effect, even from a backlog.
     for trouble in [Trouble::Mend, Trouble::Partition(1)] {
         globe.inject(trouble);
         globe.inject(Trouble::Local(0, Fault::LoseKey));
@@ -395,7 +399,7 @@ fn an_effect_that_is_rejected_at_any_step_of_a_switchover_costs_no_copy() {
         globe.load(0);
         assert_eq!((globe.recover(), globe.copies), (Ok(()), 0), "{rounds}");
     }
-    // Here the heir would campaign before its stores have rejected the effect.
+    // In this schedule, the next home would campaign before its stores have rejected the effect.
     let schedule = [
         (Trouble::Local(1, Fault::Stop(2)), 8),
         (Trouble::Switch(1), 2),
@@ -442,7 +446,8 @@ fn an_heir_that_copies_the_sealed_home_fails_no_write() -> Result<(), Violation>
     globe.run_until(|it| it.judge.has_succeeded(id))
 }
 
-/// The reader loses its channels before it gets the repair entry, and so misses the seal too.
+/// The reader loses its channels before it gets the repair entry, and so also misses the seal that
+/// ends the old home's log.
 #[test]
 fn a_damaged_reader_recovers_when_its_datacenter_becomes_the_home() -> Result<(), Violation> {
     use Trouble::{Local, Mend, Partition, Switch, Unplug};
@@ -469,7 +474,8 @@ fn a_leader_that_was_frozen_in_a_repair_soon_repairs_again() -> Result<(), Viola
     ])
 }
 
-/// The heir's only replica with the seal loses its store, so the other must read the former home.
+/// In the next home, the only replica that has read the seal loses its store. So the other replica
+/// must read from the former home.
 #[test]
 fn a_lagging_heir_does_not_wait_for_a_source_that_has_restarted() -> Result<(), Violation> {
     use Trouble::{Local, Switch, Unplug};
@@ -567,7 +573,7 @@ fn a_promoted_side_counts_its_writes_when_the_old_home_outbids_it() -> Result<()
     Ok(())
 }
 
-/// Each pair of troubles strikes in each round of a handover.
+/// Schedules in which each pair of faults strikes in each round of a switchover.
 fn handovers_in_trouble() -> impl Iterator<Item = Vec<(Trouble, u32)>> {
     let pairs = (0..3).flat_map(|index| {
         let lose = |side| Trouble::Local(side, Fault::Isolate(index));

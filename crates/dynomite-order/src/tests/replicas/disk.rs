@@ -1,4 +1,4 @@
-//! The volume of a replica, which does its work only now and then.
+//! The volume of a replica, which completes its jobs only now and then.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// Gives a new replica what was synced.
+    /// Gives a new replica the data that was synced to this disk.
     pub(super) fn mount(&mut self, replica: &mut Replica<ListStore, Inert>) {
         (self.backlog, self.jobs) = (None, Vec::new());
         *replica.store_mut() = self.store.clone();

@@ -1,4 +1,5 @@
-//! An extension that does nothing, because the consensus must hold without the layer above it.
+//! An extension that does nothing, because the consensus must be correct without the layer above
+//! it.
 
 use dynomite_protocol::home::HomeFacts;
 use dynomite_protocol::order::LogIndex;

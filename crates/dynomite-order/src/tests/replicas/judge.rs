@@ -1,6 +1,7 @@
-//! The invariants, as far as clients, stores and readers show them.
+//! The test oracle: checks the invariants, as far as clients, stores and readers can observe them.
 //!
-//! Each excuse names its place in `docs/reference/` or in `docs/internals/consensus.md`.
+//! Each tolerated exception cites its place in `docs/reference/` or in
+//! `docs/internals/consensus.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,24 +51,26 @@ fn quorum_list(replica: &Replica<ListStore, Inert>) -> &[u8] {
 
 #[derive(Clone, Default)]
 pub(super) struct Judge {
-    /// The longest answer at quorum.
+    /// The longest list that a quorum request has returned.
     acknowledged: Bytes,
-    /// For each open quorum request, the length that its answer must reach.
+    /// For each unanswered quorum request, the minimum length of its answer.
     open: BTreeMap<u64, usize>,
     last_id: u8,
-    /// The lists after each entry, by the data with which the store has begun the order.
+    /// The lists after each entry, keyed by the entry and by the id of the store's initial data
+    /// (its `base`).
     stores: BTreeMap<(u64, EntryId), Lists>,
-    /// That data's id at the last elected leader.
+    /// The `base` of the last elected leader.
     base: Option<u64>,
-    /// A reader that asks every replica.
+    /// The cursor of a log reader that asks every replica.
     cursor: Option<Cursor>,
     read: Vec<u8>,
-    /// The reader has yet to get the values with which the key goes on after a loss.
+    /// After a recorded loss, the reader has not yet got the values with which the key continues.
     awaits_values: bool,
     losses: BTreeSet<(u64, u64)>,
     /// Too few replicas are admitted to know every committed write.
     has_forgotten: bool,
-    /// The data with which replicas have gone on after a recorded loss, and the term of the last such loss.
+    /// The `base` of each store with which replicas have continued after a recorded loss, and the
+    /// term of the last such loss.
     recorded_bases: BTreeSet<u64>,
     recovered_in: Term,
     /// A forced promotion loses "the writes that had not reached it" (`consistency.md`).
@@ -92,15 +95,17 @@ impl Judge {
                     self.go_on_with(&[]);
                     self.awaits_values = true;
                 }
-                // If too few replicas are admitted, "writes that only the restarted replicas had are lost"
-                // (`consensus.md`). The store that goes on says which writes are still owed.
+                // If too few replicas are admitted, "writes that only the restarted replicas had
+                // are lost" (`consensus.md`). The surviving store determines which writes must
+                // still be kept.
                 LossCause::GivenUp if self.has_forgotten => self.note_recovery(replica),
                 _ => {}
             }
         }
     }
 
-    /// Gives up the acknowledged writes that this list lacks. Later answers must agree with each other again.
+    /// Stops expecting the acknowledged writes that are not in this list. Later answers must agree
+    /// with each other again.
     fn go_on_with(&mut self, list: &[u8]) {
         let pairs = self.acknowledged.iter().zip(list);
         let kept = pairs.take_while(|(one, other)| one == other).count();
@@ -110,7 +115,7 @@ impl Judge {
         }
     }
 
-    /// The token goes on with this replica's store, and the loss has its record.
+    /// Records that the token continues with this replica's store, and that the loss was recorded.
     pub(super) fn note_recovery(&mut self, replica: &Replica<ListStore, Inert>) {
         self.recorded_bases
             .extend(replica.position().map(|it| it.base));
@@ -177,7 +182,8 @@ impl Judge {
         !self.open.contains_key(&id)
     }
 
-    /// A request that gets an error "may have taken effect" (`recovery.md`), so it stays open.
+    /// A request that gets an error "may have taken effect" (`recovery.md`), so it still counts as
+    /// unanswered.
     pub(super) fn check_answer(&mut self, id: u64, answer: Bytes) -> Result<(), Violation> {
         if answer != ERROR
             && let Some(least) = self.open.remove(&id)
@@ -228,7 +234,8 @@ impl Judge {
         else {
             return Ok(());
         };
-        // Old files and backlogs may still have the writes that were given up, until a leader replaces those.
+        // Old files and backlogs may still have the writes that were recorded as lost, until a
+        // leader replaces them.
         if position.elected.term < self.recovered_in || self.base != Some(position.base) {
             return Ok(());
         }
@@ -243,7 +250,8 @@ impl Judge {
         match reader.after(cursor) {
             Ok(entries) => {
                 for (cursor, effects) in entries {
-                    // The heir drops the entries that its former home has written after the seal. They must be empty.
+                    // In a switchover, the next home drops the entries that the former home has
+                    // written after the seal. So they must be empty.
                     if cursor.entry.term.heir().is_some() {
                         require(effects.is_empty(), Violation::CommitsDiffer)?;
                         continue;

@@ -1,4 +1,4 @@
-//! Writes at `DC_ONE` that only their replica has. Replica 0 leads at first.
+//! Unreplicated writes: writes at `DC_ONE` that only one replica has. Replica 0 leads at first.
 
 use super::judge::Violation;
 use super::world::{FAILOVER, Fault, World};

@@ -19,7 +19,7 @@ use self::judge::Violation;
 use self::world::{FAILOVER, Fault, World};
 use crate::{Membership, Protection, identify};
 
-/// Faults, each with the rounds until the next.
+/// Faults, each with the number of rounds until the next fault.
 type Schedule = Vec<(Fault, u32)>;
 
 fn after(mut world: World, schedule: &[(Fault, u32)]) -> Result<World, Violation> {
@@ -64,7 +64,8 @@ fn chosen<F: Copy>(faults: &[F], seed: u64) -> Vec<(F, u32)> {
 #[test]
 fn three_replicas_survive_every_pair_of_faults() {
     let world = World::new(3, None);
-    // The second fault meets writes in flight, an election, or the next leader.
+    // The second fault strikes during writes in flight, during an election, or under the next
+    // leader.
     let pauses = if is_long() {
         (1..=30).chain([FAILOVER]).collect()
     } else {
@@ -123,7 +124,7 @@ fn each_protection_of_the_replica_is_needed() {
     use Protection::{Admission, Duplicates, Majority, Promise, Repair, Replay};
     for protection in [Majority, Replay, Repair, Admission, Duplicates, Promise] {
         let world = World::new(3, Some(protection));
-        // A group that only stands still has done no harm.
+        // Look for a safety violation. A group that is only stuck does not count.
         let harms = |schedule: &Schedule| {
             play(world.clone(), schedule).is_err_and(|it| it != Violation::NoRecovery)
         };
@@ -136,8 +137,8 @@ fn each_protection_of_the_replica_is_needed() {
     }
 }
 
-/// The candidate sleeps through a later term, and then gets that term's entries from an unelected
-/// leader, whose promise is a vote for somebody else.
+/// The candidate is frozen throughout a later term. It then gets that term's entries from an
+/// unelected leader, which has voted for another replica.
 #[test]
 fn a_stalled_candidate_does_not_win_with_the_votes_of_a_later_term() -> Result<(), Violation> {
     let calm = World::new(5, None);
@@ -190,7 +191,8 @@ fn a_candidate_that_stops_being_a_voter_does_not_count_its_own_vote() -> Result<
     Ok(())
 }
 
-/// In these schedules, a copy can be elected before any leader has sent it the request ids.
+/// In these schedules, a replica with a new copy can be elected before any leader has sent it the
+/// request ids.
 #[test]
 fn a_new_copy_does_not_execute_a_request_that_it_has_already() {
     let world = World::new(3, None);
@@ -218,7 +220,8 @@ fn stops_power_cuts_and_old_volumes_lose_no_write() {
     }
 }
 
-/// After a series of elections, a leader hands over to the only replica that can merge the writes of a third.
+/// After a series of elections, a leader hands over to the only replica that can merge the writes
+/// of a third replica.
 #[test]
 fn a_successor_wins_although_elections_must_pause() {
     let (three, four) = (World::new(3, None), World::new(4, None));
@@ -228,7 +231,8 @@ fn a_successor_wins_although_elections_must_pause() {
     assert_eq!(play(four, &schedule), Ok(()));
 }
 
-/// A leader that stops has named its successor, which then hands over to the only replica that can merge.
+/// A leader that shuts down has announced its successor, which then hands over to the only replica
+/// that can merge.
 #[test]
 fn a_successor_is_named_only_until_the_next_leader_is_known() {
     assert_eq!(play_with_four_volumes(1_799_081_403), Ok(()));
@@ -266,7 +270,7 @@ fn no_client_waits_for_a_deferred_message() -> Result<(), Violation> {
         world.run(FAILOVER)?;
         for first in 0..size {
             let mut world = world.clone();
-            // The follower's confirmation waits, and so does the entry for a third replica.
+            // The follower's confirmation is deferred, and so is the entry for the third replica.
             let deferred = if world.is_leader(first) || size > 3 {
                 0
             } else {

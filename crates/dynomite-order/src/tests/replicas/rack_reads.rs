@@ -1,4 +1,5 @@
-//! Followers that answer quorum reads from their own stores. Replica 0 leads at first.
+//! Follower reads: followers that answer quorum reads from their own stores. Replica 0 leads at
+//! first.
 
 use super::judge::Violation;
 use super::world::{Fault, World};
@@ -62,7 +63,8 @@ fn reads_at_followers_survive_seeded_faults() {
         for seed in seeds(0..count) {
             let (mut world, schedule) = (calm.clone(), seeded(&calm, seed));
             let outcome = schedule[..4].iter().try_for_each(|&(fault, rounds)| {
-                // Reads without writes beside them, so that their answers are used.
+                // Send reads without concurrent writes, so that the followers' own answers are
+                // used.
                 world
                     .others(size)
                     .for_each(|it| _ = world.submit(it, false, true));

@@ -128,11 +128,12 @@ fn receipts_among_seeded_faults_lose_no_write() {
             let world = world.with_receipts();
             let mut faults = world.faults_with_stops();
             faults.extend((0..size).flat_map(|it| [Fault::FreezeStore(it), Fault::LoseKey]));
-            // Only a whole group confirms on receipt.
+            // Heal often, because followers confirm on receipt only while all replicas are healthy.
             faults.extend(vec![Fault::MendAll; faults.len() / 3]);
             for seed in seeds(0..count) {
                 let mut world = world.clone();
-                // The first fault meets entries that no follower's store has executed.
+                // The first fault strikes while there are entries that no follower's store has
+                // executed.
                 world.load();
                 world.run(4).unwrap();
                 assert!((0..size).any(|it| world.replica(it).is_ahead_of_store()));
@@ -147,8 +148,9 @@ fn receipts_among_seeded_faults_lose_no_write() {
     }
 }
 
-/// Replica 2 resumes, leads without the request ids, and merges a write of replica 1. That write's id is all
-/// that the leaders know when replica 1 joins as a copy. Replica 1 then leads, and gets the retries of replica 0.
+/// Replica 2 resumes, leads without the request ids, and merges a write of replica 1. That write's
+/// id is the only id that the leaders know when replica 1 joins after a full copy. Replica 1 then
+/// leads, and gets the retries of replica 0.
 #[test]
 fn the_id_of_a_merged_write_does_not_pass_for_all_ids_of_a_copy() {
     let mut world = World::lasting(3, None).with_receipts();
@@ -171,8 +173,9 @@ fn the_id_of_a_merged_write_does_not_pass_for_all_ids_of_a_copy() {
     assert_eq!(play(world, &schedule), Ok(()));
 }
 
-/// Replica 2 is elected as a new copy, so its log reaches no other replica. Each of those needs a copy, and says
-/// so only when it has fetched all that the backlogs have.
+/// Replica 2 is elected right after a full copy, so its log is too short for any other replica to
+/// join. Each of them needs a full copy, and reports that only when it has fetched all that the
+/// backlogs have.
 #[test]
 fn two_replicas_that_fetch_from_backlogs_do_not_copy_each_other_for_ever() {
     let mut world = World::lasting(3, None).with_receipts();

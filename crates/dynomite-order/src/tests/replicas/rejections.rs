@@ -1,4 +1,4 @@
-//! Stores that reject effects, beside the other faults.
+//! Stores that reject effects, combined with the other faults.
 
 use dynomite_protocol::order::LossCause;
 
@@ -124,8 +124,8 @@ fn expect_to_survive_seeds(rejections: &[fn(usize) -> Fault]) {
     }
 }
 
-/// Replica 2 has salvaged its store, and has its leader's repair of that suffix before it. That repair has an effect
-/// that no store accepts. Only these two replicas have the last commits.
+/// Replica 2 has salvaged its store, and is about to get its leader's repair of that suffix. That
+/// repair has an effect that no store accepts. Only these two replicas have the last commits.
 fn before_repair_of_suffix() -> Result<World, Violation> {
     let schedule = [
         (Fault::MendAll, 3),
@@ -171,8 +171,8 @@ fn has_given_up_writes(world: &World) -> bool {
     losses.any(|it| it.cause == LossCause::GivenUp)
 }
 
-/// Replica 0 restarts with salvaged values, so it cannot join its leader, replica 2. That leader crashes just as
-/// replica 0 asks for a copy. Replica 1 leads alone, and lacks the last commits.
+/// Replica 0 restarts with salvaged values, so it cannot join its leader, replica 2. That leader
+/// crashes just as replica 0 asks for a copy. Replica 1 leads alone, without the last commits.
 ///
 /// "A node that must copy counts as restarted: if its leader crashes too, writes that only these two had can be lost"
 /// (`docs/reference/recovery.md`).
@@ -200,7 +200,7 @@ fn a_copy_during_the_crash_of_its_leader_costs_commits_only_with_a_record() -> R
     Ok(())
 }
 
-/// The leader's store crashes in each round of a repair that its only follower gives up.
+/// The leader's store crashes in each round of a repair that its only follower abandons.
 #[test]
 fn a_new_history_after_a_failed_repair_leaves_a_record() -> Result<(), Violation> {
     let mut calm = World::new(2, None);

@@ -1,9 +1,10 @@
-//! Which follower gets the lead from a slow leader. The simulation has the kinds of slowness.
+//! Which follower takes over from a slow leader. The simulation tests the different kinds of
+//! slowness.
 
 use super::judge::Violation;
 use super::world::{Fault, World};
 
-/// The leader after replica 0 has been slow for so many seconds.
+/// The leader after replica 0 has been slow for this many seconds.
 fn leader_after(
     seconds: u32,
     prepare: impl FnOnce(&mut World),

@@ -1,4 +1,4 @@
-//! A store of lists, which works only when the test lets it.
+//! A store of lists, which makes progress only when the test lets it.
 //!
 //! A request is a key, and for a write the byte to append. An effect is a key and that byte, where 0
 //! empties the list. A faulty leader adds [`LOST`] to the key of an effect, which each store then rejects.
@@ -91,11 +91,13 @@ pub(super) struct ListStore {
     applied: LogIndex,
     batch: Vec<(Bytes, Option<Requester>)>,
     batch_is_quorum: bool,
-    /// Its next effect loses its key.
+    /// The store's next effect omits its key.
     pub(super) loses_key: bool,
-    /// It rejects all of the next appends that it is fed at once, as a store aborts a transaction.
+    /// The store rejects all appends in the next batch that it is fed, as a real store aborts a
+    /// transaction.
     pub(super) aborts: bool,
-    /// So many times, it rejects all that it is fed together with the value of a key.
+    /// How many more times the store rejects a batch that sets the complete value of a key, as a
+    /// repair does.
     pub(super) rejects_values: u32,
     pub rank: u64,
     jobs: Vec<Job>,
@@ -110,7 +112,7 @@ impl ListStore {
             && matches!(self.phase, StorePhase::Following | StorePhase::Leading)
     }
 
-    /// A store that has loaded the present data.
+    /// A new store that has loaded this store's current data.
     pub(super) fn saved(&self) -> Self {
         Self {
             lists: self.lists.clone(),
@@ -343,7 +345,7 @@ impl Store for ListStore {
 
     fn refuse_growth(&mut self, _: bool) {}
 
-    /// The test copies the lists of a settled store, and needs no cut.
+    /// The test copies the lists of an idle store directly, so it needs no cut.
     fn cut(&mut self, id: CutId, _: OrderPosition) {
         self.events.push_back(StoreEvent::Cut(id, None));
     }

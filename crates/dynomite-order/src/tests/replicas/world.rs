@@ -19,9 +19,9 @@ use crate::{
     Replica, Reply, Store as _, Waiter,
 };
 
-/// In a round, each message travels one hop, and each store does its open work.
+/// In a round, each message travels one hop, and each store finishes its pending work.
 const ROUNDS_PER_TICK: u32 = 2;
-/// Rounds in which a silent leader is replaced, or an unelected leader begins.
+/// The rounds within which an unresponsive leader is replaced, or an unelected leader takes over.
 pub(super) const FAILOVER: u32 = 40 * ROUNDS_PER_TICK;
 
 const CONFIG: Config = Config {
@@ -50,28 +50,29 @@ const STANDBY: Config = Config {
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Fault {
-    /// The messages from one replica to another wait.
+    /// The messages from one replica to another are held back.
     Delay(usize, usize),
-    /// Two replicas lose their connections, and the messages on them.
+    /// Two replicas lose their connections, and the messages in flight on them.
     Cut(usize, usize),
     Isolate(usize),
     Freeze(usize),
     FreezeStore(usize),
     Standby(usize),
-    /// With a volume, this is a power cut.
+    /// The replica restarts at once. With a volume, this is a power cut.
     Restart(usize),
-    /// It restarts in good order, as soon as it is at rest.
+    /// The replica shuts down gracefully as soon as it is at rest, and restarts.
     Stop(usize),
-    /// It restarts with the volume of an earlier start.
+    /// The replica restarts with a stale volume from an earlier start.
     OldVolume(usize),
     CrashStore(usize),
-    /// The next effect of each leader loses its key.
+    /// The next effect of each leader omits its key.
     LoseKey,
-    /// Its store rejects the next entries.
+    /// The replica's store rejects the next entries.
     Abort(usize),
-    /// Its store rejects the values of its next repair, so the replica gives that repair up.
+    /// The replica's store rejects the values of its next repair, so the replica abandons that
+    /// repair.
     RejectValues(usize),
-    /// These two replicas run, and hear each other.
+    /// Heals two replicas: both run, and can reach each other.
     Mend(usize, usize),
     MendAll,
 }
@@ -81,7 +82,7 @@ struct Connection {
     is_up: bool,
     is_delayed: bool,
     messages: VecDeque<Message>,
-    /// So many of the last messages wait for another message.
+    /// How many of the last messages are deferred until another message is sent.
     deferred: usize,
 }
 
@@ -105,18 +106,18 @@ pub(super) struct World {
     round: u32,
     starts: u64,
     datacenter: DatacenterId,
-    /// The ids of its starts and its coordinators begin here.
+    /// The first id for this group's incarnations and coordinators.
     first_id: u64,
     remote_outputs: Vec<Output>,
-    /// When the clock was stopped. No heartbeat and no timer sends deferred messages after that.
+    /// When the clock was stopped. After that, no heartbeat or timer flushes deferred messages.
     stopped_at: Option<u32>,
-    /// Stores know their release, so followers confirm on receipt.
+    /// The stores report their version, so followers confirm on receipt.
     has_receipts: bool,
     without: Option<Protection>,
 }
 
 impl Node {
-    /// A process that has begun to stop does not come back.
+    /// Changes the settings, unless the process is shutting down: a shutdown cannot be cancelled.
     fn configure(&mut self, config: Config) {
         if !self.replica.config().leaves {
             let desired = config.desired.map(|it| DesiredOrder {
@@ -139,7 +140,7 @@ impl World {
         Self::of_datacenter("dc", 0, size, false, without)
     }
 
-    /// The same with volumes. Each replica has restarted once.
+    /// Like `new`, but with volumes. Each replica has restarted once.
     pub(super) fn lasting(size: usize, without: Option<Protection>) -> Self {
         let mut world = Self::of_datacenter("dc", 0, size, true, without);
         for index in 0..size {
@@ -150,7 +151,7 @@ impl World {
     }
 
     pub(super) fn with_receipts(mut self) -> Self {
-        // The leader comes last, or it would hand over to an older store.
+        // Upgrade the leader last, or it would hand over to a follower with an older store.
         for index in 1..self.size {
             self.replica(index).store_mut().rank = 1;
         }
@@ -172,7 +173,7 @@ impl World {
         world
     }
 
-    /// A new group whose replicas have not heard each other yet.
+    /// A new group whose replicas are not connected yet.
     pub(super) fn unconnected(
         name: &str,
         first_id: u64,
@@ -257,7 +258,7 @@ impl World {
         self.nodes[index].is_frozen
     }
 
-    /// For so many seconds, a replica runs only in one tick of nine.
+    /// For this many seconds, a replica runs only in one tick of nine.
     pub(super) fn throttle(&mut self, index: usize, seconds: u32) -> Result<(), Violation> {
         for tick in 0..seconds * SECOND {
             self.nodes[index].is_frozen = !tick.is_multiple_of(9);
@@ -361,7 +362,8 @@ impl World {
         {
             old_disk.get_or_insert_with(|| disk.clone());
             disk.mount(replica);
-            // The sidecar would keep it on standby until it has caught up. The order must not rely on that.
+            // The sidecar would keep the replica on standby until it has caught up. The order must
+            // not rely on that.
             replica.resume();
             replica.advance();
             replica.configure(replica.config());
@@ -437,7 +439,7 @@ impl World {
     }
 
     pub(super) fn submit(&mut self, index: usize, write: bool, quorum: bool) -> u64 {
-        // Each level has its own coordinator, so that neither waits behind the other.
+        // Each consistency level has its own coordinator, so that neither waits behind the other.
         let operation = self.judge.operation(
             self.first_id + 1 + 2 * index as u64 + u64::from(quorum),
             write,
@@ -465,7 +467,7 @@ impl World {
             .sum())
     }
 
-    /// Gives each replica a write at each level, and a read at quorum.
+    /// Gives each replica a write at each consistency level, and a quorum read.
     pub(super) fn load(&mut self) {
         for index in 0..self.size {
             for (write, quorum) in [(false, true), (true, true), (true, false)] {
@@ -477,7 +479,8 @@ impl World {
     pub(super) fn run(&mut self, rounds: u32) -> Result<(), Violation> {
         for _ in 0..rounds {
             self.round += 1;
-            // `may_forget` cannot foresee that a replica gives up a repair, or needs a copy.
+            // Count the admitted replicas, because `may_forget` cannot foresee that a replica
+            // abandons a repair or needs a copy.
             let admissions = self.nodes.iter().map(|it| it.replica.view().admission);
             let admitted = admissions.filter(|it| it.is_granted()).count();
             self.judge.note_admitted(admitted, self.size);
@@ -524,7 +527,7 @@ impl World {
         Ok(())
     }
 
-    /// Lets a volume work, and ends a replica that has stopped.
+    /// Runs a volume's jobs, and ends the process of a replica that has finished its shutdown.
     fn use_disk(&mut self, index: usize) {
         let Node { replica, disk, .. } = &mut self.nodes[index];
         let has_stopped =
@@ -581,9 +584,9 @@ impl World {
         assert_eq!(replica.check_invariants(), Ok(()));
     }
 
-    /// The part of sidecar and operator. A replica without usable data copies any replica that it reaches, however
-    /// stale. Of two sides that are apart, the side that is behind copies the other. A follower that has begun with
-    /// other data copies its leader.
+    /// Plays the role of the sidecar and the operator. A replica without usable data copies any
+    /// replica that it reaches, however stale. Of two diverged sides, the side that is behind
+    /// copies the other. A follower that has begun with different data copies its leader.
     fn copy_if_needed(&mut self, index: usize) {
         let own = self.facts(index);
         let rank = |facts: &OrderFacts| facts.position.map(|at| (at.elected, at.entry()));
@@ -601,14 +604,16 @@ impl World {
             .filter(is_reached)
             .filter(helps)
             .collect();
-        // Two replicas that are too far behind would copy each other for ever. The operator names them last, too.
+        // Prefer donors that are ahead, as the operator does. Two replicas that are too far behind
+        // would otherwise copy each other for ever.
         donors.sort_by_key(|it| rank(&self.facts(*it)) <= rank(&own));
         if let Some(copy) = donors.into_iter().find_map(|it| self.copy_of(it)) {
             self.load_copy(index, copy);
         }
     }
 
-    /// The operator's part "after all replicas were down" (`docs/reference/recovery.md`), which has its own record.
+    /// Plays the role of the operator "after all replicas were down"
+    /// (`docs/reference/recovery.md`). The operator records that loss itself.
     fn recover_if_all_are_down(&mut self) {
         let is_down = |it: &Node| matches!(it.replica.view().life, Life::Off) && it.home.is_none();
         if self.nodes.iter().all(is_down) {
@@ -639,14 +644,16 @@ impl World {
         ))
     }
 
-    /// The open operations stay, as if their coordinators sent them again after the copy.
+    /// Loads a copy into a replica. Its unanswered operations stay, as if their coordinators had
+    /// sent them again after the copy.
     pub(super) fn load_copy(&mut self, index: usize, (position, copy): (OrderPosition, ListStore)) {
         let replica = self.replica(index);
         replica.store_mut().load(copy);
         replica.adopt(&position);
     }
 
-    /// Repairs of rejected effects, and copies in their place, by the running replicas.
+    /// How many rejected effects the running replicas have repaired, and how often they have made a
+    /// full copy instead.
     pub(super) fn repairs_and_copies(&self) -> (u64, u64) {
         let all = (0..self.size).filter_map(|it| self.facts(it).rejections);
         all.fold((0, 0), |sum, it| (sum.0 + it.repaired, sum.1 + it.copied))
@@ -671,7 +678,8 @@ impl World {
         Ok(())
     }
 
-    /// Ends all faults. All replicas must then count again, reach one entry, and serve a quorum read.
+    /// Ends all faults. All replicas must then be admitted again, reach the same entry, and serve a
+    /// quorum read.
     pub(super) fn recover(&mut self) -> Result<(), Violation> {
         self.inject(Fault::MendAll);
         self.run(8)?;

@@ -1,6 +1,7 @@
-//! What a healed split leaves of the writes at `DC_ONE`.
+//! Tests which writes at `DC_ONE` survive when a network partition (a *split*) heals.
 //!
-//! The clients decide which keys can be conflicts, so the judge needs no knowledge of the logs:
+//! The clients' choice of keys determines which keys can conflict, so the check needs no knowledge
+//! of the logs:
 //!
 //! | keys | written by | after the heal |
 //! |---|---|---|
@@ -29,8 +30,9 @@ fn keys_of_side(side: usize) -> [u8; 2] {
     [30, 40].map(|it| it + u8::try_from(side).unwrap())
 }
 
-/// Heals the ring, and compares its stores and records with what the clients were told. A merge that a further
-/// split cuts off is done again, so each of the `heals` may count a lost write.
+/// Heals the ring, and compares its stores and its records of losses with the answers that the
+/// clients got. A merge that a further split interrupts is done again, so each of the `heals` may
+/// count a lost write.
 fn judge(mut ring: Ring, heals: usize) -> Result<(), String> {
     ring.heal();
     if (1..ring.size()).any(|it| ring.streams(it) != ring.streams(0)) {
@@ -52,8 +54,9 @@ fn judge(mut ring: Ring, heals: usize) -> Result<(), String> {
     }
     let (told, found) = (&told - &removed, elements(ring.streams(0)));
     let recorded = ring.recorded_writes();
-    // A write that is in flight at a cut and again at the heal may get further writes on top of both its results.
-    // One result then gives way: see "With a leader" in `docs/reference/recovery.md`.
+    // A write that is in flight both at a split and at the heal may get further writes on top of
+    // both its results. One result is then discarded: see "With a leader" in
+    // `docs/reference/recovery.md`.
     let forked = ring
         .writes()
         .iter()
@@ -92,12 +95,12 @@ fn elements(streams: &Streams) -> BTreeSet<(u8, u32, u32)> {
         .collect()
 }
 
-/// A seeded split, and the return of its replicas.
+/// A seeded scenario: a split, and the return of its replicas.
 struct Scene {
     ring: Ring,
     seed: u64,
     draws: u64,
-    /// Where each replica is, and the side whose keys it writes.
+    /// The side that each replica is on, and the side whose keys it writes.
     sides: Vec<usize>,
     homes: Vec<Option<usize>>,
     has_contest: bool,
@@ -133,7 +136,8 @@ impl Scene {
         }
     }
 
-    /// Some replicas get no more entries, or no more requests, shortly before the others.
+    /// Splits the network. Some links stall shortly before the others, so that entries and requests
+    /// are in flight.
     fn cut(&mut self, writes_sides: bool) {
         for _ in 0..self.draw(4) {
             let (from, to) = (self.draw(self.ring.size()), self.draw(self.ring.size()));
@@ -144,7 +148,8 @@ impl Scene {
         self.ring.split(&self.sides, across);
     }
 
-    /// While a replica changes its side, a write in flight would make a true conflict of a side's key.
+    /// Waits for all answers. While a replica changes its side, a write in flight would turn a
+    /// side's key into a real conflict.
     fn finish_writes_of_sides(&mut self) {
         let writes = |ring: &Ring| ring.writes().iter().all(|it| it.answer.is_some());
         self.ring.run_until(writes);
@@ -194,7 +199,8 @@ impl Scene {
         judge(scene.ring, heals)
     }
 
-    /// One replica goes over to another side. The last replica of a side brings that side's keys along.
+    /// One replica moves to another side. The last replica of a side takes that side's keys with
+    /// it.
     fn move_replica(&mut self) {
         let size = self.ring.size();
         let (index, other) = (self.draw(size), self.draw(size));
@@ -227,7 +233,8 @@ fn a_healed_split_loses_only_true_conflicts() {
     }
 }
 
-/// The follower executes its request alone, and 20 more. Only then does that request reach the leader.
+/// The follower is cut off, and executes its request and 20 more on its own. Only then does the
+/// first request reach the leader.
 fn request_in_flight(verb: Verb, without: Option<Protection>) -> Ring {
     let mut ring = Ring::new(3, without);
     for _ in 0..7 {
@@ -271,7 +278,7 @@ fn the_writes_of_a_leader_and_its_follower_stay_in_order_whichever_returns_first
         ring.run(FAILOVER);
         ring.split(&returned, Link::Broken);
         ring.run(FAILOVER);
-        // Either replica passes all writes on, so the other one may stop.
+        // Each of the two replicas passes on all writes, so the other replica may stop.
         assert!(ring.streams(2)[&1].values().copied().eq(0..20));
         assert_eq!(judge(ring, 1), Ok(()));
     }
@@ -293,7 +300,7 @@ fn the_writes_in_a_deposed_leaders_elected_entries_are_awaited() {
     assert!((0..3).all(|it| !ring.facts(it).awaits_writes));
 }
 
-/// A node stops, and the operator lets it, as soon as it is in step.
+/// The operator lets a node stop as soon as the node reports that it is in sync.
 #[test]
 fn a_replica_that_has_led_alone_is_in_step_only_after_its_merge() {
     for alone in 0..3 {

@@ -17,7 +17,7 @@ use crate::{
     Protection, Replica, Reply, Store as _, Waiter,
 };
 
-/// In a round, each message travels one hop, and each store does its open work.
+/// In a round, each message travels one hop, and each store finishes its pending work.
 const ROUNDS_PER_TICK: u32 = 2;
 /// Rounds after which each side of a split has a leader.
 pub(super) const FAILOVER: u32 = 45 * ROUNDS_PER_TICK;
@@ -25,26 +25,26 @@ pub(super) const FAILOVER: u32 = 45 * ROUNDS_PER_TICK;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Link {
     Open,
-    /// The messages wait, and arrive when the link opens.
+    /// The messages are held back, and arrive when the link opens.
     Stalled,
     /// One message arrives in each round.
     Slow,
-    /// The connections end, and their messages are lost.
+    /// The connections close, and their messages are lost.
     #[default]
     Broken,
 }
 
-/// A write at `DC_ONE`. Its item is its index.
+/// A write at `DC_ONE`. The item that it writes is its index in the list of writes.
 #[derive(Clone, Debug)]
 pub(super) struct Write {
     pub keys: Vec<u8>,
     pub answer: Option<Bytes>,
-    /// How often the network has changed while it had no answer.
+    /// How often the network has changed while the write had no answer.
     pub changes: u32,
 }
 
 impl Write {
-    /// What its client was told; `None` without an answer, and after an error.
+    /// The changes that the client saw in its answer; `None` without an answer, and after an error.
     pub(super) fn told(&self) -> Option<Vec<Change>> {
         decode(&mut &self.answer.as_ref()?[..])
     }
@@ -53,7 +53,7 @@ impl Write {
 #[derive(Clone)]
 pub(super) struct Ring {
     replicas: Vec<Replica<StreamStore, Inert>>,
-    /// By sender and receiver.
+    /// The links, by sender and receiver.
     links: BTreeMap<(usize, usize), (Link, VecDeque<Message>)>,
     writes: Vec<Write>,
     round: u32,
@@ -233,7 +233,7 @@ impl Ring {
         }
     }
 
-    /// Returns the replica's messages, with their receivers.
+    /// Runs one turn of a replica. Returns its messages, with their receivers.
     fn take_turn(&mut self, index: usize) -> Vec<(usize, Message)> {
         let since_start = TICK * self.round / ROUNDS_PER_TICK;
         let now = Now {

@@ -19,7 +19,7 @@ pub(super) enum Verb {
     Push,
     /// Like `XADD *`: the time is the id.
     Add,
-    /// Like a script with `TIME`: it adds only at some times.
+    /// Like a script with `TIME`: whether it adds an element depends on the time.
     Gamble,
     /// Like `SPOP`: the time chooses the element.
     Take,
@@ -49,7 +49,8 @@ pub(super) struct Change {
     pub item: u32,
 }
 
-/// A unit is the number of its changes, and those changes. The answer to a request is its unit.
+/// Encodes a unit as the number of its changes, followed by those changes. The answer to a request
+/// is its unit.
 fn encode(changes: &[Change]) -> Vec<u8> {
     let mut unit = vec![changes.len().try_into().unwrap()];
     for change in changes {
@@ -60,7 +61,7 @@ fn encode(changes: &[Change]) -> Vec<u8> {
     unit
 }
 
-/// Takes the next unit.
+/// Decodes the next unit.
 pub(super) fn decode(effects: &mut &[u8]) -> Option<Vec<Change>> {
     let count = effects.try_get_u8().ok().filter(|it| *it != ERROR[0])?;
     let actions = [Action::Insert, Action::Remove, Action::Clear];
