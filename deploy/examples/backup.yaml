@@ -1,5 +1,6 @@
-# Three copies of the data, a backup of it every night, kept for a month. The
-# Secret opens the bucket; with a cloud's own identity for pods it is left out.
+# A ring with three copies of the data and a nightly backup, which is kept for a month.
+# The Secret holds the bucket's credentials. Leave it out if your pods use the cloud's
+# workload identity.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -33,7 +34,7 @@ spec:
         s3:
           bucket: my-backups
           region: eu-central-1
-          # Of a service other than Amazon's:
+          # For S3-compatible storage other than Amazon S3:
           # endpoint: https://minio.storage:9000
           # pathStyle: true
     schedules:
@@ -46,7 +47,7 @@ spec:
       age: 30d
     bandwidthLimit: 50Mi
 ---
-# One backup, now.
+# Takes a backup immediately.
 apiVersion: dynomite.io/v1alpha1
 kind: DynomiteBackup
 metadata:

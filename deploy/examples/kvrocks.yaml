@@ -1,10 +1,11 @@
-# Redis' data types on disk, for more data than memory. See docs/guides/kvrocks.md.
+# Kvrocks keeps Redis' data types on disk, for data that does not fit into memory.
+# See docs/guides/kvrocks.md.
 apiVersion: dynomite.io/v1alpha1
 kind: DynomiteCluster
 metadata:
   name: disk
 spec:
-  # A ring of this kind keeps its number of nodes.
+  # A Kvrocks ring cannot be rescaled, so choose the final number now.
   nodesPerRack: 1
   racks:
     - name: dc1-a
@@ -24,9 +25,9 @@ spec:
     resources:
       requests:
         cpu: 100m
-      # The sizes of the block cache and of the write buffers follow from it.
+      # The block cache and the write buffers are sized from this limit.
       limits:
         memory: 1Gi
-  # The volume limits the data, and can grow later.
+  # The volume's size limits the amount of data. You can grow it later.
   storage:
     size: 50Gi

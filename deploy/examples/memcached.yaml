@@ -1,10 +1,10 @@
-# A cache for memcached's clients that stays warm through restarts. See docs/guides/memcached.md.
+# A memcached cache that stays warm through restarts. See docs/guides/memcached.md.
 apiVersion: dynomite.io/v1alpha1
 kind: DynomiteCluster
 metadata:
   name: memcached
 spec:
-  # A ring of this kind keeps its number of nodes.
+  # A memcached ring cannot be rescaled, so choose the final number now.
   nodesPerRack: 2
   racks:
     - name: dc1-a
@@ -13,8 +13,8 @@ spec:
       zone: zone-b
     - name: dc1-c
       zone: zone-c
-  # memcached has no passwords. This policy lets in only the pods of the ring's
-  # namespace; tls.clientCertificates can also demand a certificate of them.
+  # memcached has no passwords. This policy admits only pods in the ring's namespace.
+  # To require client certificates too, set tls.clientCertificates.
   networkPolicy: {}
   tls:
     clients: optional
@@ -24,6 +24,6 @@ spec:
     resources:
       requests:
         cpu: 50m
-      # Items may fill 65 % of it, unless memoryPercent says otherwise.
+      # Cached items may fill 65 % of this limit. Set memoryPercent to change that.
       limits:
         memory: 256Mi

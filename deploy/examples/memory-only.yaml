@@ -1,5 +1,5 @@
-# A cache: the same three racks, and nothing on disk. A node that restarts
-# copies its data from another rack; data that all racks lose is gone.
+# A cache with three racks and no volumes. A node that restarts copies its data from
+# another rack. If all racks lose their data at the same time, the data is gone.
 apiVersion: dynomite.io/v1alpha1
 kind: DynomiteCluster
 metadata:
@@ -14,8 +14,8 @@ spec:
       zone: zone-b
     - name: dc1-c
       zone: zone-c
-  # A generated password and TLS, for clients and between nodes. Applications
-  # find all they need in the Secret cache-app.
+  # Require a generated password and TLS, for clients and between nodes. Applications
+  # find the connection details in the Secret cache-app.
   access: {}
   tls: {}
   store:

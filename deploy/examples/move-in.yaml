@@ -1,5 +1,5 @@
-# A ring that begins with the saved file of a plain Redis or Valkey. Each node keeps
-# the keys it owns; the file is verified to its end before it is loaded.
+# A ring that imports the RDB file of a standalone Redis or Valkey when it is created.
+# Each node loads only the keys that it owns. The whole file is verified before it is loaded.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -36,7 +36,7 @@ spec:
     restoreFrom:
       from:
         file: moved/dump.rdb
-        # Of several stores that share no key:
+        # To import the files of several servers, which must have no key in common:
         # files: [moved/shard-0.rdb, moved/shard-1.rdb]
-        # Of Dynomite-manager:
+        # To import a backup of Netflix's Dynomite-manager:
         # manager: {datacenter: us-east-1, date: 2026-11-20}

@@ -1,6 +1,6 @@
-# One copy of the data, spread over two nodes: the smallest ring that shards,
-# for development. There is no replica to copy from, so a node that restarts
-# serves what its own volume holds: at most the last second is missing.
+# A ring for development: one copy of the data, sharded over two nodes. There is no
+# replica to copy from, so a node that restarts serves the data on its own volume.
+# It loses at most the last second of writes.
 apiVersion: dynomite.io/v1alpha1
 kind: DynomiteCluster
 metadata:
@@ -10,8 +10,8 @@ spec:
   nodesPerRack: 2
   racks:
     - name: dc1-a
-  # A generated password and TLS, for clients and between nodes. Applications
-  # find all they need in the Secret single-app.
+  # Require a generated password and TLS, for clients and between nodes. Applications
+  # find the connection details in the Secret single-app.
   access: {}
   tls: {}
   store:

@@ -1,4 +1,4 @@
-# The ring of docs/guides/production.md. Put in your zones, amounts and bucket.
+# The ring from docs/guides/production.md. Fill in your own zones, resources and bucket.
 # First create the Secret s3-keys, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
 apiVersion: dynomite.io/v1alpha1
 kind: DynomiteCluster

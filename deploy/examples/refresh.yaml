@@ -1,6 +1,6 @@
-# A ring to test with. It begins with the newest backup of the ring `ring` of
-# namespace `production`, and gets the newest one again every Monday. The writes
-# of that week are lost.
+# A staging ring. It starts from the newest backup of the ring `ring` in the namespace
+# `production`, and restores the newest backup again every Monday. Each of these restores
+# discards what was written to the staging ring during the week.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -27,7 +27,7 @@ spec:
   storage:
     size: 1Gi
   backup:
-    # The place where that ring keeps its backups.
+    # The bucket in which the production ring keeps its backups.
     stores:
       - name: s3
         prefix: dynomite

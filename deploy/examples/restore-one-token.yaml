@@ -1,5 +1,5 @@
-# Restores the token of one node. Its replicas in the other racks are restored too, and
-# the nodes of other tokens keep serving.
+# Restores only the token (shard) of one node, including its replicas in the other racks.
+# The nodes of other tokens keep serving.
 apiVersion: dynomite.io/v1alpha1
 kind: DynomiteRestore
 metadata:

@@ -1,6 +1,6 @@
-# "Take me back to yesterday": the ring's current data is replaced by the newest
-# backup with nothing written after that time. Clients are not served while the
-# data is exchanged; before that everything is downloaded and verified.
+# Replaces the ring's data with the newest backup that contains no write from after the
+# time in asOf. The backup is downloaded and verified first. Clients get no service while
+# the data is being replaced.
 apiVersion: dynomite.io/v1alpha1
 kind: DynomiteRestore
 metadata:

@@ -7,9 +7,9 @@ metadata:
 spec:
   datacenter: dc1
   nodesPerRack: 2
-  # The names contain the datacenter's, because Netflix's Dyno client works out
-  # the datacenter from the rack. The zones are values of the nodes' label
-  # topology.kubernetes.io/zone: put yours here.
+  # Each rack's name starts with the datacenter's name, because Netflix's Dyno client
+  # derives the datacenter from the rack's name. Replace the zones with values of the
+  # label topology.kubernetes.io/zone on your Kubernetes nodes.
   racks:
     - name: dc1-a
       zone: zone-a
@@ -17,13 +17,13 @@ spec:
       zone: zone-b
     - name: dc1-c
       zone: zone-c
-  # A read is answered by the rack it came to; a write is acknowledged once two
+  # A read is answered by the rack that receives it. A write is acknowledged once two
   # of the three racks have it.
   consistency:
     read: DC_ONE
     write: DC_QUORUM
-  # A generated password and TLS, for clients and between nodes. Applications
-  # find all they need in the Secret ring-app.
+  # Require a generated password and TLS, for clients and between nodes. Applications
+  # find the connection details in the Secret ring-app.
   access: {}
   tls: {}
   store:
@@ -32,7 +32,7 @@ spec:
       requests:
         cpu: 50m
         memory: 64Mi
-      # The store's maxmemory is 65 % of it, unless memoryPercent says otherwise.
+      # The store's maxmemory is 65 % of this limit. Set memoryPercent to change that.
       limits:
         memory: 256Mi
   storage:

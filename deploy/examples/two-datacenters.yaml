@@ -1,8 +1,8 @@
-# Two rings that replicate to each other: a write in one datacenter goes
-# to the other as well. Here both are in one Kubernetes; elsewhere each half is
-# applied where it belongs, and the seeds are host names that lead to the other.
-# These rings have no home and may miss writes: prefer two-regions.yaml.
-# The guarantees between datacenters are in docs/guides/datacenters.md.
+# Two rings that replicate to each other: each forwards its writes to the other datacenter.
+# Here both rings are in one Kubernetes cluster. With two clusters, apply each ring in its
+# own cluster, and use host names in the seeds that reach the other cluster's pods.
+# These rings have no home (primary datacenter) and may miss each other's writes, so prefer
+# two-regions.yaml. docs/guides/datacenters.md describes the guarantees.
 apiVersion: dynomite.io/v1alpha1
 kind: DynomiteCluster
 metadata:
@@ -15,17 +15,17 @@ spec:
       zone: zone-a
     - name: dc1-b
       zone: zone-b
-  # host:port:rack:datacenter:token, one for each node there. The names are of
-  # the namespace `default`: put yours there. Instead of seeds, the URL at which
-  # the other ring describes itself is followed as it changes:
+  # List one seed for each remote node, as host:port:rack:datacenter:token. Replace
+  # `default` in the host names with your namespace. Instead of seeds, you can give
+  # a URL that lists the other ring's nodes, which the operator polls for changes:
   #   describe: http://far.default.svc.cluster.local:8080/REST/v1/admin/cluster_describe
   remoteDatacenters:
     - name: dc2
       seeds:
         - far-dc2-a-0.far-nodes.default.svc.cluster.local:8101:dc2-a:dc2:1383429731
   access: {}
-  # Each ring trusts the other's CA. From another Kubernetes, copy the entry
-  # ca.crt of that Secret into a Secret here.
+  # Each ring trusts the other's CA. If the other ring is in another Kubernetes
+  # cluster, copy the entry ca.crt of its Secret into a Secret in this cluster.
   tls:
     peerCaSecrets: [far-node-tls]
   store:

@@ -1,5 +1,5 @@
-# Two rings with the same data: dc1 is the home, and dc2 follows it.
-# Here both are in one namespace, so each reads the Secret that the other
+# Two rings with the same data: dc1 is the home (primary), and dc2 follows it.
+# Here both are in one namespace, so each reads the link Secret that the other
 # publishes. In two Kubernetes clusters, add `gateway: {type: LoadBalancer}` to
 # both, and copy the Secrets as docs/reference/datacenters.md shows.
 apiVersion: dynomite.io/v1alpha1
@@ -42,8 +42,8 @@ spec:
     write: DC_QUORUM
   home:
     datacenter: dc1
-    # With true, dc2 answers plain writes itself, also while dc1 is unreachable.
-    # docs/guides/local-writes.md says what happens when both write one key.
+    # If true, dc2 acknowledges simple writes itself, even while dc1 is unreachable.
+    # docs/guides/local-writes.md says what happens when both write the same key.
     localWrites: false
   remoteDatacenters:
     - name: dc1
