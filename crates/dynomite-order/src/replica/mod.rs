@@ -92,47 +92,113 @@ macro_rules! view {
 /// [`set_callers`](Self::set_callers).
 #[derive(Debug, Clone)]
 pub struct Replica<S, E> {
+    // Identity, time and settings
+    /// Raft's server id, except that it is new at each start of the process. It also generates
+    /// unique numbers.
     incarnation: Incarnation,
+    /// The time of the current inputs, as the host has last set it.
     now: Now,
+    /// The number of ticks since the start, which schedules periodic work such as heartbeats.
     ticks: u32,
+    /// The settings from the host: whether the order is on, whether the node serves, and the request
+    /// timeout.
     config: Config,
-    is_leader_pinned: bool,
-    layout: Layout,
-    group: Group,
-    remotes: Remotes,
-    observations: Observations,
-    losses: Losses,
-    life: Life,
-    source: Source,
-    admission: Admission,
+
+    // Terms, elections and the role
+    /// Raft's `currentTerm` and `votedFor`, as one promised term, with the candidacy and the election
+    /// timers.
     election: Election,
+    /// Raft's server state: leader, follower, reader of another datacenter's log, or waiting for a
+    /// leader. A leader's state has `nextIndex` and `matchIndex` for each follower.
     role: Role,
-    /// A deposed leader's store may still finish writes. Their entries get this unelected term.
-    late_term: Term,
-    /// When the own clock will have passed the time at which the last entry's leader wrote that entry.
-    log_time: Duration,
-    /// Whether an input may have changed who should lead or follow.
+    /// Whether this replica counts towards a majority. Raft has no counterpart, because it syncs its
+    /// log: here a restarted replica may have forgotten entries or votes.
+    admission: Admission,
+    /// Whether an input may have changed who should lead or follow, so that the rules for roles must
+    /// run again.
     must_review: bool,
-    lag: Lag,
-    backfill: Backfill,
-    driver: Driver<S>,
-    volume: Option<Volume>,
-    resume: Resume,
-    /// The log of a store that has died without entries that were confirmed on receipt, until the next log begins.
-    kept_log: Option<Box<Log>>,
-    /// Whether the present log has taken over the entries of a kept log.
-    has_continued_log: bool,
-    pending: Pending,
-    ancestry: Ancestry,
-    extension: Option<Box<E>>,
-    workload: Workload,
-    meter: Meter,
-    pace: Pace,
+    /// Whether the host has suspended the transfer of leadership back to the preferred replica.
+    is_leader_pinned: bool,
+
+    // Membership and heartbeats
+    /// Raft's cluster configuration: the voters and non-voters in this datacenter, with each peer's
+    /// last heartbeat and failure detector.
+    group: Group,
+    /// The connections to this token's replicas in other datacenters. Replicas outside the home are
+    /// like Raft learners.
+    remotes: Remotes,
+    /// What this replica's heartbeats have last reported, so that a change is sent at once.
     announced: Announced,
-    out: Outbox,
-    protections: Protections,
-    /// [`LOG_BYTES`], unless a test has lowered it.
+
+    // The log
+    /// Whether the replica takes part in the order, and if so Raft's `log` and `commitIndex`.
+    life: Life,
+    /// The unelected term for entries that this replica appends while it does not lead. A deposed
+    /// leader's store may still finish writes, and their effects must enter the log.
+    late_term: Term,
+    /// The monotonic time by which this replica's wall clock is sure to have passed the time at which
+    /// the last entry was written, by its leader's clock. A new leader may have to wait until then, so
+    /// that expired data does not reappear.
+    log_time: Duration,
+    /// The capacity of the log in memory, beyond which it is compacted even if a replica still needs
+    /// the entries. It is [`LOG_BYTES`], unless a test has lowered it.
     log_bytes: u64,
+    /// Where the latest terms began, which the log forgets when it is compacted. Coordinators use this
+    /// to tell whether a replica has the entry of a write.
+    ancestry: Ancestry,
+
+    // The state machine and client requests
+    /// The store, which is Raft's state machine, with `lastApplied` and the work in flight.
+    driver: Driver<S>,
+    /// The operations that were submitted to this replica and wait for their answers.
+    pending: Pending,
+
+    // Catching up and restarts
+    /// How far this replica is behind its leader, and whether it can join that leader's log.
+    lag: Lag,
+    /// The search in the peers' backlogs for entries that the leader has compacted. Raft would send
+    /// `InstallSnapshot` instead.
+    backfill: Backfill,
+    /// Whether the store's data is this replica's own or a copy, as after `InstallSnapshot`. A new copy
+    /// has no request ids, so it cannot detect duplicates yet.
+    source: Source,
+    /// Raft's persistent state: the hard state with the promised term, and the backlog of committed
+    /// entries. `None` if the node has no volume.
+    volume: Option<Volume>,
+    /// The progress of a restarted node that catches up from its own files, instead of copying a donor.
+    resume: Resume,
+    /// The previous log, if the store died before it had executed all entries that were confirmed on
+    /// receipt. The next store gets those entries from here when it resumes from its files.
+    kept_log: Option<Box<Log>>,
+    /// Whether the current log has taken over the entries of `kept_log`.
+    has_continued_log: bool,
+
+    // Load and slow leaders
+    /// When a replica last worked on a slow or large request. Timeouts are longer for a while after that.
+    workload: Workload,
+    /// Measures the delays of this replica's engine, store and network.
+    meter: Meter,
+    /// Whether those delays make this replica count as slow, and the backoff between the leadership
+    /// transfers that follow from that.
+    pace: Pace,
+
+    // For the host, and for reports
+    /// The messages, replies and volume jobs that the host has yet to poll, like `Ready` in raft-rs.
+    out: Outbox,
+    /// The layer above the consensus. It is created on first use, so a ring with a single datacenter
+    /// has none.
+    extension: Option<Box<E>>,
+    /// The epoch of the host's ring map, and when the next timestamp for the archive is due.
+    layout: Layout,
+    /// The latest information about the other datacenters, and the end of the previous log, for reports.
+    observations: Observations,
+    /// Records of the latest losses of acknowledged writes, which the replicas exchange and report.
+    losses: Losses,
+
+    // For tests
+    /// The safety rules that are enabled: all of them, unless a mutation test has disabled one.
+    protections: Protections,
+    /// The promised term at the last check of the invariants, to show that it never decreases.
     #[cfg(any(test, feature = "mutations"))]
     checked_promise: Term,
 }
