@@ -116,7 +116,7 @@ impl<S: Store> Driver<S> {
     /// impossible.
     pub(crate) fn note_rejection(&mut self, now: Now, log: &Log) -> Result<(), &'static str> {
         match self.damage().map(Damage::stage) {
-            Some(Stage::Undoing | Stage::Repairing) => return Err("also the values of its keys"),
+            Some(Stage::Undoing | Stage::Repairing) => return Err("also the repaired values of its keys"),
             Some(_) => return Ok(()),
             None => {}
         }
@@ -124,7 +124,7 @@ impl<S: Store> Driver<S> {
         let span = Span { after, last };
         self.recovery
             .begin(now, format, log, span)
-            .ok_or("the keys around it are unknown")?;
+            .ok_or("the affected keys are unknown")?;
         // The hard state also invalidates the applied position, but saving it may take long on a
         // slow volume. So the position in the store is lowered or removed at once.
         let marking = self.applied_position.lower(log, after);
@@ -188,7 +188,7 @@ impl<S: Store> Driver<S> {
         }
         tracing::warn!(
             keys = damage.keys().len(),
-            "the leader is gone before its repair: the next leader's values of these keys count"
+            "the leader is gone before its repair: the affected keys will get the next leader's values"
         );
         damage.enter(Stage::Salvaging(ticket));
         self.store

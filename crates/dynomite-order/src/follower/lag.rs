@@ -40,7 +40,7 @@ impl Lag {
     pub(crate) fn set_gap(&mut self, gap: Gap, backfill: &mut Backfill) {
         if matches!(gap, Gap::TooFar { .. }) && !self.is_too_far() {
             tracing::info!(
-                "the leader's log does not continue this store: it needs a backlog or a copy"
+                "this store is too far behind the leader's log, or has diverged from it: it needs a backlog or a copy"
             );
             backfill.start_over();
         }

@@ -89,7 +89,7 @@ impl Chain {
         if bytes > room {
             tracing::warn!(
                 bytes,
-                "the pending writes leave no room for the home's changes to a key whose lifetime was extended: it may return without them"
+                "the journal of pending writes is too full to keep the home's changes to a key whose TTL was extended: if the key expires at the home, it may be restored without those changes"
             );
             kept.is_full = true;
             return 0;

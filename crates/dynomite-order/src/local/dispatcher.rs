@@ -100,7 +100,7 @@ impl Dispatcher {
                 Gist::of_answer(it)
             )
         });
-        let silence = "the home is in reach, but takes no pending writes: its engines and stores must be as new as those here";
+        let silence = "the home is reachable, but accepts no pending writes: its engines and stores must be at least as new as those in this datacenter";
         refusal.or((self.stalled >= 10 * REDELIVERY).then(|| silence.to_owned()))
     }
 

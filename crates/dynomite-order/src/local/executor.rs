@@ -234,7 +234,7 @@ impl Executor {
             if taken + bytes > journal.room_for_rescue(&key) {
                 tracing::warn!(
                     bytes,
-                    "the pending writes leave no room for a value whose lifetime was extended: the home may let it expire"
+                    "the journal of pending writes is too full to keep the value of a key whose TTL was extended: the key may expire at the home"
                 );
                 continue;
             }

@@ -41,7 +41,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             tracing::warn!(
                 cause = part.name(),
                 delay = ?reading.delays.of(part),
-                "this leader is slow, and hands over: check the node's processor time, disk and network"
+                "this leader is slow, and transfers its leadership: check the node's CPU, disk and network"
             );
             leader.resign_for(successor);
             self.pace.note_own_handover(now, part);

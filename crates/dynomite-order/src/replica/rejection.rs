@@ -93,7 +93,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let is_stranded = epoch::mandate(&view).is_none() && !view.may_follow();
         let awaits_join = self.role.follower().is_some_and(|it| !it.has_joined());
         if self.lag.is_too_far() || is_stranded || self.life.log().is_some_and(Log::has_ended) {
-            self.give_up_repair("no leader has the entries around it");
+            self.give_up_repair("no leader has the affected entries");
         } else if awaits_join && epoch::mandate(&view).is_none() {
             // A replica with a damaged store cannot join a leader. A former reader that has not
             // read the old home's seal must not salvage either. Its shortened log could end in an
@@ -124,7 +124,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 match log.map(|log| self.driver.feed_rest(log)) {
                     Some(Some(true)) => return,
                     Some(Some(false)) => {}
-                    _ => return self.give_up_repair("the keys around it are unknown"),
+                    _ => return self.give_up_repair("the affected keys are unknown"),
                 }
             }
             let ticket = self.incarnation.unique();
@@ -188,7 +188,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
 
     pub(super) fn handle_refused_repair(&mut self, request: RepairRequest) {
         if self.repair_request() == Some(request) {
-            self.give_up_repair("the keys around it are too many, too large, or no longer known");
+            self.give_up_repair("the affected keys are too many, too large, or no longer known");
         }
     }
 
@@ -198,7 +198,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if self.driver.damage().map(Damage::stage) == Some(Stage::Salvaging(ticket)) {
             return match values {
                 Some(values) => self.salvage(values),
-                None => self.give_up_repair("the keys around it are too large"),
+                None => self.give_up_repair("the affected keys are too large"),
             };
         }
         if self.role.follower().is_some() {

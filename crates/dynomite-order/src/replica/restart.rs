@@ -133,7 +133,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             && self.protections.has(Protection::Serial)
         {
             tracing::warn!(
-                "the saved votes are older than a peer remembers: this replica awaits its admission"
+                "the volume is stale, with older votes than a peer has seen: this replica awaits its admission"
             );
             self.admission = Admission::Awaited;
             // Saved peer serials show that the ring is durable. The settings cannot tell yet,
@@ -141,7 +141,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             if !volume.hard_state().peers().is_empty() {
                 self.set_data_id(0);
                 if self.life.log().is_some() {
-                    self.lose_store("its volume is an old copy", false);
+                    self.lose_store("its volume is a stale copy", false);
                 }
             }
         }

@@ -27,7 +27,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if let Some(epoch) = epoch::news(&self.view()) {
             tracing::info!(
                 epoch = epoch.number,
-                "a later epoch of the home is in force"
+                "this replica has learnt of a later epoch of the home"
             );
             self.election.learn(epoch.start());
         }

@@ -13,18 +13,18 @@ pub(crate) enum Refusal {
     )]
     NoPosition,
     #[error(
-        "its files do not belong to its saved votes, those are damaged, or its store has rejected a write"
+        "its files do not match its saved votes, the saved votes are corrupt, or its store has rejected a write"
     )]
     OtherDataId,
-    #[error("the ring was restored or recovered while the node was away")]
+    #[error("the ring was restored or recovered while the node was down")]
     OtherHistory,
     #[error(
-        "no backlog continues its files: the node was away for too long (see spec.storage.backlogSize), or its last writes did not commit"
+        "no backlog has the writes that follow its files: the node was down for too long (see spec.storage.backlogSize), or its last writes did not commit"
     )]
     TooFar,
-    #[error("no leader has sent it the writes that it lacks")]
+    #[error("no leader has sent it the writes that it has missed")]
     NoLeader,
-    #[error("its store or the order has ended while it caught up")]
+    #[error("its store has stopped, or the order was switched off, while it caught up")]
     Interrupted,
 }
 
