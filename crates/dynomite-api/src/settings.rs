@@ -59,8 +59,8 @@ pub const ENGINE_OWNED: &[(&str, &str)] = &[
     ("rack", "spec.racks decides it"),
     ("read_consistency", "spec.consistency.read decides it"),
     ("redis", "spec.store.kind decides it"),
-    ("servers", "the store's socket opens when its data is whole"),
-    ("start_state", "the sidecar leads the engine's state"),
+    ("servers", "the store's socket opens when its data is complete"),
+    ("start_state", "the sidecar controls the engine's state"),
     (
         "stats_listen",
         "only the sidecar may reach the engine's REST",
@@ -224,7 +224,7 @@ pub fn store_lines(
 /// Why users may not set this store setting, or `None` if they may. `name` is in lower case.
 fn store_owner(name: &str, persistence: Persistence) -> Option<&'static str> {
     if name == SAVE && persistence != Persistence::Rdb {
-        return Some("it goes with `persistence: rdb` only");
+        return Some("it applies only with `persistence: rdb`");
     }
     match treatment(name)? {
         Treatment::Refused(why) => Some(why),

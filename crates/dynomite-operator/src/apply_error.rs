@@ -28,7 +28,7 @@ pub enum ApplyError {
     Taken(String),
     /// The object changed since it was observed, or a disruption budget blocks its eviction. The
     /// next reconcile plans again.
-    #[error("it has changed meanwhile")]
+    #[error("the object has changed meanwhile")]
     Outdated,
 }
 

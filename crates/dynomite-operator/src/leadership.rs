@@ -11,7 +11,7 @@ use crate::locks::lock;
 
 /// No write is allowed now: another operator may lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this operator does not lead now")]
+#[error("this operator is not the leader")]
 pub struct NotLeader;
 
 /// A handle on this operator's leadership. All clones share one state.

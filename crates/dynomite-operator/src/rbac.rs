@@ -71,7 +71,7 @@ pub const RULES: &[Rule] = &[
         group: "",
         resources: &["services", "configmaps"],
         verbs: &["get", "list", "watch", "create", "patch", "delete"],
-        why: "ways to reach nodes, token records",
+        why: "Services for the nodes, token records",
     },
     Rule {
         place: RuleScope::Served,
@@ -85,7 +85,7 @@ pub const RULES: &[Rule] = &[
         group: "",
         resources: &["persistentvolumeclaims"],
         verbs: &["list", "watch", "patch", "delete"],
-        why: "token marks and growth; deletion with retention Delete, or of a node that is replaced",
+        why: "token annotations and volume expansion; deletion with retention Delete, or of a node that is replaced",
     },
     Rule {
         place: RuleScope::Served,
@@ -93,8 +93,8 @@ pub const RULES: &[Rule] = &[
         resources: &["pods"],
         verbs: &["list", "watch", "create", "patch", "delete"],
         why: "rolling changes, one pod at a time; pods of Kubernetes nodes that are gone; the \
-              pod that loads a backup to prove it; dry runs of pods before others go for them; \
-              annotations that have been answered",
+              pod that loads a backup to verify it; dry runs of replacement pods; \
+              removing annotations that have been handled",
     },
     Rule {
         place: RuleScope::Served,
@@ -108,21 +108,21 @@ pub const RULES: &[Rule] = &[
         group: "",
         resources: &["pods/eviction"],
         verbs: &["create"],
-        why: "pods that serve leave only as disruption budgets let them",
+        why: "evicting serving pods within their disruption budgets",
     },
     Rule {
         place: RuleScope::Served,
         group: "",
         resources: &["resourcequotas"],
         verbs: &["list"],
-        why: "whether a pod that a quota refuses would have room once the old one has gone",
+        why: "whether a pod that a quota refuses would fit once the old pod is deleted",
     },
     Rule {
         place: RuleScope::Served,
         group: "",
         resources: &["secrets"],
         verbs: &["get", "create", "patch", "delete"],
-        why: "certificates, passwords, and what opens stores of backups, by name; never listed or watched",
+        why: "certificates, passwords, and credentials of backup stores, by name; never listed or watched",
     },
     Rule {
         place: RuleScope::Served,
@@ -150,7 +150,7 @@ pub const RULES: &[Rule] = &[
         group: "events.k8s.io",
         resources: &["events"],
         verbs: &["create", "patch"],
-        why: "telling what changed",
+        why: "reporting changes",
     },
     Rule {
         place: RuleScope::Own,
@@ -164,7 +164,7 @@ pub const RULES: &[Rule] = &[
         group: "",
         resources: &["nodes"],
         verbs: &["list", "watch"],
-        why: "zones, which nodes take pods, and which are gone",
+        why: "zones, which nodes are schedulable, and which are gone",
     },
     Rule {
         place: RuleScope::Cluster,

@@ -40,10 +40,10 @@ const HIDDEN_LOOK: Duration = Duration::from_secs(15);
 #[derive(Debug, thiserror::Error)]
 pub enum ReconcileError {
     /// The spec is invalid. Only a change of the spec helps.
-    #[error("the resource cannot be carried out: {0}")]
+    #[error("the resource is invalid: {0}")]
     Invalid(Violations),
     /// This operator does not lead; the leader reconciles the cluster.
-    #[error("this operator does not lead")]
+    #[error("this operator is not the leader")]
     NotLeader,
     #[error("publishing the status: {0}")]
     Publish(status::PublishError),
@@ -143,7 +143,7 @@ impl Reconciler {
         match error {
             ReconcileError::NotLeader => Some(FOLLOWER_LOOK),
             ReconcileError::Invalid(violations) => {
-                tracing::warn!(%cluster, %violations, "the resource cannot be carried out");
+                tracing::warn!(%cluster, %violations, "the resource is invalid");
                 // Requeue while backups or restores wait for a valid spec, so that they can time
                 // out.
                 dependents::any_pending(&self.ctx, cluster).then_some(BLOCKED_LOOK)
@@ -194,7 +194,7 @@ async fn guarded<T>(
 async fn tell_of_panic(ctx: &Context, resource: &DynomiteCluster, words: &str) {
     let mut status = resource.status.clone().unwrap_or_default();
     let message = format!(
-        "the operator failed on this resource and tries again; nodes serve on. \
+        "the operator failed on this resource and retries; the nodes keep serving. \
          Report it with the operator's log: {words}"
     );
     set_condition(
@@ -330,7 +330,7 @@ impl Went {
 fn words_of(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "without a word".to_owned())
+        .unwrap_or_else(|| "no panic message".to_owned())
 }
 
 #[cfg(test)]

@@ -183,12 +183,12 @@ async fn get(url: &DescribeUrl, refused: fn(&IpAddr) -> bool) -> Result<Bytes, S
         .header(header::HOST, host)
         .header(header::ACCEPT, "application/json")
         .body(Empty::<Bytes>::new())
-        .map_err(|_| "the URL cannot be asked".to_owned())?;
+        .map_err(|_| "the URL is not valid for a request".to_owned())?;
     let answer = sender.send_request(request).await.map_err(broke)?;
     let status = answer.status();
     if status.is_redirection() {
         return Err(format!(
-            "it answered {}: a redirection is not followed, so name the place itself",
+            "it answered {}: a redirection is not followed, so give the final URL",
             status.as_u16()
         ));
     }

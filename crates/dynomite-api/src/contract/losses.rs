@@ -30,7 +30,7 @@ pub fn explain_loss(
         LossCause::Conflict => (
             WritesConflicted,
             format!(
-                "{writes} writes at DC_ONE are lost, because both sides of a partition wrote their keys, and the values of node {node} stayed"
+                "{writes} writes at DC_ONE are lost, because both sides of a partition wrote their keys, and the values of node {node} were kept"
             ),
         ),
         LossCause::Unmerged => (
@@ -51,19 +51,19 @@ pub fn explain_loss(
         LossCause::Ended => (
             WritesPossiblyLost,
             format!(
-                "the last writes at DC_ONE may be lost, because node {node} ended without passing them on"
+                "the last writes at DC_ONE may be lost, because node {node} stopped without replicating them"
             ),
         ),
         LossCause::GivenUp => (
             WritesPossiblyLost,
             format!(
-                "the last writes may be lost, because node {node} went on without the replicas that may have had them"
+                "the last writes may be lost, because node {node} continued without the replicas that may have had them"
             ),
         ),
         LossCause::Rejected => (
             WritesPossiblyLost,
             format!(
-                "the keys of one command may be wrong, because the store of node {node} rejected it, and the leader failed before their repair"
+                "the keys of one command may be wrong, because the store of node {node} rejected it, and the leader failed before it had repaired them"
             ),
         ),
         LossCause::Other => (

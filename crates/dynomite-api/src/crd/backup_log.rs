@@ -92,7 +92,7 @@ const CONFLICTS: &[Conflict] = &[
     Conflict {
         cel: "has(self.backup.log.store) && !self.backup.stores.exists(s, s.name == self.backup.log.store)",
         is_in: |spec| spec.backup_log_store().is_none(),
-        message: "names no store: add that store to backup.stores, or leave backup.log.store out for the first store",
+        message: "refers to an unknown store: add that store to backup.stores, or leave backup.log.store out for the first store",
     },
 ];
 

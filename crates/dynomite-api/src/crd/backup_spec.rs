@@ -13,7 +13,7 @@ use crate::contract::SnapshotSource;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("self.schedules.all(s, !has(s.store) || self.stores.exists(p, p.name == s.store))").message("backup.schedules[].store names no store: add it to backup.stores, or leave it out for the first one"),
+    validation = Rule::new("self.schedules.all(s, !has(s.store) || self.stores.exists(p, p.name == s.store))").message("backup.schedules[].store is unknown: add it to backup.stores, or leave it out for the first one"),
     validation = Rule::new("!has(self.bandwidthLimit) || (isQuantity(string(self.bandwidthLimit)) && quantity(string(self.bandwidthLimit)).compareTo(quantity('64Ki')) >= 0)").message("backup.bandwidthLimit is bytes per second, at least 64Ki, such as 50Mi: a slower copy would not end before the next one begins")
 )]
 pub struct BackupSpec {

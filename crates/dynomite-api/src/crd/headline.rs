@@ -129,7 +129,7 @@ impl Headline {
         }
         if let Some(seconds) = silence {
             let message = format!(
-                "no node has heard the operator for {seconds} s, so this status may be outdated: check the operator's pod"
+                "the operator has not reached any node for {seconds} s, so this status may be outdated: check the operator's pod"
             );
             return Self::warning("OperatorSilent", &message, "unreachable");
         }

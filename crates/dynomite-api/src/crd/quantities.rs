@@ -158,7 +158,7 @@ fn refuse_resource_slips(schema: &mut JSONSchemaProps, field: &str) {
         name: "requests.cpu",
         applies: "!q.isLessThan(quantity('1k'))",
         runs: "false",
-        remark: " processors",
+        remark: " CPUs",
         unit: "m",
     };
     let cpu_limit = Typo {

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("!has(self.loadBalancerClass) && (!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0) || has(self.type) && self.type == 'LoadBalancer'").message("service.loadBalancerClass and service.loadBalancerSourceRanges need a load balancer: set service.type to LoadBalancer, or leave them out"),
-    validation = Rule::new("!has(self.externalTrafficPolicy) || has(self.type) && self.type != 'ClusterIP'").message("service.externalTrafficPolicy is about clients outside of Kubernetes: set service.type to LoadBalancer or NodePort, or leave it out"),
+    validation = Rule::new("!has(self.externalTrafficPolicy) || has(self.type) && self.type != 'ClusterIP'").message("service.externalTrafficPolicy applies to clients outside of Kubernetes: set service.type to LoadBalancer or NodePort, or leave it out"),
     validation = Rule::new("!has(self.type) || self.type != 'LoadBalancer' || !has(oldSelf.type) || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)").message("service.loadBalancerClass cannot be changed while the load balancer exists: set service.type to ClusterIP first, then to LoadBalancer with the new class")
 )]
 pub struct ServiceSpec {

@@ -125,7 +125,7 @@ fn refuse_store_keys(store: &mut JSONSchemaProps) {
             "has(self.persistence) && self.persistence == 'rdb' || {}",
             lacks("save")
         ),
-        "store.settings holds save, which goes with the persistence rdb only: leave it out, or set store.persistence to rdb",
+        "store.settings holds save, which applies only to the persistence rdb: leave it out, or set store.persistence to rdb",
     );
     require(store, save);
 }

@@ -189,7 +189,7 @@ const DEMANDS: &[Demand] = &[
         cel: "self.nodesPerRack != oldSelf.nodesPerRack",
         // The operator refuses the change itself, and keeps healing the ring.
         is_made: |_| false,
-        remedy: "keep the number and give the nodes more room, or create a second ring",
+        remedy: "keep the number and give the nodes more memory or disk, or create a second ring",
     },
 ];
 

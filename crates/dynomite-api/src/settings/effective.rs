@@ -169,7 +169,7 @@ fn overridden(
                 ),
                 _ => (
                     "on-empty-db",
-                    "the sidecar decides when old data makes room for a copy",
+                    "the sidecar decides when old data is dropped for a copy",
                 ),
             };
             (!is(safe) && !is("disabled")).then(|| (safe.to_owned(), why.to_owned()))

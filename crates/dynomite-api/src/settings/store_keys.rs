@@ -59,10 +59,10 @@ const ACCEPTED: &[(Treatment, &[&str])] = &[
     (Fixed("yes", "a follower would refuse requests while its leader changes"), &[
         "replica-serve-stale-data", "slave-serve-stale-data",
     ]),
-    (Fixed("yes", "a follower with a full disk would end itself"), &[
+    (Fixed("yes", "a follower with a full disk would exit"), &[
         "replica-ignore-disk-write-errors",
     ]),
-    (Fixed("ignore", "one failed command would end all followers"), &[
+    (Fixed("ignore", "one failed command would crash all followers"), &[
         "propagation-error-behavior",
     ]),
     (Fixed("yes", "followers must get the effects of a script, and not the script"), &[
@@ -98,7 +98,7 @@ const ACCEPTED: &[(Treatment, &[&str])] = &[
     (Fixed("1000000", "the store tracks keys for blocked clients, and the engine tracks the keys of caches"), &[
         "tracking-table-max-keys",
     ]),
-    (Except((0, 0), 5000, "SCRIPT KILL could never end a script"), &[
+    (Except((0, 0), 5000, "SCRIPT KILL could never stop a script"), &[
         "busy-reply-threshold", "lua-time-limit",
     ]),
     (Except((1, 59), 60, "less than 60 seconds cut off followers and copies during a slow request"), &[
@@ -182,7 +182,7 @@ pub const STORE_OWNED: &[(&str, &str)] = &[
     ("enable-debug-command", DANGEROUS),
     ("enable-module-command", DANGEROUS),
     ("enable-protected-configs", DANGEROUS),
-    ("include", "every setting stands in the resource"),
+    ("include", "every setting must be in the resource"),
     ("loadmodule", "spec.store.modules decides it"),
     ("logfile", "the log goes to the container's output"),
     ("masterauth", REPLICATION),
@@ -230,14 +230,14 @@ pub const STORE_OWNED_PREFIXES: &[(&str, &str)] = &[
 ];
 
 const DANGEROUS: &str = "it lets clients run code in the store or switch its safeguards off";
-const FILES: &str = "the sidecar looks after the data directory";
+const FILES: &str = "the sidecar manages the data directory";
 const FOR_TESTS: &str =
-    "it serves the store's own tests, and stalls or ends a store, or fills its disk";
+    "it is for the store's own tests, and stalls or crashes a store, or fills its disk";
 const NO_STANDING_REPLICAS: &str = "a store has a replica only while a peer copies it";
 const NO_USERS: &str = "only the engine and the sidecar can reach the store's socket";
 const ONLY_SOCKET: &str = "the store listens on a Unix socket inside the pod and nowhere else";
-const PROCESS: &str = "the launcher looks after the process";
-const REPLICATION: &str = "the sidecar leads replication";
+const PROCESS: &str = "the launcher manages the process";
+const REPLICATION: &str = "the sidecar controls replication";
 
 #[cfg(test)]
 mod tests {

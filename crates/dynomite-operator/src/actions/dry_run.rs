@@ -223,7 +223,7 @@ async fn obstacle(ctx: &Context, cluster: &Cluster, goes: &Pod, comes: &Pod) -> 
     Some(Obstacle {
         why: format!("no Kubernetes node that it may run on has enough {lacks} left for it"),
         remedy: format!(
-            "Ask for less in spec.store.resources, free some on the nodes, or add a node. Where nodes are added only for pods that wait, delete the pod, which loses data that only its memory has: kubectl delete pod {} --namespace {}",
+            "Request less in spec.store.resources, free resources on the nodes, or add a node. If an autoscaler adds nodes only for pending pods, delete the pod, which loses data that only its memory has: kubectl delete pod {} --namespace {}",
             goes.name_any(),
             cluster.id.namespace
         ),
@@ -283,7 +283,7 @@ async fn volumes(
                     return Err(Obstacle {
                         why: format!("volume claim {name} does not exist"),
                         remedy: format!(
-                            "Make it, or correct spec.backup.stores[].local.claimName (kubectl get pvc --namespace {namespace})"
+                            "Create it, or correct spec.backup.stores[].local.claimName (kubectl get pvc --namespace {namespace})"
                         ),
                     });
                 }

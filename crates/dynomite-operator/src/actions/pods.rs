@@ -50,11 +50,11 @@ pub async fn evict(
     let why = match status.code {
         404 | 409 => return Err(ApplyError::Outdated),
         429 if status.message.contains("disruption budget") => {
-            "the disruption budget of its token lets no other node of it go now, as when a Kubernetes \
-             node is drained at the same time; it goes when that one is back"
+            "the disruption budget of its token allows no further eviction now, as when a Kubernetes \
+             node is drained at the same time; the pod is evicted once the other replica is ready again"
         }
         500 if status.message.contains("more than one") => {
-            "more than one PodDisruptionBudget is about this pod, and Kubernetes evicts no such \
+            "more than one PodDisruptionBudget selects this pod, and Kubernetes evicts no such \
              pod. The ring has its own for each token: delete the other one (kubectl get pdb)"
         }
         // The operator was upgraded, but its Role was not.

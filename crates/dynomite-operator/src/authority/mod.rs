@@ -49,12 +49,12 @@ pub const KEY_CA_PRIVATE: &str = "ca.key";
 /// Why certificates could not be issued. Never holds key material.
 #[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
-    #[error("making a certificate: {0}")]
+    #[error("creating a certificate: {0}")]
     Make(#[from] rcgen::Error),
     /// The CA's Secret does not hold a usable CA.
     #[error("the Secret of the CA has no usable {0}")]
     Missing(&'static str),
-    #[error("no date that far ahead: {0}")]
+    #[error("the certificate's expiry date is out of range: {0}")]
     Calendar(#[from] jiff::Error),
 }
 

@@ -137,7 +137,7 @@ async fn read(
     let api: Api<Secret> = ctx.api(namespace);
     let secret = async |name: &str| match api.get_opt(name).await {
         Ok(Some(secret)) => Ok(secret),
-        Ok(None) => Err(format!("Secret {name} does not exist: make it")),
+        Ok(None) => Err(format!("Secret {name} does not exist: create it")),
         Err(error) => {
             let failure = ctx.failed("observe", &error);
             Err(format!("Secret {name} cannot be read: {}", failure.message))

@@ -70,7 +70,7 @@ pub async fn make<K: Dependent>(ctx: &Context, wanted: &K) -> Result<(), ApplyEr
             if there.cluster() != wanted.cluster() {
                 let (kind, of) = (K::kind(&()), there.cluster());
                 return Err(ApplyError::Taken(format!(
-                    "{kind} {name} is of cluster {of}: delete it when it has ended and nobody \
+                    "{kind} {name} belongs to cluster {of}: delete it when it has ended and nobody \
                      needs it, or choose another name"
                 )));
             }
@@ -232,7 +232,7 @@ impl Dependent for DynomiteBackup {
         let goes = self.spec.deletion_policy == BackupDeletionPolicy::Delete;
         (goes && !status.directory.is_empty()).then(|| {
             format!(
-                "its cluster is gone, and with it what opens the store: {} stays there when this is \
+                "its cluster is gone, and with it the credentials for the store: {} stays there when this object is \
                  deleted",
                 status.directory
             )

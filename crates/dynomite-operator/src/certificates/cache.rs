@@ -299,7 +299,7 @@ async fn write(
         }
         Err(error) if is_conflict(&error) => match api.get_opt(&name).await? {
             Some(there) if there.labels().get(LABEL_MANAGED_BY).is_none() => Err(
-                ApplyError::Taken(format!("somebody else made ConfigMap {name}")),
+                ApplyError::Taken(format!("somebody else created ConfigMap {name}")),
             ),
             _ => Err(ApplyError::Outdated),
         },

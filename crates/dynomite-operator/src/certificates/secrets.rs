@@ -173,7 +173,7 @@ async fn hurry_kubelets(
     let patches = pods.map(|pod| {
         async move {
             if let Err(error) = api.patch(&pod.name_any(), &PatchParams::default(), change).await {
-                tracing::warn!(pod = pod.name_any(), %error, "kubelet will renew a certificate in its own time");
+                tracing::warn!(pod = pod.name_any(), %error, "could not annotate a pod, so kubelet may take two minutes to deliver its new certificate");
             }
         }
         .boxed()

@@ -16,23 +16,23 @@ const OF_RING: &[Figure<DynomiteClusterStatus>] = &[
         |it| float(it.home.as_ref()?.role == HomeRole::Home)),
     ("home_epoch", "The epoch of the home that is in force",
         |it| float(it.home.as_ref()?.epoch)),
-    ("datacenters_level", "0 while the condition DatacentersLevel is false",
+    ("datacenters_level", "0 while the datacenters are out of sync (the condition DatacentersLevel is false)",
         |it| float(may_be(it, ConditionType::DatacentersLevel)?)),
-    ("undelivered_writes", "Writes of this ring that forced promotions have left behind",
+    ("undelivered_writes", "Writes of this ring that had not reached a datacenter when it was promoted by force",
         |it| scaled(it.home.as_ref()?.undelivered_writes, 1)),
 ];
 
 #[rustfmt::skip]
 const OF_REMOTE: &[Figure<DatacenterLag>] = &[
-    ("remote_reachable", "1 while every token hears the other datacenter",
+    ("remote_reachable", "1 while every token can reach the other datacenter",
         |it| float(it.is_reachable)),
-    ("remote_lag_seconds", "The age of the oldest write that the following side may lack",
+    ("remote_lag_seconds", "The age of the oldest write that the following datacenter may be missing",
         |it| scaled(it.lag?.millis, 1000)),
-    ("remote_lag_writes", "Writes that the following side is known to lack",
+    ("remote_lag_writes", "Writes that the following datacenter is known to be missing",
         |it| scaled(it.lag?.writes, 1)),
-    ("remote_backlog_ratio", "At the home: the share of the fullest backlog that the other datacenter lacks",
+    ("remote_backlog_ratio", "At the home: the share of the fullest backlog that the other datacenter has not received",
         |it| scaled(it.lag?.backlog_percent?, 100)),
-    ("remote_overflow_seconds", "At the home: the time until a datacenter that is away will need a copy",
+    ("remote_overflow_seconds", "At the home: the time until an unreachable datacenter will need a full copy",
         |it| scaled(it.lag?.overflow_seconds?, 1)),
 ];
 
@@ -44,9 +44,9 @@ const OF_LOCAL_WRITES: &[Figure<LocalWritesStatus>] = &[
         |it| scaled(it.oldest_seconds, 1)),
     ("local_writes_waiting_keys", "Keys with pending local writes, which wait for the home's value",
         |it| scaled(it.waiting_keys, 1)),
-    ("local_writes_journal_ratio", "The share of the fullest journal that pending local writes take",
+    ("local_writes_journal_ratio", "The share of the fullest journal that pending local writes fill",
         |it| scaled(it.journal_percent, 100)),
-    ("local_writes_overwritten", "Local writes that lost against another datacenter or that the home rejected, since the engines started",
+    ("local_writes_overwritten", "Local writes that lost a conflict with another datacenter or that the home rejected, since the engines started",
         |it| scaled(it.overwritten, 1)),
     ("local_writes_refused", "Writes that a full journal has refused, since the engines started",
         |it| scaled(it.refused, 1)),

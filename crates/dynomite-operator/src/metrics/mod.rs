@@ -84,16 +84,16 @@ impl Default for Metrics {
             watch_errors: add(
                 own,
                 "watch_errors",
-                "Watches that had to be tried again, by kind",
+                "Watches that failed and were retried, by kind",
             ),
             unreadable: add(
                 own,
                 "unreadable_objects",
-                "Objects that cannot be read and so freeze their ring; the log names them",
+                "Objects that cannot be decoded, which stops the reconciles of their ring; the log names them",
             ),
             writes: add(own, "actions", "Actions carried out, by step of the plan"),
             leader: add(own, "leader", "1 while this operator leads"),
-            waiting: add(own, "queue", "Clusters that wait to be looked at"),
+            waiting: add(own, "queue", "Clusters that are due for a reconcile and wait in the queue"),
             clusters: Mutex::new(Some(BTreeMap::new())),
             registry,
         }

@@ -64,15 +64,15 @@ const OF_RING: &[Figure<Status>] = &[
         |it| whole(nodes(it).count())),
     ("nodes_ready", "Nodes that serve",
         |it| whole(nodes(it).filter(|node| node.ready).count())),
-    ("token_headroom", "Replicas that the scarcest token may still lose; negative when too many are lost",
+    ("token_headroom", "Replicas that the token with the fewest ready replicas can still lose; negative when too many are lost",
         |it| whole(headroom(it)?)),
     ("nodes_warming_up", "Nodes that copy the data of a replica",
         |it| whole(nodes(it).filter(|node| node.warm_up.is_some()).count())),
     ("nodes_behind", "Nodes that have missed writes which a replica has",
         |it| whole(nodes(it).filter(|node| is_behind(node)).count())),
-    ("remote_missed_writes", "Writes that remote datacenters have missed or may have missed; it never falls",
+    ("remote_missed_writes", "Writes that remote datacenters have missed or may have missed; it never decreases",
         |it| whole(it.missed_writes.iter().map(|it| it.writes).fold(0, u64::saturating_add))),
-    ("lost_writes", "Acknowledged writes that are lost or may be lost, where their number is known; it never falls",
+    ("lost_writes", "Acknowledged writes that are lost or may be lost, where their number is known; it never decreases",
         |it| whole(it.lost_writes.as_ref().map_or(0, |it| it.writes))),
     ("last_loss_timestamp_seconds", "When acknowledged writes were last lost, or may have been; 0 if never",
         |it| whole(seconds(it.losses().last().map(|it| &it.at)))),
@@ -92,11 +92,11 @@ const OF_RING: &[Figure<Status>] = &[
         |it| whole(may_be(it, LogArchived)?)),
     ("archive_replayed", "1 if the last replay of the archive succeeded, and 0 if it failed; absent before the first",
         |it| whole(is(it, LogReplayed).filter(|is| Some(*is) == may_be(it, LogReplayed))?)),
-    ("archive_window_open", "1 while a window of restorable times is open",
+    ("archive_window_open", "1 while the window for point-in-time restores is growing",
         |it| is(it, LogArchived).and(whole(windows(it).any(|it| it.open)))),
-    ("archive_until_timestamp_seconds", "The last restorable time, renewed about once a minute; its age is the archive's lag",
+    ("archive_until_timestamp_seconds", "The last restorable time, updated about once a minute; its age is the archive's lag",
         |it| whole(windows(it).map(|it| it.until.0.as_second()).max()?)),
-    ("rescaling", "1 until the ring has the size in its spec, also while the change is paused or refused",
+    ("rescaling", "1 until the ring has the size in its spec, also while the rescale is paused or refused",
         |it| float(it.rescale.is_some())),
 ];
 
@@ -115,7 +115,7 @@ const OF_RESCALE: &[Figure<RescaleStatus>] = &[
 
 #[rustfmt::skip]
 const OF_WARM_UP: &[Figure<WarmUpStatus>] = &[
-    ("warm_up_progress_ratio", "How much of its first copy a node has, while it copies",
+    ("warm_up_progress_ratio", "How much of the initial snapshot a node has received during its warm-up",
         |it| float(f64::from(it.percent.unwrap_or(0)) / 100.0)),
     ("warm_up_lag_bytes", "The writes that a copying node has yet to apply",
         |it| whole(it.lag_bytes.unwrap_or(0))),

@@ -57,7 +57,7 @@ pub enum NodeError {
     Connect(std::io::ErrorKind),
     #[error("TLS handshake failed: {0}")]
     Handshake(String),
-    #[error("the certificate there is of {0:?}, not of a node")]
+    #[error("the certificate at this address belongs to {0:?}, not to a node")]
     NotANode(String),
     #[error("the connection broke")]
     Broken,

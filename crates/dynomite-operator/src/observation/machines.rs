@@ -48,7 +48,7 @@ async fn read(ctx: &Context, api: &Api<PersistentVolume>, volume: &str) -> Seen<
     match api.get_opt(volume).await {
         Ok(Some(volume)) => Seen::Known(facts(&volume)),
         // The claim's phase shows this once Kubernetes has noticed.
-        Ok(None) => Seen::Unknown("the volume is not there".to_owned()),
+        Ok(None) => Seen::Unknown("the volume does not exist".to_owned()),
         Err(error) => Seen::Unknown(ctx.failed("observe", &error).message),
     }
 }

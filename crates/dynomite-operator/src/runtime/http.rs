@@ -58,7 +58,7 @@ async fn readiness(State(shared): State<Shared>) -> impl IntoResponse {
     } else {
         (
             StatusCode::SERVICE_UNAVAILABLE,
-            "the watches have not shown everything yet\n",
+            "the watches have not finished their initial lists\n",
         )
     }
 }

@@ -97,13 +97,13 @@ impl Election {
         let why = match timeout(CALL_DEADLINE, self.try_round()).await {
             Ok(Ok(pause)) => {
                 if std::mem::take(&mut self.failing) {
-                    tracing::info!("the lease can be reached again");
+                    tracing::info!("the leader lease is reachable again");
                 }
                 return pause;
             }
             Ok(Err(error)) if is_conflict(&error) => None,
             Ok(Err(error)) => Some(describe(&error).message),
-            Err(_) => Some("no answer in time".to_owned()),
+            Err(_) => Some("the request timed out".to_owned()),
         };
         // After a conflict or a failure, the cached lease may be stale.
         if let Some(seen) = &mut self.seen {
@@ -116,7 +116,7 @@ impl Election {
         if let Some(why) = why
             && !std::mem::replace(&mut self.failing, true)
         {
-            tracing::warn!(%why, "the lease cannot be reached and is tried every second");
+            tracing::warn!(%why, "could not read or write the leader lease; retrying every second");
         }
         RETRY_EVERY
     }
@@ -207,9 +207,9 @@ impl Election {
         let parameters = PostParams::default();
         let call = self.api.replace(&self.name, &parameters, &lease);
         match timeout(CALL_DEADLINE, call).await {
-            Ok(Ok(_)) => tracing::info!("gave the lease back"),
-            Ok(Err(error)) => tracing::warn!(%error, "could not give the lease back"),
-            Err(_) => tracing::warn!("could not give the lease back in time"),
+            Ok(Ok(_)) => tracing::info!("released the leader lease"),
+            Ok(Err(error)) => tracing::warn!(%error, "could not release the leader lease"),
+            Err(_) => tracing::warn!("timed out releasing the leader lease"),
         }
     }
 }

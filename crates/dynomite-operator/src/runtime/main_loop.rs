@@ -32,9 +32,9 @@ const API_DEADLINE: Duration = Duration::from_secs(20);
 
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    #[error("no way to a Kubernetes API server is configured: {0}")]
+    #[error("no connection to a Kubernetes API server is configured: {0}")]
     Config(String),
-    #[error("cannot make the API client: {0}")]
+    #[error("cannot create the API client: {0}")]
     Client(#[from] kube::Error),
     #[error("cannot listen at {0}: {1}")]
     Listen(std::net::SocketAddr, std::io::Error),
@@ -46,7 +46,7 @@ pub enum RunError {
     Watches(tokio::task::JoinError),
     /// The operator's own image is not known.
     #[error(
-        "the operator does not know its own image, from which sidecars are made: \
+        "the operator does not know its own image, which the sidecars run: \
          set --image or OPERATOR_IMAGE"
     )]
     NoImage,

@@ -15,7 +15,7 @@ pub(super) async fn knows_same_zone(client: &Client, deadline: Duration) -> bool
         match timeout(deadline, client.apiserver_version()).await {
             Ok(Ok(it)) => return dynomite_planner::knows_same_zone(&it.major, &it.minor),
             Ok(Err(kube::Error::Api(error))) if matches!(error.code, 403 | 404) => {
-                tracing::warn!(%error, "the API server does not tell its version");
+                tracing::warn!(%error, "the API server does not report its version");
                 return false;
             }
             Ok(Err(error)) => tracing::warn!(%error, "asking the API server for its version again"),

@@ -265,7 +265,7 @@ fn unsafe_settings(
     let closed = condition(&new.conditions, ConditionType::Closed);
     let open = closed.filter(|_| opens || begins_open).map(|it| {
         let message = format!(
-            "{}. To close the ring, set spec.access and spec.tls to {{}}: kubectl drops a field that has nothing behind its colon",
+            "{}. To require a password and TLS, set spec.access and spec.tls to {{}}: kubectl drops a field that has no value after its colon",
             it.message
         );
         (EventReason::RingOpen, message)

@@ -89,7 +89,7 @@ pub async fn publish(
 
 fn refusal(error: &kube::Error) -> StatusEvent {
     let message = format!(
-        "the status is outdated, because the API server refuses to change it. Check that the CRDs and the rights are of this operator's release: {}",
+        "the status is outdated, because the API server refuses to change it. Check that the CRDs and the RBAC permissions match this operator's release: {}",
         describe(error).message
     );
     StatusEvent {

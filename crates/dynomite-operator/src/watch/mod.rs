@@ -329,7 +329,7 @@ impl Watches {
             Ok(event) => Some(event),
             Err(error) => {
                 let kind = K::kind(&()).into_owned();
-                tracing::warn!(%kind, %error, "a watch failed and is tried again");
+                tracing::warn!(%kind, %error, "a watch failed and is retried");
                 self.metrics.watch_failed(kind);
                 if is_refused(&error) {
                     self.progress(scope, |progress| progress.refused = true);
@@ -495,7 +495,7 @@ fn tell_of<K: Resource<DynamicType = ()> + Clone>(index: &Index<K>, object: &Und
         namespace = meta.namespace.as_deref().unwrap_or_default(),
         name = meta.name.as_deref().unwrap_or_default(),
         reason = %object.why,
-        "an object cannot be read: correct it, or delete it and take its finalizers off, or run \
+        "an object cannot be read: correct it, or delete it and remove its finalizers, or run \
          the version of the operator that knows it. Until then a ring that depends on it stays \
          as it is"
     );

@@ -126,7 +126,7 @@ async fn a_restore_that_cannot_be_made_is_told_in_the_status() {
     let ctx = operator(&server, Leadership::unlimited());
     settle(&server, &ctx).await;
     let conditions = status(&server).status.expect("a status").conditions;
-    let words = "DynomiteRestore ring-bootstrap is of cluster elsewhere";
+    let words = "DynomiteRestore ring-bootstrap belongs to cluster elsewhere";
     let told = |c: &Condition| c.reason == "NameTaken" && c.message.contains(words);
     assert!(conditions.iter().any(told), "{conditions:#?}");
     assert_eq!(held(&server, "dynomiterestores")["spec"], taken["spec"]);
