@@ -1,5 +1,5 @@
-# `promtool test rules` for the chart's alerts. Each trouble begins after ten minutes and lasts five
-# hours. Its alert is silent at first, then fires, and then clears.
+# `promtool test rules` for the chart's alerts. Each simulated problem begins after ten minutes and
+# lasts five hours. Its alert is inactive at first, then fires, and then resolves.
 rule_files: [../../charts/dynomite-operator/files/alerts.yaml]
 tests:
   - name: DynomiteUnavailable

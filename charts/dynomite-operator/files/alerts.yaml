@@ -1,4 +1,4 @@
-# A rule file for Prometheus. The chart makes its PrometheusRule from it.
+# A rule file for Prometheus. The chart generates its PrometheusRule from it.
 groups:
   - name: dynomite
     rules:
@@ -28,14 +28,14 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} is not as declared.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} is not ready, or does not match its spec.
           runbook_url: not-ready.md
       - alert: DynomiteRescaleStuck
         expr: dynomite_cluster_rescaling == 1 and max_over_time(dynomite_cluster_rescale_progress_ratio[30m]) <= max_over_time(dynomite_cluster_rescale_progress_ratio[30m] offset 30m) unless dynomite_cluster_hibernated == 1
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} makes no progress in its change of size.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} makes no progress in its rescale.
           runbook_url: rescale.md
       - alert: DynomiteStoreNearlyFull
         expr: dynomite_store_memory_used_bytes / (dynomite_store_memory_limit_bytes > 0) > 0.9 unless rate(dynomite_store_keys_evicted_total[15m]) > 0
@@ -84,56 +84,56 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has a node that does not hear the operator.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has a node that the operator has not reached for over five minutes.
           runbook_url: unreachable.md
       - alert: DynomiteDatacentersApart
         expr: dynomite_cluster_datacenters_level == 0 unless dynomite_cluster_hibernated == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} is not in step with another datacenter.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} is out of sync with another datacenter.
           runbook_url: datacenters.md
       - alert: DynomiteBacklogNearlyFull
         expr: dynomite_cluster_remote_backlog_ratio > 0.7
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has used over 70 % of its backlog for another datacenter.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has used over 70 % of its backlog for writes that another datacenter has not received.
           runbook_url: datacenters.md
       - alert: DynomiteWritesUndelivered
         expr: delta(dynomite_cluster_undelivered_writes[1h]) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} had writes that a forced promotion left behind.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} had writes that had not reached a datacenter when it was promoted by force.
           runbook_url: datacenters.md
       - alert: DynomiteLocalWritesPending
         expr: dynomite_cluster_local_writes_oldest_seconds > 60
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has local writes that its home has not confirmed.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has local writes that its home datacenter has not confirmed.
           runbook_url: datacenters.md
       - alert: DynomiteJournalNearlyFull
         expr: dynomite_cluster_local_writes_journal_ratio > 0.75
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has used over 75 % of its journal, and will soon refuse writes.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has used over 75 % of its journal for local writes, and will soon refuse writes.
           runbook_url: datacenters.md
       - alert: DynomiteArchiveLags
         expr: dynomite_cluster_archive_healthy == 0 unless dynomite_cluster_hibernated == 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} cannot be restored to a recent time.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} is behind with its log archive, so it cannot be restored to a recent time.
           runbook_url: archive-lags.md
       - alert: DynomiteReplayFails
         expr: dynomite_cluster_archive_replayed == 0 unless dynomite_cluster_hibernated == 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has failed to replay its archive, so a restore to a time may fail.
+          summary: Ring {{ $labels.namespace }}/{{ or $labels.ring $labels.cluster }} has failed to replay its log archive, so a point-in-time restore may fail.
           runbook_url: archive-lags.md
       - alert: DynomiteBackupFails
         expr: dynomite_cluster_backup_healthy == 0 unless dynomite_cluster_hibernated == 1
