@@ -95,7 +95,7 @@ impl Bucket {
             _ if place.credentials.is_empty() => &none,
             Some(held) if held.id == place.credentials => &held.entries,
             _ => {
-                let what = format!("the credentials of store `{}` are not at hand", place.store);
+                let what = format!("the credentials of store `{}` are not available", place.store);
                 return Err(BucketError::new(FailureReason::CredentialsMissing, what));
             }
         };
@@ -256,7 +256,7 @@ impl Bucket {
         let path = self.path(key)?;
         match self.store.head(&path).await {
             Ok(found) => Ok(Some(facts(&found))),
-            Err(error) => missing(self.explain_read("look at", key, &error).await),
+            Err(error) => missing(self.explain_read("inspect", key, &error).await),
         }
     }
 
@@ -310,7 +310,7 @@ impl Bucket {
         if error.denied {
             return Err(error.with_remedy(
                 "the object is locked, or the credentials may not delete: wait until the lock \
-                 ends, or grant that right",
+                 expires, or grant that permission",
             ));
         }
         missing::<()>(error).map(|_| ())
@@ -385,10 +385,10 @@ fn ensure_directory(path: &str, volume: Option<&str>) -> Result<(), BucketError>
             Ok(()) => return Ok(()),
             Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
                 return Err(BucketError::of_file_permissions(&format!(
-                    "{path} cannot be made: {error}"
+                    "{path} cannot be created: {error}"
                 )));
             }
-            Err(error) => format!(", and it cannot be made: {error}"),
+            Err(error) => format!(", and it cannot be created: {error}"),
         },
         None => String::new(),
     };
@@ -417,7 +417,7 @@ fn client(provider: &Provider) -> Result<ClientOptions, BucketError> {
         usable.ok_or_else(|| {
             // The error does not quote the URL: it may hold a password, which cannot be redacted
             // reliably if the URL is malformed.
-            let what = "the store's endpoint is no URL such as https://storage.example.com";
+            let what = "the store's endpoint is not a URL such as https://storage.example.com";
             BucketError::new(FailureReason::Invalid, what)
         })
     });

@@ -45,7 +45,7 @@ pub(crate) fn explain(error: &object_store::Error, doing: &str, secrets: &Secret
         .unwrap_or_else(|| of_answer(error, &text));
     let words = scrub(&explained.what, secrets);
     explained.what = if asked_for_credentials(error, &text) {
-        format!("{doing}: at the service of identities: {words}")
+        format!("{doing}: at the identity service: {words}")
     } else {
         format!("{doing}: {words}")
     };
@@ -284,9 +284,9 @@ impl Bucket {
             // When in doubt, never report the object as missing: retention deletes a backup whose
             // manifest is missing.
             _ => error.with_remedy(
-                "the object does not exist, or may not be read; the storage says which only with \
-                 the right to list (s3:ListBucket, storage.objects.list), so check the name and \
-                 grant that right",
+                "the object does not exist, or reading it is denied; the storage reports which only \
+                 with permission to list (s3:ListBucket, storage.objects.list), so check the name \
+                 and grant that permission",
             ),
         }
     }
@@ -381,7 +381,7 @@ mod tests {
         ] {
             let explained = explain(&error, "cannot read", &Secrets::default());
             assert_eq!(explained.reason, want, "{explained}");
-            assert!(!explained.what.contains("identities"), "{explained}");
+            assert!(!explained.what.contains("identity service"), "{explained}");
         }
     }
 

@@ -299,7 +299,7 @@ impl Range {
             self.length = found.meta.size;
             self.tag.clone_from(&found.meta.e_tag);
         } else if found.meta.size != self.length {
-            return Err(self.failure(FailureReason::Changed, "its length is another now"));
+            return Err(self.failure(FailureReason::Changed, "its length has changed"));
         }
         self.stream = Some(pieces(found));
         Ok(())

@@ -77,7 +77,7 @@ impl FailureReason {
             Self::NoSuchBucket => "create it, or correct the name, region and endpoint",
             Self::NoSuchObject => "it was deleted, or was never there",
             Self::Changed => "another writer changed the object: try again",
-            Self::Full => "make room there",
+            Self::Full => "free up space there",
             Self::TooLarge => "check that the key names the right object",
             Self::Unavailable => "if this lasts, look at the storage's status and logs",
             Self::Invalid => "correct it",
@@ -89,11 +89,11 @@ impl FailureReason {
             Self::ProxyRefused => {
                 "name a Secret with the right username and password in proxy.credentialsSecret"
             }
-            Self::ObjectLocked => "wait until the lock ends, or release the hold",
-            Self::ObjectArchived => "bring the object back from the archive tier",
+            Self::ObjectLocked => "wait until the lock expires, or release the hold",
+            Self::ObjectArchived => "restore the object from the archive tier",
             Self::RequestRejected => {
                 "check that the endpoint is the storage's API, and the bucket setting that the \
-                 answer names"
+                 response mentions"
             }
         }
     }

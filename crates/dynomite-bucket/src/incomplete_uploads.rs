@@ -65,7 +65,7 @@ impl Bucket {
                 for upload in found.iter().filter(|it| left(&it.key, it.begun)) {
                     let path = self.path(&upload.key)?;
                     let given_up = store.abort_multipart(&path, &upload.id).await;
-                    match given_up.map_err(|error| self.explain("give up", &upload.key, &error)) {
+                    match given_up.map_err(|error| self.explain("abort", &upload.key, &error)) {
                         Ok(()) => ended += 1,
                         // Another process aborted it first.
                         Err(error) if error.reason == FailureReason::NoSuchObject => {}

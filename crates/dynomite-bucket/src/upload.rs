@@ -150,7 +150,7 @@ impl Upload {
             return Ok(());
         };
         let aborted = upload.abort().await;
-        aborted.map_err(|error| self.bucket.explain("give up", &self.key, &error))
+        aborted.map_err(|error| self.bucket.explain("abort", &self.key, &error))
     }
 
     /// How many parts may be in flight besides the part being filled.

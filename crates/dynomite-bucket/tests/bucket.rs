@@ -277,7 +277,7 @@ async fn a_download_goes_on_where_it_was_cut() {
             content.iter().rev().copied().collect(),
             "Precondition",
         ),
-        (true, bytes(7 * MIB), "its length is another now"),
+        (true, bytes(7 * MIB), "its length has changed"),
     ] {
         let put = |content: &Bytes| {
             let (key, content) = ("x".to_owned(), content.clone());

@@ -22,8 +22,8 @@ pub fn buffer_limit(max_memory: u64) -> String {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a copy could take this node's store over its memory: it uses {used} of {limit} bytes, and \
-     what is written while it forks is there twice; give it more memory, or lower memoryPercent"
+    "a copy could take this node's store over its memory limit: it uses {used} of {limit} bytes, and \
+     data that is written during the fork is held twice; give it more memory, or lower memoryPercent"
 )]
 pub struct NoRoomForCopy {
     used: u64,

@@ -54,7 +54,7 @@ impl DonorSearch {
             Some(_) => self.skip_donor(cx, "it gave no answer in time"),
             None if at > cx.now => {}
             None if self.donor(cx).is_none() => {
-                self.skip_donor(cx, "there is none of the same token");
+                self.skip_donor(cx, "no other node has the same token");
             }
             None => self.asked = Some((cx.outbox.issue(Command::ReadDonor), cx.now)),
         }

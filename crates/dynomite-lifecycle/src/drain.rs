@@ -100,7 +100,7 @@ impl Drain {
         cx.outbox.abandon();
         cx.outbox.open_stream();
         cx.record.end_proof(&mut cx.outbox);
-        cx.inform(reason::TERMINATING, "the node leaves".to_owned());
+        cx.inform(reason::TERMINATING, "the node is shutting down".to_owned());
         Self {
             exit: false,
             begun: cx.now,

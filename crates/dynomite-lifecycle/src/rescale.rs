@@ -91,7 +91,7 @@ impl Rescale {
             && order.is_none_or(|it| it.rescale.is_none())
         {
             let why =
-                "cannot serve a rescaled ring: remove spec.dynomite.image or name a later one";
+                "cannot serve a rescaled ring: remove spec.dynomite.image or set a newer image";
             return EngineObservation::Unreachable { why: why.into() };
         }
         observation

@@ -279,7 +279,7 @@ impl Settings {
         // mistyped setting name.
         let why = &why.replace(&format!("argument '{value}'"), "argument");
         let message = match fault {
-            SettingFault::AtStart => format!("the store takes {name} only when it starts: {why}"),
+            SettingFault::AtStart => format!("the store reads {name} only when it starts: {why}"),
             SettingFault::Unknown | SettingFault::Value => format!(
                 "the store rejects {name} and would not start with it, so it is left out: {why}"
             ),
@@ -341,7 +341,7 @@ impl Settings {
     pub(crate) fn refused_why(&self, cx: &Context) -> Option<Why> {
         if let Some(why) = &self.invalid {
             let outcome = if self.is_rendered() {
-                "goes on with its earlier settings"
+                "keeps its earlier settings"
             } else {
                 "does not serve, because it has no valid settings"
             };
@@ -352,7 +352,7 @@ impl Settings {
         for (name, refused) in self.bad_settings(cx) {
             let fault = match refused.fault {
                 SettingFault::Unknown => "the store does not know it",
-                SettingFault::Value | SettingFault::AtStart => "the store does not take its value",
+                SettingFault::Value | SettingFault::AtStart => "the store rejects its value",
             };
             // Writing to a string cannot fail.
             let _ = write!(

@@ -134,7 +134,7 @@ pub(crate) async fn list(
         }
     }
     let why = format!(
-        "more than {} objects lie under {under}: name fewer of them",
+        "there are more than {} objects under {under}: choose a narrower prefix",
         all.len()
     );
     Err(TaskError::content("TooMany", why))

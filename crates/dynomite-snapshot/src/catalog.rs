@@ -206,7 +206,7 @@ impl CatalogEntry {
             _ if running => BackupState::Running,
             Some(ManifestLookup::Absent) => BackupState::Failed,
             None if entry.lists_manifest() => BackupState::Unread,
-            None => BackupState::Unknown("its manifest was not asked for".to_owned()),
+            None => BackupState::Unknown("its manifest was not requested".to_owned()),
         };
         entry
     }
@@ -214,7 +214,7 @@ impl CatalogEntry {
     /// Why the backup cannot be restored, if it cannot.
     fn obstacle(&self, manifest: &Manifest, facts: &BucketFacts) -> Option<String> {
         if !manifest.belongs_in(&self.directory) {
-            return Some("its manifest is of another backup".to_owned());
+            return Some("its manifest belongs to another backup".to_owned());
         }
         if facts.refuted.contains(&self.directory) {
             return Some("it did not load when it was verified".to_owned());

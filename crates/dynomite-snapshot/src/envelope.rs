@@ -50,8 +50,8 @@ pub enum EnvelopeError {
     /// Authentication failed: the key or the object's context is wrong, or bytes were changed,
     /// moved or truncated.
     #[error(
-        "piece {0} is not what was encrypted here with this key: the object was changed, cut or \
-         exchanged, or the key is another one"
+        "piece {0} is not what was encrypted here with this key: the object was changed, truncated or \
+         replaced, or the key is wrong"
     )]
     Forged(u32),
     /// The piece counter overflowed.

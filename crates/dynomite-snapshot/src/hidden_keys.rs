@@ -30,7 +30,7 @@ pub enum RemoverError {
     /// The copy may have a key twice, and no store would load it.
     #[error(
         "database {0} may have a key twice, because the leader has not yet moved the keys of an \
-         earlier release: back up again when the ring is Ready"
+         older release: back up again when the ring is Ready"
     )]
     KeyTwice(u32),
 }

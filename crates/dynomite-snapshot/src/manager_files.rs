@@ -67,7 +67,7 @@ pub enum NoFiles {
     )]
     Missing { tokens: String, when: String },
     #[error(
-        "the newest file of {old} is of {from}, and that of others of {to}: name a day in \
+        "the newest file of {old} is from {from}, but other tokens have files from {to}: set a day in \
          from.manager.date, or in from.manager.tokens the tokens that the old ring had"
     )]
     Apart { old: String, from: Date, to: Date },

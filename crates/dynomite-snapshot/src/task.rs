@@ -178,8 +178,8 @@ async fn inspect(
             }
             Ok(BucketAnswer::Missing) => {
                 let why = format!(
-                    "the store has no object {key}: name the whole key in spec.from, without \
-                     the bucket; the store's prefix does not go before it"
+                    "the store has no object {key}: give the full key in spec.from, without \
+                     the bucket; the store's prefix is not added to it"
                 );
                 return Err(TaskError::content(FAILURE_NO_SUCH_OBJECT, why));
             }

@@ -18,7 +18,7 @@ pub enum TransferError {
     /// The object cannot be packed or unpacked.
     #[error(transparent)]
     Envelope(#[from] envelope::EnvelopeError),
-    #[error("the object is encrypted with key `{0}`, which is not at hand")]
+    #[error("the object is encrypted with key `{0}`, which is not available")]
     Key(String),
     #[error("{what} is {found}, and the manifest says {expected}: the object was changed")]
     Differs {

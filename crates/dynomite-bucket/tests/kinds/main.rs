@@ -160,7 +160,7 @@ async fn locked_objects_are_named_and_do_not_stop_other_deletions() {
         assert_fails(
             bucket.delete("ring/held").await,
             reason,
-            "until the lock ends",
+            "until the lock expires",
         );
     }
     let server = start(Habit::Refuses((403, "InvalidAccessKeyId", ""))).await;
@@ -224,7 +224,7 @@ async fn a_wrong_region_is_final_and_the_right_one_is_named() {
 async fn a_403_for_a_missing_object_does_not_blame_the_credentials() {
     for cloud in [Cloud::Amazon, Cloud::Google] {
         let bucket = Store::of(cloud, &start(Habit::HidesMissing { lists: false }).await).open();
-        let words = "does not exist, or may not be read";
+        let words = "does not exist, or reading it is denied";
         assert_fails(
             bucket.get("ring/none", 9).await,
             FailureReason::Forbidden,
@@ -285,7 +285,7 @@ async fn every_refusal_names_its_cause_and_whether_it_is_tried_again() {
             FailureReason::Unavailable,
             "clock",
         ),
-        ((403, "QuotaExceeded", ""), FailureReason::Full, "room"),
+        ((403, "QuotaExceeded", ""), FailureReason::Full, "free up space"),
         (
             (403, "InvalidObjectState", ""),
             FailureReason::ObjectArchived,

@@ -306,7 +306,7 @@ async fn a_role_is_taken_with_the_token_that_lies_there_now() {
         sts: "https://127.0.0.1:9".to_owned(),
         ..place
     };
-    let words = ["service of identities"];
+    let words = ["identity service"];
     refusal(&nobody.open(ROLE), FailureReason::Unavailable, &words).await;
 }
 

@@ -30,7 +30,7 @@ impl Context {
         ] {
             if let Some(Stopped { by, at }) = stopped {
                 words.push(format!(
-                    "stopped by REST call {call} of {by} at {at:.0}; {undo} takes it back"
+                    "stopped by REST call {call} of {by} at {at:.0}; the call {undo} undoes that"
                 ));
             }
         }

@@ -29,7 +29,7 @@ pub enum DesiredRefusal {
     )]
     RingMap,
     /// The document changes the node's identity, but the node's data belongs to its token.
-    #[error("{what} is {held} for life, the document says {given}")]
+    #[error("{what} is {held} and cannot change, but the document says {given}")]
     Identity {
         what: &'static str,
         held: String,

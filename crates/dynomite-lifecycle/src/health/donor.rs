@@ -22,7 +22,7 @@ pub enum CopyRefusal {
     /// The operator has not let the node serve.
     #[error("this node does not serve")]
     NotServing,
-    #[error("the ring's data is being exchanged, so no node may copy it")]
+    #[error("the ring's data is being replaced, so no node may copy it")]
     Exchanged,
     #[error("this node is held alone, and misses the writes of the other nodes")]
     HeldAlone,

@@ -81,7 +81,7 @@ impl Findings {
             }
             let mut message = tracked.message.clone();
             if tracked.remedies >= RESTARTS {
-                message.push_str("; restarting it did not help: look at its log and its machine");
+                message.push_str("; restarting it did not help: check its log and its machine");
             }
             findings.push(Finding {
                 reason: (*reason).to_owned(),

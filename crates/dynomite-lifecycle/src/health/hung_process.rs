@@ -48,7 +48,7 @@ impl Restart {
             return false;
         }
         let name = self.process;
-        let message = format!("{} is restarted: it answers nothing", name.name());
+        let message = format!("{} is restarted: it does not respond", name.name());
         cx.outbox.remedied(cx.now, reason, message);
         cx.stop(name, RESTART_GRACE);
         true
@@ -91,7 +91,7 @@ impl View<'_> {
             needs_donor,
         });
         if !needs_donor {
-            let remedy = "it is restarted when that lasts";
+            let remedy = "it is restarted if this continues";
             return hangs(process, reason, remedy, restart);
         }
         if self.cx.desired.donors().is_empty() {
@@ -100,7 +100,7 @@ impl View<'_> {
             return hangs(process, reason, remedy, None);
         }
         let remedy = match self.search.refusal() {
-            None => "it is restarted when that lasts and a replica can be copied".to_owned(),
+            None => "it is restarted if this continues and a replica can be copied".to_owned(),
             Some(refusal) => format!(
                 "restarting it could lose the only copy, so it waits until a replica can be \
                  copied: {refusal}"
@@ -116,7 +116,7 @@ fn hangs(
     remedy: &str,
     restart: Option<Restart>,
 ) -> Symptom {
-    let message = format!("{} runs and answers nothing; {remedy}", process.name());
+    let message = format!("{} runs but does not respond; {remedy}", process.name());
     Symptom {
         after: HANG,
         restart,

@@ -97,7 +97,7 @@ impl View<'_> {
             }
             State::Loading(load) => (NodePhase::Restoring, load.why(), None),
             State::Draining(_) => {
-                let message = "the node leaves".to_owned();
+                let message = "the node is shutting down".to_owned();
                 (NodePhase::Draining, (reason::TERMINATING, message), None)
             }
         }
@@ -126,7 +126,7 @@ impl View<'_> {
             return why;
         }
         if self.state.proof().and_then(|proof| proof.exact) == Some(false) {
-            let message = "the copy did not take over exactly, because not every engine of the datacenter numbers its writes: some may be here twice";
+            let message = "the switch from the copy to live writes was not exact, because not every engine of the datacenter numbers its writes: some writes may have been applied twice";
             return (reason::CUT_NOT_EXACT, message.to_owned());
         }
         ("", String::new())
@@ -149,9 +149,9 @@ impl View<'_> {
         // The engine is on standby while it continues its log, so it is expected to refuse `PING`.
         let hangs = cx.engine.is_slow(&cx.desired.health());
         if opening.is_continuation() && cx.desired.recovers_from_disk() && !hangs {
-            let message = "the engine goes on from the store's files. A former leader first waits for \
-                           another replica, which would notice an old copy of this volume. If no other \
-                           replica can return, replace one; that loses any writes which only it has";
+            let message = "the engine resumes from the store's files. A former leader first waits for \
+                           another replica, which would detect an outdated copy of this volume. If no other \
+                           replica can return, replace one; that loses any writes which only that replica has";
             return (reason::OPENING, message.to_owned());
         }
         if let Err(why) = cx.engine.health(now, &cx.desired.health()) {
@@ -188,7 +188,7 @@ impl View<'_> {
             return starting((reason::STORE_UNRESPONSIVE, message));
         };
         if cx.store.is_slow(&cx.desired.health()) {
-            let message = "the store answers nothing".to_owned();
+            let message = "the store does not respond".to_owned();
             return starting((reason::STORE_UNRESPONSIVE, message));
         }
         if store.facts.loading {
@@ -207,7 +207,7 @@ impl View<'_> {
             if !cx.engine_process.is_up() {
                 return process_phase(&cx.engine_process);
             }
-            let message = "the engine has not said yet which datacenter is the home".to_owned();
+            let message = "the engine has not reported yet which datacenter is the home".to_owned();
             return starting((reason::ENGINE_UNRESPONSIVE, message));
         }
         if cx.desired.recovers_from_disk() && !cx.engine_process.is_up() {
@@ -221,8 +221,8 @@ impl View<'_> {
         match unused_grant(cx) {
             Some(Grant::Bootstrap { .. }) if !store.empty => {
                 let message = format!(
-                    "the node was to begin empty, but its store holds {} keys; \
-                     it needs a donor, or a permission to keep what it has",
+                    "the node should start empty, but its store holds {} keys; \
+                     it needs a donor, or permission to keep its data",
                     store.facts.keys
                 );
                 let awaiting = desired.donors.is_empty().then_some(Awaiting::DonorOrGrant);

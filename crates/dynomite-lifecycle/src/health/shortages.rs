@@ -81,19 +81,19 @@ fn symptom(container: Container, shortage: Shortage) -> Symptom {
         Shortage::Throttled => (
             reason::SHORT_OF_PROCESSOR,
             format!(
-                "container {name} lacks processor time, because its CPU limit throttles it: raise or remove {resources}.limits.cpu"
+                "container {name} is short of CPU, because its CPU limit throttles it: raise or remove {resources}.limits.cpu"
             ),
         ),
         Shortage::Contended | Shortage::Starved => (
             reason::SHORT_OF_PROCESSOR,
             format!(
-                "container {name} lacks processor time, because its machine is busy: raise {resources}.requests.cpu, or take other work off the machine"
+                "container {name} is short of CPU, because its machine is busy: raise {resources}.requests.cpu, or take other work off the machine"
             ),
         ),
         Shortage::Memory => (
             reason::SHORT_OF_MEMORY,
             format!(
-                "container {name} lacks memory, so the kernel holds it back, evicts its pages or kills its child processes: raise the memory in {resources}"
+                "container {name} is short of memory, so the kernel throttles it, evicts its pages or kills its child processes: raise the memory in {resources}"
             ),
         ),
     };

@@ -129,7 +129,7 @@ impl View<'_> {
             );
             return Some(Symptom::new(reason::ENDLESS_SCRIPT, message));
         }
-        let message = "the store works on a slow request, and other requests wait; SLOWLOG GET names \
+        let message = "the store is running a slow request, and other requests wait; SLOWLOG GET shows \
                        the request afterwards; if it never ends, see docs/runbooks/unavailable.md";
         (self.slow_request.is_running && !self.state.loads_copy())
             .then(|| Symptom::new(reason::SLOW_REQUEST, message.to_owned()).after(WORKS_LONG))

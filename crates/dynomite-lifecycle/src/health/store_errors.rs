@@ -27,8 +27,8 @@ pub(super) fn refusal(facts: &StoreFacts) -> Option<Symptom> {
 /// The problem that the store itself reports. `percent` is the used share of its volume.
 pub(super) fn complaint(facts: &StoreFacts, percent: Option<u64>) -> Option<Symptom> {
     if facts.loading {
-        let message = "the store is still reading its files; a large volume or a slow disk needs \
-                       its time: wait, and check the disk"
+        let message = "the store is still reading its files; a large volume or a slow disk takes \
+                       time: wait, and check the disk"
             .to_owned();
         return Some(Symptom::new(reason::STORE_LOADING_LONG, message).after(LOADING_LONG));
     }

@@ -68,7 +68,7 @@ const FAILS_FOR: Duration = Duration::from_secs(2);
 pub(crate) fn restart_failed_store(cx: &mut Context) {
     if cx.store_process.is_up() && cx.store.fresh().is_some_and(|it| it.needs_restart) {
         let message =
-            "the store is restarted, because it takes no write after its volume has failed";
+            "the store is restarted, because it accepts no writes after its volume has failed";
         cx.outbox
             .remedied(cx.now, reason::VOLUME_FAILS, message.to_owned());
         cx.stop(ProcessName::Store, RESTART_GRACE);
@@ -98,7 +98,7 @@ impl View<'_> {
                 .percent()
                 .map(|it| format!(" (this one is at {it} %)"));
             let message = format!(
-                "writes that add data are refused, because the data volumes are nearly full{}: {}. Reads go on, and so do deletions while there is room for them",
+                "writes that add data are refused, because the data volumes are nearly full{}: {}. Reads still work, and so do deletions while the volumes have free space",
                 own.unwrap_or_default(),
                 volume.remedy()
             );
@@ -129,7 +129,7 @@ impl View<'_> {
         let is_unsaved =
             is_proven && !cx.record.before && cx.store.last().is_some_and(|it| it.log_failed);
         let what = if cx.volume.has_loaded_flaw() {
-            "the store's files were mended, or a write to them had failed"
+            "the store's files were repaired, or a write to them had failed"
         } else if cx.volume.has_flaw() {
             "a write to the store's files has failed, so they may not load after a restart"
         } else if is_unsaved {
@@ -144,7 +144,7 @@ impl View<'_> {
                 mebibytes(needed),
                 cx.volume.remedy()
             ),
-            None => "the store writes them anew as soon as its volume takes writes: restart no pod until then".to_owned(),
+            None => "the store rewrites them as soon as its volume accepts writes: restart no pod until then".to_owned(),
         };
         Some(Symptom::new(
             reason::FILES_NOT_WHOLE,

@@ -296,7 +296,7 @@ impl Lifecycle {
             }
             _ => {
                 let how = cx.store_process.last_exit();
-                let message = format!("the store ended ({how}); its successor has missed writes");
+                let message = format!("the store exited ({how}); the restarted store has missed writes");
                 Some(Next::Unproven(reason::STORE_ENDED, message))
             }
         }
@@ -319,7 +319,7 @@ impl Lifecycle {
             State::Held(_) if !cx.desired.has_replicas() => cx.outbox.withdraw(),
             State::Recording(_) | State::Opening(_) | State::Open(_) | State::Held(_) => {
                 let how = cx.engine_process.last_exit();
-                let message = format!("the engine ended ({how}); the node has missed writes");
+                let message = format!("the engine exited ({how}); the node has missed writes");
                 return Some(Next::Unproven(reason::ENGINE_ENDED, message));
             }
             State::WarmUp(_) => return self.pass_to_warm_up(|it, _| it.handle_engine_exit()),

@@ -67,7 +67,7 @@ impl Lifecycle {
         cx.record.forget_stale_proof(&mut cx.outbox);
         if cx.volume.has_loaded_flaw() {
             cx.record
-                .prefer_copy("its files were mended, or a write to them had failed");
+                .prefer_copy("its files were repaired, or a write to them had failed");
         }
         let awaits_position = durability::awaits_position(cx);
         if !awaits_position {

@@ -292,7 +292,7 @@ impl Process {
         }
         if self.ends > 0 && !self.is_up() {
             let message = format!(
-                "{name} ended {} times in a row, last: {}",
+                "{name} exited {} times in a row, last: {}",
                 self.ends, self.last_exit
             );
             return (reason::PROCESS_CRASHING, message);

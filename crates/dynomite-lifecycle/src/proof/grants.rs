@@ -56,7 +56,7 @@ impl Prover {
         }
         let proof = new_proof(cx, kind, None)?;
         if cx.volume.has_loaded_flaw() {
-            let message = "the node serves files that were mended, or to which a write had failed, \
+            let message = "the node serves files that were repaired, or to which a write had failed, \
                            because no replica has better data. Writes may be lost: none if the \
                            volume was merely full, but some if the disk has lost a page";
             cx.outbox

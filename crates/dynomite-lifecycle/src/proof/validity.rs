@@ -92,12 +92,12 @@ pub(crate) fn breach(cx: &Context, proof: &ProofRecord) -> Option<Why> {
         && incarnation != proof.engine
         && replicas
     {
-        let message = "another engine runs; the node has missed writes".to_owned();
+        let message = "the engine has restarted; the node has missed writes".to_owned();
         return Some((reason::ENGINE_ENDED, message));
     }
     let store = cx.store.last()?;
     if store.facts.run_id != proof.run_id {
-        let message = "another store runs than the one that was proven".to_owned();
+        let message = "the store has restarted since its data was proven".to_owned();
         return Some((reason::STORE_CHANGED, message));
     }
     if store.facts.role == StoreRole::Replica {

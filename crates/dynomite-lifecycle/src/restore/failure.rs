@@ -97,7 +97,7 @@ impl Restore {
     }
 
     pub(crate) fn handle_store_exit(&mut self, cx: &mut Context, load: &Load) -> Next {
-        let ended = format!("the store ended ({})", cx.store_process.last_exit());
+        let ended = format!("the store exited ({})", cx.store_process.last_exit());
         let fault = Fault::new(reason::STORE_ENDED, format!("{ended} while it loaded"));
         match self.fail(cx, load, fault) {
             // The store has exited, so the proof of its old data is invalid too.

@@ -182,7 +182,7 @@ impl Load {
 
         if cx.desired.store_has(Ability::KeyCount) && !(least..=most).contains(&info.all_keys) {
             let why = format!(
-                "the data has {most} keys, {expiring} of which expire, and the store took {}",
+                "the data has {most} keys, {expiring} of which expire, but the store loaded {}",
                 info.all_keys
             );
             return Err(Fault::new(reason::LOAD_DIFFERS, why));
@@ -202,7 +202,7 @@ impl Load {
         if let Some((history, _)) = &info.left
             && *history != self.history
         {
-            let why = "the store left another history than the one it was given";
+            let why = "the store has replicated from another source than the data it was given";
             return Err(Fault::new(reason::STORE_CHANGED, why));
         }
         let Some(mut proof) = new_proof(cx, ProofKind::Restored, None) else {

@@ -30,7 +30,7 @@ impl Load {
             LoadStep::Save { .. } => "saves its own data before it loads a backup",
             LoadStep::Mark | LoadStep::Provide | LoadStep::Attach => "begins to load a backup",
             LoadStep::Copy | LoadStep::Detach if self.goal == RestoreGoal::Revert => {
-                "goes back to the data it had before"
+                "rolls back to the data it had before"
             }
             LoadStep::Copy | LoadStep::Detach => "its store loads a backup",
         };
@@ -78,7 +78,7 @@ impl Restore {
         let order = cx.desired.load_order()?;
         let report = self.report(cx, None, false);
         if let Some(RestoreState::Failed { message, .. }) = report.map(|report| report.state) {
-            let message = format!("{message}; the operator decides how it goes on");
+            let message = format!("{message}; the operator decides how to continue");
             return Some((NodePhase::Failed, (reason::LOAD_FAILED, message), None));
         }
         let message = format!("waits until restore {} is staged", order.restore);

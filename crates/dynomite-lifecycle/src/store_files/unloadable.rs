@@ -128,7 +128,7 @@ impl StoreFiles {
         let dropped = match self.unmended {
             Some(Unmended::NoRoom { needed, free }) if files.stuck.is_none() => {
                 let message = format!(
-                    "the store's files have a hole, and mending it needs {} of free space, but the \
+                    "the store's files have a hole, and repairing it needs {} of free space, but the \
                      volume has {}: raise spec.storage.size. The node then starts by itself",
                     mebibytes(needed),
                     mebibytes(free),

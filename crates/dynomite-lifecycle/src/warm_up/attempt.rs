@@ -78,7 +78,7 @@ impl WarmUp {
         // The node is held out of service while its replicas accept writes, so the copy would be
         // stale at once.
         if let Some((_, why)) = cx.hold_why().filter(|_| cx.is_held_alone()) {
-            return Outcome::Abort(reason::HELD, format!("the copy is given up: {why}"));
+            return Outcome::Abort(reason::HELD, format!("the copy is aborted: {why}"));
         }
         if let Step::Fill(step) = self.step {
             return self.advance_fill(cx, step);
@@ -216,7 +216,7 @@ impl WarmUp {
         }
         match &self.trouble {
             Some((reason, why)) => {
-                let message = format!("copying {donor}; the cut is tried again: {why}");
+                let message = format!("copying {donor}; the switch to live writes is retried: {why}");
                 (reason, message)
             }
             None => (reason::COPYING, format!("copying {donor}")),

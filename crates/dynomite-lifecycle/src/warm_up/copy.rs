@@ -74,7 +74,7 @@ impl WarmUp {
             return Outcome::Fail(reason::DONOR_UNAVAILABLE, why);
         }
         if !self.donor_run.is_empty() && self.donor_run != donor.run_id {
-            let why = "its store started again during the copy".to_owned();
+            let why = "its store restarted during the copy".to_owned();
             return Outcome::Fail(reason::DONOR_CHANGED, why);
         }
         self.donor_run.clone_from(&donor.run_id);
@@ -174,7 +174,7 @@ impl WarmUp {
         let silent = self.patience == SILENCE_LIMIT;
         if broken && !silent && !self.has_just_seen_donor(cx) {
             let why = format!(
-                "the stream broke off and did not go on within {} s",
+                "the replication stream broke and did not resume within {} s",
                 LINK_PATIENCE.as_secs()
             );
             return Outcome::Fail(reason::COPY_STALLED, why);

@@ -240,7 +240,7 @@ impl WarmUp {
                 Outcome::CutFailed
             }
             CutObservation::Cut(cut) if cut.replication_id != self.donor_history => {
-                let why = "its store started another history during the copy".to_owned();
+                let why = "its store changed its replication id during the copy".to_owned();
                 Outcome::Fail(reason::DONOR_CHANGED, why)
             }
             CutObservation::Cut(cut) => {

@@ -91,7 +91,7 @@ impl WarmUp {
             && lost > LOSS_LIMIT_PERCENT
         {
             let message = format!(
-                "the store had no room for {lost} % of its donor's items: raise \
+                "the store had no memory for {lost} % of its donor's items: raise \
                  spec.store.resources.limits.memory, or correct the sizes in spec.store.settings"
             );
             cx.outbox.remedied(cx.now, reason::COPY_EVICTED, message);

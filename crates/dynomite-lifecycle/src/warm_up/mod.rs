@@ -193,7 +193,7 @@ impl WarmUps {
                 let since = *self.awaits_election_since.get_or_insert(cx.now);
                 if elapsed(cx.now, since) < ELECTION_LIMIT {
                     let message =
-                        "the node has led, so it copies once its followers have elected a leader";
+                        "the node was the leader, so it copies once its followers have elected a new leader";
                     return Some(Next::Backoff(
                         LAG_PAUSE,
                         reason::COPYING,
@@ -231,7 +231,7 @@ impl WarmUps {
                 let proof = new_proof(cx, ProofKind::WarmUp, None)?;
                 let next = prover.prove(cx, proof, OpeningCause::Rejoin(rejoin))?;
                 let message = "has kept its own data, because no donor is known to have all of its \
-                               writes; it lacks the writes of its absence until it is renewed";
+                               writes; it lacks the writes made while it was down until it warms up again";
                 self.report_success(cx, REASON_RESUMED, message.to_owned());
                 next
             }

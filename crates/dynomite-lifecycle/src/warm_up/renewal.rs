@@ -83,7 +83,7 @@ impl Renewal {
             Some(refusal) => format!("no donor yet: {refusal}"),
         };
         let message =
-            format!("serves what it has until a whole replica can be copied: {why}; {refusal}");
+            format!("serves what it has until a complete replica can be copied: {why}; {refusal}");
         Some((reason::WRITES_MISSED, message))
     }
 

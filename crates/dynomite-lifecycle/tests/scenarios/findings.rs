@@ -79,7 +79,7 @@ fn a_store_that_hangs_for_ever_is_left_to_a_person_in_the_end() {
     hours_pass(&mut world);
     let (message, remedies) = found(&world, reason::STORE_HANGS).expect("it hangs");
     assert_eq!(remedies, 5);
-    assert!(message.contains("look at its log"), "{message}");
+    assert!(message.contains("check its log"), "{message}");
     assert_eq!(ordered(&world, "is restarted"), 5);
     assert_eq!(remedied(&world).len(), 4, "the last few are told");
 }

@@ -638,7 +638,7 @@ fn a_node_is_no_donor_while_a_restore_replaces_its_data() {
     tell(&mut world, RestoreGoal::Stage, 0);
     world.steps(5);
     let why = asks(&world).expect_err("it is refused").to_string();
-    assert!(why.contains("exchanged"), "{why}");
+    assert!(why.contains("being replaced"), "{why}");
 }
 
 /// A replica that is down may have newer data, so a rollback must not give this copy a proof.

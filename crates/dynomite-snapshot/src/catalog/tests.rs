@@ -90,7 +90,7 @@ fn a_backup_that_cannot_be_restored_says_why() {
         "1-0.rdb.zst.enc is missing",
         "1-0.rdb.zst.enc has 400001 bytes, and 400000 were written",
         "it did not load when it was verified",
-        "its manifest is of another backup",
+        "its manifest belongs to another backup",
         "it is not JSON",
     ]) {
         assert_eq!(

@@ -56,7 +56,7 @@ pub enum HeadError {
 pub enum ChainBreak {
     #[error("the log does not continue the archived entries")]
     Fork,
-    #[error("a write has no time")]
+    #[error("a write has no timestamp")]
     Unstamped,
     #[error("keys have moved between nodes")]
     Layout,

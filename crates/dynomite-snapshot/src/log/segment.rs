@@ -71,7 +71,7 @@ pub enum SegmentError {
         "the segment has format {0}, which this version cannot read: update the operator and the ring's pods"
     )]
     Newer(u8),
-    #[error("the segment was changed, cut or exchanged: {0}")]
+    #[error("the segment was changed, truncated or replaced: {0}")]
     Damaged(&'static str),
     #[error(transparent)]
     Envelope(#[from] EnvelopeError),

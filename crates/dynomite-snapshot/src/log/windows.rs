@@ -74,7 +74,7 @@ pub enum TimeRefusal {
         after: Option<Timestamp>,
     },
     #[error(
-        "the ring went on after {until}, but the archive cannot restore a later time, because a part of \
+        "the ring kept running after {until}, but the archive cannot restore a later time, because a part of \
          the log or a backup is missing. To accept the loss of the later writes, restore the time \
          {until}; or restore a newer backup, if there is any"
     )]

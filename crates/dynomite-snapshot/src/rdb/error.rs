@@ -25,7 +25,7 @@ pub enum RdbFault {
     Truncated,
     #[error("bytes follow the end")]
     Trailing,
-    #[error("the checksum {stored:016x} does not fit, the bytes have {computed:016x}")]
+    #[error("the checksum {stored:016x} does not match the content's checksum {computed:016x}")]
     Checksum { stored: u64, computed: u64 },
     #[error("{0} is no type or opcode that is known here")]
     Opcode(u8),

@@ -139,7 +139,7 @@ fn no_backup(incomplete: Option<String>, damaged: Option<&String>) -> TaskError 
     let why = match damaged {
         Some(newest) => format!(
             "the store holds no good backup of that ring: the newest, {newest}, is damaged. To try \
-             it again, name it in from.id"
+             it again, set from.id to it"
         ),
         None => "the store holds no good backup that matches: check the name, the time, and sourceCluster".to_owned(),
     };
