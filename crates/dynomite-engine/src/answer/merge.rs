@@ -95,6 +95,8 @@ impl Merge {
         if let Some(error) = error.filter(|_| !matches!(self, Self::Info(..) | Self::Question(_))) {
             return error.clone();
         }
+        // Executed: maybe. The engine could not merge the answers of several nodes. Check that all
+        // stores run the same release.
         merged(self, answers).unwrap_or_else(|| error_text::reply(b"-ERR unknown: unknown\r\n"))
     }
 }

@@ -20,7 +20,7 @@ use crate::limits::MAX_LEARNED_COMMANDS;
 
 /// Clients would take "unknown command" for a lasting error.
 const NO_MODULES_YET: &[u8] =
-    b"-LOADING Dynomite: Not executed: this node's store has yet to name its modules; try again, or use another node\r\n";
+    b"-LOADING Dynomite: Not executed: this node's store has not listed its modules yet; try again, or use another node\r\n";
 
 /// Something that not every store can do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -272,7 +272,8 @@ impl Catalog {
             return Err(self.wording.unknown(request));
         };
         if self.is_fatal(command) && command.class != Class::Own {
-            let text = "is not supported by this ring's store, which would close its connection";
+            // Executed: no. Use another command, or a newer release of the store.
+            let text = "ERR Dynomite: COMMAND is not supported by this ring's store, which would close its connection";
             return Err(error_text::about(command.name, text));
         }
         if (!command.subcommands.is_empty() || matches!(command.class, Class::Refused(_)))

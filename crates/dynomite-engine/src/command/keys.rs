@@ -114,16 +114,18 @@ pub fn key_error(command: &Command, request: &Request) -> Bytes {
     let is_script = command.class == Class::Script;
     let text = match count {
         Some(1..) if is_script || name == "sintercard" => {
-            "Number of keys can't be greater than number of args"
+            "ERR Number of keys can't be greater than number of args"
         }
-        Some(1..) => "syntax error",
-        _ if name.ends_with("mpop") || name == "sintercard" => "numkeys should be greater than 0",
-        None if name.starts_with("fcall") => "Bad number of keys provided",
-        None => "value is not an integer or out of range",
-        Some(_) if is_script => "Number of keys can't be negative",
-        Some(_) => &format!("at least 1 input key is needed for '{name}' command"),
+        Some(1..) => "ERR syntax error",
+        _ if name.ends_with("mpop") || name == "sintercard" => {
+            "ERR numkeys should be greater than 0"
+        }
+        None if name.starts_with("fcall") => "ERR Bad number of keys provided",
+        None => "ERR value is not an integer or out of range",
+        Some(_) if is_script => "ERR Number of keys can't be negative",
+        Some(_) => &format!("ERR at least 1 input key is needed for '{name}' command"),
     };
-    write::error_reply(&format!("ERR {text}"))
+    write::error_reply(text)
 }
 
 fn counted(request: &Request, at: usize) -> Option<SmallVec<usize, 4>> {

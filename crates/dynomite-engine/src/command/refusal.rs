@@ -48,7 +48,7 @@ const ALTERNATIVES: &[(&str, &str)] = &[
     ("debug pfdebug", "inspect keys with OBJECT, MEMORY USAGE or DUMP"),
     ("pfselftest script|debug", "use a store outside the ring"),
     ("swapdb", "give the clients the other database, or rename keys in a transaction"),
-    ("client|pause", "to stop writes, take that right from the users in spec.access"),
+    ("client|pause", "to stop writes, remove that permission from the users in spec.access"),
     ("acl|log", "the ring's metrics count refusals, and ACL DRYRUN explains a refusal"),
     ("memory", "use INFO memory or the ring's metrics"),
     ("module", "name the modules of all nodes in spec.store.modules"),
@@ -124,25 +124,42 @@ impl Refusal {
         let advice = alternative(name);
         let why = match self {
             Self::Dangerous => {
-                "is refused: it would change one store behind the back of its replicas"
+                // Executed: no. The end of the error names an alternative.
+                "ERR Dynomite: COMMAND is refused: it would change one store behind the back of its replicas"
             }
-            Self::Blocking => "is not taken from a peer: it would block the store's connection",
-            Self::OneNode => "is not supported: it would concern one node of the ring only",
+            Self::Blocking => {
+                // Executed: no. Send blocking commands to the port for clients.
+                "ERR Dynomite: COMMAND is not taken from a peer: it would block the store's connection"
+            }
+            Self::OneNode => {
+                // Executed: no. The end of the error names an alternative.
+                "ERR Dynomite: COMMAND is not supported: it would concern one node of the ring only"
+            }
             Self::StoreSettings => {
-                "is refused: it would change one store of the ring only; use spec.store.settings"
+                "ERR Dynomite: COMMAND is refused: it would change one store of the ring only; use spec.store.settings"
             }
-            Self::Databases => "is not supported: replicas could undo it only by a whole copy",
-            Self::Users => "is refused: it would change one node of the ring only; use spec.access",
+            Self::Databases => {
+                // Executed: no. The end of the error names an alternative.
+                "ERR Dynomite: COMMAND is not supported: replicas could undo it only by a full copy"
+            }
+            Self::Users => {
+                "ERR Dynomite: COMMAND is refused: it would change one node of the ring only; use spec.access"
+            }
             Self::NoCluster => {
                 return error_reply("ERR This instance has cluster support disabled");
             }
             Self::NotBuilt if advice.is_empty() => {
-                "is not supported: a ring cannot choose a node for it; use commands that begin with \
+                "ERR Dynomite: COMMAND is not supported: a ring cannot choose a node for it; use commands that begin with \
                  their only key, or a store outside the ring"
             }
-            Self::NotBuilt => "is not supported",
-            Self::OfModule(why) => &format!("is not supported: {why}"),
-            Self::KindOfStore(why) => &format!("is not supported with this kind of store: {why}"),
+            // Executed: no. The end of the error names an alternative.
+            Self::NotBuilt => "ERR Dynomite: COMMAND is not supported",
+            // Executed: no. A ring cannot run this command of a module. The error says why.
+            Self::OfModule(why) => &format!("ERR Dynomite: COMMAND is not supported: {why}"),
+            Self::KindOfStore(why) => {
+                // Executed: no. Kvrocks rings cannot run this command. The error says why.
+                &format!("ERR Dynomite: COMMAND is not supported with this kind of store: {why}")
+            }
         };
         error_text::about(name, &format!("{why}{advice}"))
     }

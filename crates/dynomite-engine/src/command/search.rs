@@ -77,11 +77,11 @@ pub(crate) fn unsafe_option(command: &Command, request: &Request) -> Option<&'st
             break;
         } else if has(b"skipinitialscan") {
             return Some(
-                "does not take SKIPINITIALSCAN, because a restart or a copy indexes all keys: leave it out",
+                "ERR Dynomite: COMMAND does not take SKIPINITIALSCAN, because a restart or a copy indexes all keys: leave it out",
             );
         } else if has(b"temporary") {
             return Some(
-                "does not take TEMPORARY, because each replica has its own timer: leave it out, and use FT.DROPINDEX",
+                "ERR Dynomite: COMMAND does not take TEMPORARY, because each replica has its own timer: leave it out, and use FT.DROPINDEX",
             );
         } else if has(b"prefix") || has(b"stopwords") {
             let count = request.number(at + 1).and_then(|it| u32::try_from(it).ok());

@@ -110,7 +110,7 @@ impl Features {
             Err(error) => error,
             Ok(query) if asks_other_nodes(cx, request) => error_text::about(
                 query.name(),
-                "asks all nodes: send it outside the transaction",
+                "ERR Dynomite: COMMAND asks all nodes: send it outside the transaction",
             ),
             Ok(query) => query.answer(&self.run_query(cx, id, &query)),
         }

@@ -156,6 +156,8 @@ fn connection_consistency(cx: &mut Context<'_>, id: SessionId, request: &Request
             client.set_consistency(level);
             write::OK
         }
+        // Executed: no. If the error is about a consistency level, choose one of the levels that it
+        // lists.
         (Err(why), _) => error_reply(&format!("ERR Dynomite: {why}")),
         (Ok(_), None) => write::OK,
     }

@@ -18,7 +18,7 @@ use crate::store::memcached::{Decision, Envelope, Operation};
 
 const VERSION: Bytes = Bytes::from_static(b"version\r\n");
 const NO_RIGHTS: &str = "CLIENT_ERROR Dynomite: this ring has users, and memcached's protocol has no \
-                         login: connect with the certificate of a user who has all rights\r\n";
+                         login: connect with the certificate of a user who has all permissions\r\n";
 
 pub(super) fn plan(
     cx: &mut Context<'_>,

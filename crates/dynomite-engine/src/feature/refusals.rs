@@ -30,6 +30,7 @@ pub(super) fn refuse_other_protocol(
 ) -> Option<Bytes> {
     // A web page can make a browser send commands in a body, so the connection closes before that.
     if request.arg_is(0, "post") || request.arg_is(0, "host:") {
+        // Executed: no. Point the HTTP client or health check at the sidecar's port.
         return Some(write::error_reply("ERR HTTP is not spoken here"));
     }
     // Treated as a client's, a peer's write would go to other datacenters and return to this one.

@@ -132,14 +132,14 @@ impl Wanted {
 fn reason(why: Uncounted) -> &'static str {
     match why {
         Uncounted::Local => {
-            "cannot count the replicas of a local write: send the write inside MULTI, or to the home"
+            "ERR Dynomite: COMMAND cannot count the replicas of a local write: send the write inside MULTI, or to the home"
         }
         Uncounted::Untraced => {
-            "cannot count the replicas of a write that an older engine or a ring without leaders has \
+            "ERR Dynomite: COMMAND cannot count the replicas of a write that an older engine or a ring without leaders has \
              answered: read this connection's writes at DC_QUORUM to check them"
         }
         Uncounted::Missing => {
-            "cannot find a write of this connection after a change of the leader or of the ring's size, so \
+            "ERR Dynomite: COMMAND cannot find a write of this connection after a change of the leader or of the ring's size, so \
              the write may be lost: read this connection's writes at DC_QUORUM to check them"
         }
     }

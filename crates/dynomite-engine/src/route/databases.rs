@@ -88,7 +88,7 @@ impl Router<'_> {
             self.check_databases(command)?;
         }
         if self.ring.is_spread() && self.crosses_zero(command, request) {
-            let text = "cannot cross between database 0 and the others while a rack has several \
+            let text = "ERR Dynomite: COMMAND cannot cross between database 0 and the others while a rack has several \
                 nodes: use DUMP and RESTORE";
             return Err(error_text::about(command.name, text));
         }

@@ -10,6 +10,7 @@ use dynomite_protocol::store::Ability;
 use super::Router;
 use crate::answer::Merge;
 use crate::command::Command;
+use crate::error_text;
 use crate::interface::SessionId;
 use crate::job::{JobOrAnswer, JobPlan};
 use crate::replicate::View;
@@ -21,7 +22,7 @@ impl Router<'_> {
         let segment = self.ring.topology().segment(segment);
         let mut owners = segment.local.iter().filter_map(|id| self.links.get(*id));
         let why = if self.ring.topology().datacenters().len() > 1 {
-            "is not supported in a ring of several datacenters: spec.consistency.order holds in \
+            "ERR Dynomite: COMMAND is not supported in a ring of several datacenters: spec.consistency.order holds in \
              one datacenter only; set spec.home, so that all datacenters share one order"
                 .to_owned()
         } else if self
@@ -37,7 +38,9 @@ impl Router<'_> {
                 links: self.links,
                 sessions: self.sessions,
             });
-            let why = "needs one order of writes between the racks";
+            // Executed: no. Set `spec.consistency.order` to `One`. If it is set, the rest of the
+            // error says why the ring has no leaders yet.
+            let why = "ERR Dynomite: COMMAND needs one order of writes between the racks";
             match (facts.wanted, facts.obstacle.as_str()) {
                 (false, _) => format!("{why}: set spec.consistency.order to One"),
                 (true, "") => format!("{why} (spec.consistency.order), which has not begun"),
@@ -45,17 +48,15 @@ impl Router<'_> {
             }
         } else if let Some(link) = owners.find(|link| link.is_earlier_engine()) {
             format!(
-                "is not understood by the engine at {}: upgrade that engine",
+                "ERR Dynomite: COMMAND is not understood by the engine at {}: upgrade that engine",
                 link.endpoint()
             )
         } else {
             return Ok(());
         };
         let (name, detail) = name.split_at(name.find(' ').unwrap_or(name.len()));
-        let name = name.to_ascii_uppercase();
-        Err(write::error_reply(&format!(
-            "ERR Dynomite: {name}{detail} {why}"
-        )))
+        let why = why.replacen("COMMAND", &format!("COMMAND{detail}"), 1);
+        Err(error_text::about(name, &why))
     }
 
     /// Gives each part to the store that decides its segment, if the command needs that.

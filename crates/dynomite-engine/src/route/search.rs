@@ -10,11 +10,11 @@ use crate::error_text;
 use crate::interface::SessionId;
 use crate::job::{JobOrAnswer, JobPlan};
 
-const NOT_SET_UP: &str = "needs the module Search in spec.store.modules. Without the operator, start each store \
+/// Executed: no. Add the module Search to `spec.store.modules`.
+const NOT_SET_UP: &str = "ERR Dynomite: COMMAND needs the module Search in spec.store.modules. Without the operator, start each store \
     with search-on-oom ignore, search-on-timeout fail and aof-use-rdb-preamble yes";
 
-const SPREAD: &str =
-    "needs all keys on one node, and each rack has several: use a ring with one node in each rack";
+const SPREAD: &str = "ERR Dynomite: COMMAND needs all keys on one node, and each rack has several: use a ring with one node in each rack";
 
 impl Router<'_> {
     /// The leader executes it at quorum, whatever the client's level is. So no merge must repeat a change of an index.

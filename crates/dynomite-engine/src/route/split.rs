@@ -67,6 +67,8 @@ impl Router<'_> {
     /// The error for keys of several nodes. It has the code of Redis Cluster, which clients know.
     pub(crate) fn cross_slot(&self, what: &str) -> Bytes {
         let advice = self.hash_tag_advice();
+        // Executed: no. Give the keys a common hash tag, as in `{tag}:key`, or keep them in one of
+        // the databases 1 to 15.
         write::error_reply(&format!(
             "CROSSSLOT Dynomite: Keys of {what} are on several nodes{advice}"
         ))

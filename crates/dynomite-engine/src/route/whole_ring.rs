@@ -39,7 +39,7 @@ impl Router<'_> {
     }
 
     pub(crate) fn check_one_node(&self, command: &Command) -> Result<(), Bytes> {
-        let why = "needs all keys on one node, and each rack has several: read each key by its name, or keep \
+        let why = "ERR Dynomite: COMMAND needs all keys on one node, and each rack has several: read each key by its name, or keep \
             these keys in one of the databases 1 to 15";
         if self.is_spread() {
             return Err(error_text::about(command.name, why));
@@ -196,12 +196,12 @@ impl Router<'_> {
         let text = match command.name {
             "flushdb" if self.may_flush(database) => return Ok(()),
             "flushdb" => &format!(
-                "is refused: it deletes all keys of database {database}; to allow it, add {database} \
+                "ERR Dynomite: COMMAND is refused: it deletes all keys of database {database}; to allow it, add {database} \
                  to allow_flushdb in spec.dynomite.settings"
             ),
             _ if self.settings.allow_flush => return Ok(()),
             _ => {
-                "is refused: it deletes all keys of the ring; to allow it, set allow_flush to \
+                "ERR Dynomite: COMMAND is refused: it deletes all keys of the ring; to allow it, set allow_flush to \
                  \"true\" in spec.dynomite.settings"
             }
         };
@@ -242,8 +242,7 @@ impl Router<'_> {
             }
         }
         if !self.are_served(&parts) {
-            let text =
-                "was not executed, because a token has no replica in service: try again later";
+            let text = "ERR Dynomite: COMMAND was not executed, because a token has no replica in service: try again later";
             return Err(error_text::about(command.name, text));
         }
         self.check_ability(command.name, ability)?;
@@ -281,8 +280,10 @@ impl Router<'_> {
             Ability::Flush => "upgrade that engine, or wait until it has allow_flush too",
             _ => "upgrade that engine",
         };
+        // Executed: no. Upgrade that engine. For a flush, wait until it has the setting
+        // `allow_flush` too.
         let text = format!(
-            "is not taken by the engine at {}: {advice}",
+            "ERR Dynomite: COMMAND is not taken by the engine at {}: {advice}",
             link.endpoint()
         );
         Err(error_text::about(name, &text))

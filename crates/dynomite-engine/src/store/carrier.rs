@@ -61,6 +61,8 @@ impl fmt::Display for Unfit {
 impl Unfit {
     /// The key is a quotation, which a gist leaves out.
     pub(super) fn reply(&self) -> Bytes {
+        // Executed: no. If the error says that a release of the store "cannot take" a value, the
+        // value comes from a newer release. Follow the advice in the error.
         write::error_reply(&format!("ERR Dynomite: {self} '{}'", self.key.reveal()))
     }
 

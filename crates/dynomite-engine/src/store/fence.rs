@@ -39,6 +39,8 @@ const FENCED_COMMANDS: &[&str] = &[
 ];
 
 /// Begins the replacement of an array, such as the answer to `EXEC`.
+///
+/// Executed: yes. Do not repeat a write. The rest of the error is the store's answer.
 const EXECUTED: &[u8] =
     b"-ERR Dynomite: The request was executed, but an error in its answer has line ends: ";
 

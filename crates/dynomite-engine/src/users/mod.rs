@@ -32,6 +32,7 @@ use crate::session::{Mode, Sessions};
 pub(crate) use self::accounts::UserAccount;
 pub(crate) use self::permission::{Forbidden, NO_LOGIN, is_administration};
 
+/// Executed: no. Use the name and the current password from the user's Secret.
 const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 
 const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the \

@@ -16,6 +16,7 @@ use crate::error_text::shown;
 use crate::interface::SessionId;
 use crate::link::{Topic, TopicKind};
 
+/// Executed: no. Give the client the name and password of a user in `spec.access`.
 pub(crate) const NO_LOGIN: &str = "NOAUTH Authentication required.";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +41,8 @@ impl Denial<'_> {
 
     fn error(self, user: &User) -> String {
         match self {
+            // Executed: no. If the error says that the user "has no permissions" to run the
+            // command, extend its permissions in `spec.access`.
             Self::Command(_) => format!("NOPERM {}", self.explain(user)),
             Self::Database(_) => "NOPERM No permissions to access database".to_owned(),
             Self::Key(_) => "NOPERM No permissions to access a key".to_owned(),
@@ -185,7 +188,7 @@ pub(super) fn objection(
             (!user.selectors().any(allows)).then_some(text)
         }
         OBSTACLES_COMMAND => (!user.selectors().any(|it| reads_all(it, Database::ZERO)))
-            .then(|| "NOPERM This command needs the right to read all keys".to_owned()),
+            .then(|| "NOPERM This command needs permission to read all keys".to_owned()),
         "monitor" => (!may_monitor(user)).then(|| {
             "NOPERM MONITOR shows all keys and channels: it needs a user with %R~*, &* and alldbs"
                 .to_owned()

@@ -1,6 +1,6 @@
 //! Holds a script to the rules of its user.
 //!
-//! A store executes every script with all rights, because all clients share its connection. So a
+//! A store executes every script with all permissions, because all clients share its connection. So a
 //! script gets first statements that replace `redis` by a table that checks each call. Unlike the
 //! checks of `key_guard`, these must hold against a script that looks for a way around them:
 //!
@@ -48,7 +48,7 @@ const TOO_LARGE: &str = "ERR Dynomite: the script and the rules of its user are 
     max_request_bytes: raise it in dynomite.settings, or send less";
 
 const NO_FUNCTIONS: &str = "NOPERM Dynomite: only a user with `~* &* +@all` and no `db=` may call or change \
-    functions, because they run with all rights: use EVAL, or such a user";
+    functions, because they run with all permissions: use EVAL, or such a user";
 
 /// The error for a command that calls or changes functions: no sandbox can hold them.
 pub(super) fn function_objection(command: &Command) -> Option<String> {

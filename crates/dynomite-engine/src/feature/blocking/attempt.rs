@@ -70,23 +70,23 @@ pub(super) enum AttemptOutcome {
     Prepared,
 }
 
-fn error(text: &str) -> Bytes {
-    write::error_reply(&format!("ERR {text}"))
-}
-
 fn seconds(text: &[u8]) -> Result<Duration, Bytes> {
     let number = String::from_utf8_lossy(text).parse::<f64>().ok();
     let number = number.filter(|number| number.is_finite());
-    let number = number.ok_or_else(|| error("timeout is not a float or out of range"))?;
+    let number =
+        number.ok_or_else(|| write::error_reply("ERR timeout is not a float or out of range"))?;
     if number < 0.0 {
-        return Err(error("timeout is negative"));
+        return Err(write::error_reply("ERR timeout is negative"));
     }
-    Duration::try_from_secs_f64(number.abs()).map_err(|_| error("timeout is out of range"))
+    Duration::try_from_secs_f64(number.abs())
+        .map_err(|_| write::error_reply("ERR timeout is out of range"))
 }
 
 fn milliseconds(number: Option<i64>) -> Result<Duration, Bytes> {
-    let number = number.ok_or_else(|| error("timeout is not an integer or out of range"))?;
-    let number = u64::try_from(number).map_err(|_| error("timeout is negative"))?;
+    let number = number
+        .ok_or_else(|| write::error_reply("ERR timeout is not an integer or out of range"))?;
+    let number =
+        u64::try_from(number).map_err(|_| write::error_reply("ERR timeout is negative"))?;
     Ok(Duration::from_millis(number))
 }
 
@@ -106,7 +106,7 @@ fn without_block(request: &Request) -> Result<(Request, Duration), Bytes> {
     let attempt = Request::from_args(&args);
     // A second `BLOCK` would stop the connection that all clients share.
     match stream_option(&attempt, b"block") {
-        Some(_) => Err(error("syntax error")),
+        Some(_) => Err(write::error_reply("ERR syntax error")),
         None => Ok((attempt, timeout)),
     }
 }
@@ -150,8 +150,8 @@ impl BlockingCommand {
         };
         // A peer closes the connection of a request with too many arguments.
         if attempt.len() > MAX_ARGS {
-            return Err(error(
-                "Dynomite: too many keys for a blocking command: send fewer",
+            return Err(write::error_reply(
+                "ERR Dynomite: too many keys for a blocking command: send fewer",
             ));
         }
         let kind = match (command.name, stream_option(request, b"group")) {

@@ -56,7 +56,7 @@ impl ClientFilter {
             if tests.len() == MAX_TESTS || request.raw().len() > MAX_FILTER_BYTES {
                 return Err(error_text::about(
                     &format!("client {}", shown(request.arg(1))),
-                    "has too many filters: send fewer",
+                    "ERR Dynomite: COMMAND has too many filters: send fewer",
                 ));
             }
             let word = shown(request.arg(at)).to_ascii_lowercase();

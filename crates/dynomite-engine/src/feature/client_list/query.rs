@@ -168,7 +168,11 @@ impl ClientQuery {
             _ => "",
         };
         let node = silent.endpoint();
-        let text = format!("got no answer from the node at {node}{outcome}: try again");
+        // Executed: maybe. `CLIENT KILL` and `CLIENT UNBLOCK` may have taken effect on some nodes.
+        // Retry.
+        let text = format!(
+            "ERR Dynomite: COMMAND got no answer from the node at {node}{outcome}: try again"
+        );
         error_text::about(self.name(), &text)
     }
 }

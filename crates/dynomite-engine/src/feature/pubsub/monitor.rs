@@ -24,7 +24,7 @@ const SHOWN_ARGUMENT_BYTES: usize = 1024;
 /// A monitor could not tell answers from lines, and must not go on watching as another user.
 pub(super) fn answer_monitor(command: &Command) -> Option<Bytes> {
     let is_allowed = matches!(command.name, "ping" | "quit" | "reset");
-    let text = "is refused after MONITOR: send RESET first, or use another connection";
+    let text = "ERR Dynomite: COMMAND is refused after MONITOR: send RESET first, or use another connection";
     (!is_allowed).then(|| error_text::about(command.name, text))
 }
 

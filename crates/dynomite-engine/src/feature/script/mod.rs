@@ -78,7 +78,7 @@ impl Scripts {
             return Ok(None);
         }
         if cx.sessions.set_mode(id, Mode::RefusedDebugger, false) {
-            let text = "was not executed, because SCRIPT DEBUG was refused: debug the script at a \
+            let text = "ERR Dynomite: COMMAND was not executed, because SCRIPT DEBUG was refused: debug the script at a \
                         store outside the ring";
             return Err(error_text::about(command.name, text));
         }
@@ -167,6 +167,8 @@ fn key_scope(cx: &Context<'_>) -> KeyScope {
 /// The error begins with the words of Netflix's engine.
 fn script_spans_nodes(cx: &Context<'_>) -> Bytes {
     let advice = cx.router().hash_tag_advice();
+    // Executed: no. Give the keys a common hash tag, as in `{tag}:key`, or keep them in one of the
+    // databases 1 to 15.
     write::error_reply(&format!(
         "ERR Dynomite: Keys in the script cannot span multiple nodes{advice}"
     ))

@@ -16,10 +16,13 @@ use crate::job::RequestPlan;
 use crate::limits::MAX_OUTPUT_BYTES;
 use crate::link::Ability;
 
+/// Executed: no. This error is one element of the answer to `EXEC`, and the transaction's other
+/// commands were executed. Read less in one transaction.
 const TOO_LARGE: &str = "ERR Dynomite: not executed, because the answer to EXEC is too large";
 
 fn not_in_transaction(command: &Command) -> Bytes {
-    let text = "is not supported inside MULTI: send it outside the transaction";
+    let text =
+        "ERR Dynomite: COMMAND is not supported inside MULTI: send it outside the transaction";
     error_text::about(command.name, text)
 }
 

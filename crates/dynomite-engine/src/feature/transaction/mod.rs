@@ -40,8 +40,10 @@ use crate::{command, error_text};
 
 pub(crate) use self::commands::{OwnPart, exec_answer};
 
+/// Executed: no. Correct the command that got an error after `MULTI`, and repeat the transaction.
 pub(super) const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
 
+/// Executed: no. Repeat the transaction, beginning with `WATCH`.
 const WATCH_REFUSED: &str =
     "EXECABORT Transaction discarded because the WATCH before it was refused.";
 

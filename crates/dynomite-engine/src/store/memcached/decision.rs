@@ -12,7 +12,7 @@ use super::stamps::WriteStamp;
 use crate::error_text;
 use crate::interface::Now;
 
-const EARLIER_DECIDER: &str = "-ERR Dynomite: Not executed: this key's decider has an earlier release \
+const EARLIER_DECIDER: &str = "-ERR Dynomite: Not executed: this key's decider runs an older release \
                                without meta commands: finish the upgrade of the ring\r\n";
 
 #[derive(Debug)]
