@@ -1,4 +1,4 @@
-//! The reasons that people see in the status and in Events. Scripts and alerts depend on them.
+//! The reasons that users see in the status and in Events. Scripts and alerts depend on them.
 //!
 //! `cargo xtask crds` generates `docs/reference/reasons.md` from the comments in these files.
 
