@@ -1,5 +1,6 @@
-//! A small fake cluster for tests, which advances by ticks: the [imitation](crate::imitation) of Kubernetes, and
-//! nodes whose reports a test can set. The simulation has the real lifecycle instead.
+//! A small fake cluster for tests, which advances by ticks. It consists of the
+//! [imitation](crate::imitation) of Kubernetes and of fake nodes whose reports a test can set. The
+//! simulation uses the sidecar's real lifecycle code instead.
 
 mod access;
 mod actions;
@@ -37,9 +38,9 @@ use crate::wait::Wait;
 
 pub(crate) use engines::Engines;
 
-/// Where people read what a finding means and what they can do.
+/// The page of the manual that must explain every finding.
 const PAGE: &str = include_str!("../../../docs/runbooks/index.md");
-/// How many passes a world may take to settle.
+/// The maximum number of reconcile passes before the fake cluster must have settled.
 const PATIENCE: usize = 60;
 
 #[derive(Clone)]
@@ -49,33 +50,34 @@ pub(crate) struct FakeCluster {
     pub(crate) defaults: Defaults,
     pub(crate) observed: Observed,
     pub(crate) now: Timestamp,
-    /// Whether the reports age. Otherwise each is an hour younger than its node's proof.
+    /// Whether reports carry the current time. Otherwise a proven node's report is always dated one
+    /// hour after its proof.
     pub(crate) has_running_clocks: bool,
     /// Nodes that do not answer.
     pub(crate) mute: Vec<String>,
     /// Nodes that answer while their store does not start.
     pub(crate) slow: Vec<String>,
-    /// Nodes with a sidecar that has just started and not confirmed its proof yet.
+    /// Nodes whose sidecar has just started and has not yet confirmed the proof that it remembers.
     pub(crate) starting: Vec<String>,
-    /// Nodes that fail to copy.
+    /// Nodes whose warm-ups fail.
     pub(crate) failing: Vec<String>,
     /// Nodes that have not written their copy to disk yet.
     pub(crate) unwritten: Vec<String>,
     /// Nodes with a full store.
     pub(crate) full: Vec<String>,
-    /// The facts that all stores report, except their keys.
+    /// The facts that all stores report. The number of keys is set for each node.
     pub(crate) stores: StoreFacts,
-    /// Whether each store reports the tag of its image as its version instead.
+    /// Whether each store reports its image tag as its version, instead of the version in `stores`.
     tags_are_versions: bool,
     /// Nodes with a broken store, and their finding.
     pub(crate) broken: BTreeMap<String, &'static str>,
-    /// Nodes that no document reaches.
+    /// Nodes that never receive their desired document.
     pub(crate) deaf: Vec<String>,
     /// Nodes with an image that cannot be pulled.
     pub(crate) blocked: Vec<String>,
     /// The images whose containers crash in a loop.
     pub(crate) crashing: Vec<String>,
-    /// Whether answers to calls are lost on their way.
+    /// Whether the operator's answers to REST calls are lost before they reach the node.
     pub(crate) unheard: bool,
     /// The state of each sidecar, by pod name.
     pub(crate) lives: BTreeMap<String, Life>,
@@ -86,9 +88,9 @@ pub(crate) struct FakeCluster {
     pub(crate) wiped: u32,
     /// The API server's verdict on a dry run.
     pub(crate) judge: fn(&Pod) -> TrialVerdict,
-    /// Without them, a test sets what the engines report.
+    /// The fake engines. If this is `None`, the test sets what the engines report.
     pub(crate) engines: Option<Engines>,
-    /// Whether the engines know databases 1 to 15, as [`Engines`] always do.
+    /// Whether the engines support databases 1 to 15. With [`Engines`] they always do.
     pub(crate) knows_databases: bool,
     /// The linked datacenter.
     far: Option<datacenters::Far>,
@@ -107,52 +109,56 @@ pub(crate) struct Life {
     pub(crate) warming: bool,
     pub(crate) keys: u64,
     pub(crate) spent: bool,
-    /// Whether its files hold proven data.
+    /// Whether the store's files hold proven data.
     pub(crate) before: bool,
-    /// How many keys its files hold, while they are those of before a copy.
+    /// The number of keys in the store's old files, until the data from a warm-up is written to
+    /// disk.
     pub(crate) files: Option<u64>,
-    /// How many copies in a row have failed.
+    /// How many warm-ups in a row have failed.
     pub(crate) failures: u32,
-    /// Since when its data is proven.
+    /// When the node got its proof.
     pub(crate) since: Timestamp,
-    /// Until when its volume's data served.
+    /// When the data on the node's volume last served.
     pub(crate) served_until: Option<Timestamp>,
-    /// The account of the writes in its files.
+    /// The record of which writes the store's files contain.
     pub(crate) account: Option<Account>,
-    /// The position in its files.
+    /// The position of the last write that was applied to the store's files.
     pub(crate) applied_position: Option<AppliedPosition>,
-    /// Since when it has been without a proof.
+    /// Since when the node has had no proof.
     pub(crate) unproven_since: Option<Timestamp>,
-    /// Its donor.
+    /// The node's donor.
     pub(crate) donor: String,
-    /// How far it is with the restore it was told of.
+    /// The progress of the restore that the operator has requested.
     pub(crate) restore: Option<RestoreReport>,
-    /// Names for the store's data and for its saved previous data.
+    /// Labels that stand for the store's data and for its saved previous data, so that tests can
+    /// compare them.
     pub(crate) data: String,
     pub(crate) previous: Option<String>,
-    /// The snapshot it was asked for.
+    /// The snapshot that the operator has requested.
     pub(crate) snapshot: Option<SnapshotReport>,
     pub(crate) archive: Option<ArchiveReport>,
-    /// The ids of the credentials it holds.
+    /// The IDs of the credentials that the sidecar holds.
     pub(crate) credentials: Vec<String>,
-    /// Its comparison report; `None` for a sidecar without comparisons.
+    /// The report on replica comparisons; `None` for a sidecar that does not support them.
     pub(crate) compare: Option<CompareReport>,
-    /// The calls of people that wait at it.
+    /// The REST calls that wait at this sidecar for the operator's answer.
     pub(crate) calls: Vec<Call>,
     /// The operator's answers to calls.
     pub(crate) answered: Vec<CallOutcome>,
-    /// Its engine's numbered writes; `None` for an engine without numbers.
+    /// The sequence numbers of the writes that the engine has received; `None` for an engine that
+    /// does not number writes.
     pub(crate) received: Option<Received>,
-    /// Whether those numbers are approximate, until its next copy.
+    /// Whether the numbers in `received` are approximate. The next warm-up clears this.
     pub(crate) is_approximate: bool,
     pub(crate) is_partial: bool,
-    /// The racks that its engine counts while it has not taken those of the document.
+    /// The racks that the engine counts for quorums, if it has not yet applied the list in the
+    /// desired document.
     pub(crate) counts: Option<Vec<String>>,
-    /// The settings that its engine has started with.
+    /// The settings that the engine was started with.
     pub(crate) started_with: Option<dynomite_api::contract::SettingsByName>,
-    /// Its engine's part in the order of its token.
+    /// What the engine reports about replication in its token, such as its role and log position.
     pub(crate) order: OrderFacts,
-    /// What it reports on the modules that are to leave it.
+    /// What the node reports about the use of modules that are about to be removed.
     pub(crate) module_use: dynomite_api::contract::ModuleUse,
 }
 
@@ -226,14 +232,14 @@ impl FakeCluster {
         }
     }
 
-    /// A new ring of one node per rack, whose store has nothing but its kind.
+    /// A new ring with one node per rack, whose `spec.store` sets only the kind.
     pub(crate) fn of_kind(kind: StoreKind, racks: usize) -> Self {
         let mut resource = resource(racks, 1);
         resource.spec.store = serde_json::from_value(json!({"kind": kind})).expect("a store");
         Self::new(resource)
     }
 
-    /// A ring that has settled.
+    /// A ring that has been reconciled until nothing is left to do.
     pub(crate) fn settled(racks: usize, nodes: u32) -> Self {
         let mut world = Self::new(resource(racks, nodes));
         world.settle();
@@ -250,7 +256,7 @@ impl FakeCluster {
         plan
     }
 
-    /// Calls a part of the planner with the input of a first step.
+    /// Calls a part of the planner with the `Pass` that the first step would get.
     pub(crate) fn in_pass<T>(&self, part: impl FnOnce(&Pass<'_>) -> T) -> T {
         let cluster = self.cluster();
         let ring = Ring::new(&cluster, &self.observed);
@@ -266,7 +272,8 @@ impl FakeCluster {
         })
     }
 
-    /// Plans, acts, publishes and lets everything move; what was planned is returned.
+    /// Runs one reconcile pass: plans, executes the actions, writes the status and advances one
+    /// tick. Returns the plan.
     pub(crate) fn pass(&mut self) -> Plan {
         self.read_access_sources();
         let plan = self.plan();
@@ -302,7 +309,7 @@ impl FakeCluster {
         self.resource.status = Some(made);
     }
 
-    /// Passes until nothing is left to do.
+    /// Runs passes until nothing is left to do.
     pub(crate) fn settle(&mut self) {
         for _ in 0..PATIENCE {
             let plan = self.pass();
@@ -318,7 +325,8 @@ impl FakeCluster {
         format!("{what}-{}", self.count)
     }
 
-    /// Kubernetes makes pods and volumes, the nodes live on, and reports come in.
+    /// Advances the clock: Kubernetes creates pods and volumes, each node takes one step, and the
+    /// nodes report.
     pub(crate) fn tick(&mut self) {
         self.now = self
             .now
@@ -351,7 +359,7 @@ impl FakeCluster {
         self.waits().iter().map(Wait::reason).collect()
     }
 
-    /// The reason and the number of each loss in the status.
+    /// The reason and the number of lost writes of each loss in the status.
     pub(crate) fn losses(&self) -> Vec<(dynomite_api::crd::LossReason, u64)> {
         let losses = self
             .resource
@@ -376,7 +384,7 @@ impl FakeCluster {
     }
 }
 
-/// A plan in few words.
+/// One line for each action and wait of a plan.
 pub(crate) fn summary(plan: &Plan) -> Vec<String> {
     let actions = plan
         .actions

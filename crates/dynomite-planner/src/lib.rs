@@ -1,7 +1,7 @@
 //! Every decision of the operator as pure functions: the spec and the observed state go in, a plan and a status come out.
 //!
-//! There is no client, clock or randomness: the time is an argument. The operator remembers no
-//! progress, so every pass starts from the observed state.
+//! This crate has no Kubernetes client, clock or randomness: the time is an argument. The operator
+//! keeps no progress in memory, so every reconcile pass starts from the observed state.
 //!
 //! # A pass
 //!
@@ -10,11 +10,11 @@
 //! Observed           2. the operator lists the objects, and asks each node for its report
 //! plan               3. decides what to do now
 //! ├ Ring::new           joins each declared node with its pod, its claim and its report
-//! ├ Underway::new       finds the operations that others may have to wait for
+//! ├ Underway::new       finds the running operations that steps may have to wait for
 //! └ each of STEPS       gets a Pass, and returns a Step with actions and waits; for example:
 //!   └ roll              finds an outdated pod
-//!     ├ Pass::is_moving   has an earlier step taken a node out?
-//!     ├ safety::may_roll  can the ring spare this node, and does the gate find no write at risk?
+//!     ├ Pass::is_moving   has an earlier step taken a node down?
+//!     ├ safety::may_roll  does the ring stay available without this node, and is no write at risk?
 //!     └ Action::Evict     or Wait::MayNotLeave, with the reason
 //! Outcome            4. the operator carries out the Plan, and notes what has failed
 //! status             5. reports the ring, the waits and the failures
@@ -26,19 +26,19 @@
 //!
 //! | module | main types | contents |
 //! |---|---|---|
-//! | `imitation` | | Kubernetes as tests and the simulation have it; not in the operator |
+//! | `imitation` | | a fake Kubernetes for tests and the simulation; not part of the operator |
 //! | `status` | [`Outcome`] | the status after a pass |
 //! | `steps` | | the order of the steps, and the steps that join several capabilities |
-//! | `capabilities` | | what the operator can do, such as a roll, a backup or a change of size |
+//! | `capabilities` | | what the operator can do, such as a roll, a backup or a rescale |
 //! | `plan` | [`Plan`], [`Action`], `Pass`, `Step` | the input and the decisions of a step |
-//! | `turns` | `Underway` | which work is under way, so that other work can wait for it |
-//! | `objects` | | the Kubernetes objects as the operator wants them |
-//! | [`safety`] | | whether the ring can spare a node, and whether a step may give up data |
-//! | `ring` | [`Ring`], [`Node`] | what follows from the spec and the observed state together |
-//! | `gate` | `Hold`, `Fate`, `Risk` | which writes no replica would have after a step |
+//! | `turns` | `Underway` | which operations are in progress, so that other operations can wait for them |
+//! | `objects` | | the desired Kubernetes objects |
+//! | [`safety`] | | whether a node can be taken down safely, and whether a step may discard data |
+//! | `ring` | [`Ring`], [`Node`] | the state derived from both the spec and the observed state |
+//! | `gate` | `Hold`, `Fate`, `Risk` | the data-loss check: which writes no replica would have after a step |
 //! | `observed` | [`Observed`] | objects, reports, and the API server's replies |
-//! | `wait` | [`Wait`], [`Notice`] | why something does not happen yet |
-//! | `spec` | [`Cluster`] | the checked resource, and the names of its objects |
+//! | `wait` | [`Wait`], [`Notice`] | why a step cannot proceed yet |
+//! | `spec` | [`Cluster`] | the validated resource, and the names of its objects |
 //! | `reason` | | the reasons in statuses and Events |
 //! | `helpers` | | digests, quantities, and `kubectl` commands for messages |
 //!
@@ -49,11 +49,11 @@
 //! 1. Check its fields in `spec`, and add the facts that it needs to `observed`. State that other
 //!    capabilities read too goes into `ring`.
 //! 2. Give it a module in `capabilities`, with a function from a `Pass` to a `Step`. That function
-//!    asks `safety` before it takes a node out, records the writes that the verdict gives up, and asks
-//!    `Underway` whether other work goes first.
+//!    asks `safety` before it takes a node down, records any writes that the verdict loses, and asks
+//!    `Underway` whether another operation has priority.
 //! 3. List the function in `STEPS`, and decide in `steps/suspension.rs` whether it waits for a restore.
-//!    Orders to the nodes go into `steps/node_documents.rs`.
-//! 4. Name its waits and Events in `reason`.
+//!    Instructions for the nodes go into `steps/node_documents.rs`.
+//! 4. Add the reasons of its waits and Events to `reason`.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
@@ -117,5 +117,6 @@ pub use steps::orphans::{Orphaned, orphaned_backup, orphaned_restore};
 pub use steps::{blocked_by_spec, plan};
 pub use wait::{Lost, Notice, Wait, Weight};
 
-/// The reasons of `DatacentersLevel` while a ring leaves or joins its home as planned.
+/// The reasons that the `DatacentersLevel` condition has during a planned detachment from the home
+/// datacenter, or while the ring joins its home.
 pub const JOINING: [&str; 3] = [reason::DETACHING, reason::DETACHED, reason::AWAITING_HOME];

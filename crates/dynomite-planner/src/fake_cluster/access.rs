@@ -1,4 +1,4 @@
-//! The objects that access is made from.
+//! The Kubernetes objects that hold passwords and certificates.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use crate::observed::{AccessSources, Seen, SourceObject};
 use crate::spec::{Cluster, SourceName};
 
 impl FakeCluster {
-    /// From now on the operator reads the objects of access.
+    /// Makes the operator read the objects that hold passwords and certificates.
     pub(crate) fn with_access(mut self) -> Self {
         self.observed.access = Some(AccessSources {
             operator_namespace: "operators".to_owned(),
@@ -44,7 +44,7 @@ impl FakeCluster {
             .as_ref()
     }
 
-    /// Somebody writes an object, or deletes it.
+    /// Writes or deletes an object, as an administrator or another controller would.
     pub(crate) fn put_source(&mut self, name: &SourceName, object: Option<SourceObject>) {
         self.kubernetes(|it| it.put_source(name, object));
     }

@@ -14,7 +14,7 @@ use crate::spec::ObjectKind;
 impl FakeCluster {
     pub(crate) fn act(&mut self, action: &Action) {
         let result = self.kubernetes(|it| it.act(action));
-        // No test of these actions has a stale view.
+        // No test plans these actions from a stale view, so they must not fail.
         let must_succeed = matches!(
             action,
             Action::WriteAccess(_) | Action::MakeScratch(_) | Action::EndScratch { .. }
@@ -47,7 +47,7 @@ impl FakeCluster {
         }
     }
 
-    /// The API server judges a pod that is not made.
+    /// Imitates the API server's dry run of a replacement pod, and records the result.
     fn try_successor(&mut self, node: &str, uid: &str, pod: &Pod) {
         let verdict = (self.judge)(pod);
         let refused = matches!(verdict, TrialVerdict::Refused { .. });

@@ -1,10 +1,11 @@
-//! The rule for advice that can lose data, which every plan of every test must keep.
+//! Checks, for every plan of every test, the messages that advise a step that can lose data. Such a
+//! message must belong to a stall, mention the loss, and have its reason listed in the manual.
 
 use crate::plan::Plan;
 use crate::reason;
 use crate::wait::{Notice, Wait};
 
-/// The parts of a message by which such advice is recognised.
+/// The phrases that mark a message as risky advice.
 const RISKY_STEPS: [&str; 7] = [
     "kubectl annotate pod",
     "dynomite.io/load-again=",
@@ -15,7 +16,8 @@ const RISKY_STEPS: [&str; 7] = [
     "out-of-service=",
 ];
 
-/// These reasons name a step that loses nothing, or correct a step that a person has chosen.
+/// The messages of these reasons advise a step that loses nothing, or correct a step that an
+/// administrator has already chosen.
 const HARMLESS: [&str; 2] = [reason::DOCUMENT_REFUSED, reason::ANNOTATION_IGNORED];
 
 const PAGE: &str = include_str!("../../../../docs/runbooks/risky-steps.md");

@@ -1,4 +1,5 @@
-//! Sidecars that archive an idle log: in each tick, a leader moves the head of its group's chain.
+//! Fake sidecars that archive a log without writes: in each tick, a leader advances the head of its
+//! token's chain of archived segments.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +14,14 @@ use super::{Engines, FakeCluster, Life, resource};
 
 #[derive(Clone, Default)]
 pub(crate) struct Archive {
-    /// Each group's chain, with the name of its data. Removing an entry is a gap in the backlogs.
+    /// Each token's chain, with the label of its data. A test removes an entry to imitate a gap in
+    /// the backlogs.
     pub(crate) chains: BTreeMap<Token, (Chain, Head, String)>,
     newest: Option<ChainName>,
     /// Whether the engines are too old to archive.
     pub(crate) is_unknown: bool,
-    /// Whether leaders leave their heads as they are, if their order allows that.
+    /// Whether leaders stop advancing the heads of their chains when the desired document allows
+    /// that (`may_idle`).
     pub(crate) idles: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Another datacenter, and what the engines report on it.
+//! A fake remote datacenter, and what the local engines report about it.
 
 use dynomite_api::contract::{
     DatacenterId, Epoch, HomeFacts, HomeRole, LocalWriteFacts, OrderFacts, OrderPosition,
@@ -16,21 +16,21 @@ use super::{FakeCluster, Life};
 pub(crate) struct Far {
     pub(crate) epoch: Epoch,
     pub(crate) is_away: bool,
-    /// Whether only a node with a link in its document reaches it.
+    /// Whether a node can reach this datacenter only if its desired document contains a link.
     pub(crate) needs_link: bool,
-    /// A name for its data. A follower with other data needs a copy.
+    /// A label for this datacenter's data. A following node with another label needs a full copy.
     pub(crate) data: String,
     pub(crate) lag: RemoteLag,
     pub(crate) store: Option<Release>,
     pub(crate) modules: Modules,
     pub(crate) knows_databases: bool,
     pub(crate) first_group: Option<Token>,
-    /// The nodes that have copied it.
+    /// The local nodes that have copied this datacenter's data.
     pub(crate) copied_by: Vec<String>,
 }
 
 impl FakeCluster {
-    /// Links the ring to `far`, and names a home.
+    /// Links the ring to `far`, and sets `spec.home`.
     pub(crate) fn name_home(&mut self, datacenter: &str, epoch: u16, is_forced: bool) {
         let home = json!({"datacenter": datacenter, "epoch": epoch, "forceEpoch": is_forced.then_some(epoch)});
         self.edit(|spec| spec.home = serde_json::from_value(home).expect("a home"));
@@ -68,7 +68,7 @@ impl FakeCluster {
         );
     }
 
-    /// Lets a node copy `far`, and brings its engine's facts up to date.
+    /// Lets a node warm up from `far`, and updates what its engine reports.
     pub(super) fn live_with_far(&mut self, name: &str) {
         let (Some(far), Some(life)) = (&mut self.far, self.lives.get_mut(name)) else {
             return;

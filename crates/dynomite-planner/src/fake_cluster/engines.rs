@@ -1,4 +1,5 @@
-//! Engines in one order that sweep, copy and hand over a sample of keys, each task in one tick.
+//! Fake engines with leaders, for tests of rescaling. They delete, copy and hand over a sample of
+//! keys, and finish each task in one tick.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,11 +13,11 @@ use super::{FakeCluster, Life};
 
 #[derive(Clone, Default)]
 pub(crate) struct Engines {
-    /// The latest map that an engine knows.
+    /// The latest ring map that any engine knows.
     map: Option<RingMap>,
-    /// The hashes of the keys that each group stores.
+    /// The hashes of the keys that each token's replicas store.
     pub(crate) keys: BTreeMap<Token, BTreeSet<Token>>,
-    /// How every copy fails.
+    /// If set, every copy fails with this cause.
     pub(crate) failure: Option<FailureCause>,
     pub(crate) handovers_fail: bool,
 }

@@ -1,4 +1,4 @@
-//! The things that a test lets happen to a node.
+//! Failures and other events that a test can inject into a node.
 
 use dynomite_api::contract::{
     Broken, CompareRound, CompareTally, FINDING_WRITES_MISSED, Finding, Received,
@@ -9,7 +9,8 @@ use crate::capabilities::restore::tests;
 use crate::observed::Seen;
 
 impl FakeCluster {
-    /// A pod is gone, and what lived in it; its volume keeps the last document.
+    /// Removes a pod and its in-memory state. Its volume keeps the store's files and the last
+    /// desired document.
     pub(crate) fn kill(&mut self, pod: &str) {
         self.observed.pods.remove(pod);
         self.observed.reports.remove(pod);
@@ -28,7 +29,7 @@ impl FakeCluster {
         }
     }
 
-    /// A store ends; what a load has not touched is still in its files.
+    /// Crashes a store. It keeps the keys in its files, unless a load has overwritten them.
     pub(crate) fn crash_store(&mut self, name: &str) {
         if let Some(life) = self.lives.get_mut(name) {
             (life.proof, life.warming) = (None, false);
@@ -50,7 +51,8 @@ impl FakeCluster {
         });
     }
 
-    /// The leader of a comparison says how it has ended: with what it found, or early and why.
+    /// Makes the leader of a replica comparison report the result. `broken` is the reason if the
+    /// comparison was aborted.
     pub(crate) fn ends_comparison(
         &mut self,
         leader: &str,

@@ -1,4 +1,4 @@
-//! The invariants that every plan of every test must keep.
+//! The invariants that hold for every plan of every test.
 
 use super::{FakeCluster, Life, summary};
 use crate::plan::{Action, Plan};
@@ -29,14 +29,16 @@ impl FakeCluster {
         }
     }
 
-    /// A pod that holds proven data leaves only if enough others really hold it too.
+    /// Checks that a pod with proven data is deleted only if enough other replicas really have the
+    /// data.
     fn check_loss(&self, pod: &str) {
         let proven = |name: &String| {
             let life = self.lives.get(name).filter(|life| life.proof.is_some());
             life.filter(|_| self.observed.pods.contains_key(name))
         };
         let cluster = self.cluster();
-        // A ring that never served has nothing to lose, and a lone rack has nobody to keep it.
+        // A ring that never served has no data to lose. A ring with one rack has no other replica
+        // to keep the data.
         let served = recreated_ring::served_since(&cluster, &self.observed).is_some();
         let matters = served && cluster.racks.len() > 1;
         let Some(life) = proven(&pod.to_owned()).filter(|_| matters) else {

@@ -1,4 +1,4 @@
-//! The things that a person does: edits, annotations and REST calls.
+//! What an administrator does: spec edits, annotations and REST calls.
 
 use dynomite_api::contract::{Call, CallOutcome, CallRequest};
 
@@ -7,7 +7,8 @@ use crate::plan::Plan;
 use crate::wait::Wait;
 
 impl FakeCluster {
-    /// Does what the operator proposes when no proven node of a token is left.
+    /// Annotates the pod that the operator proposes when a token has no proven node left, to accept
+    /// the loss.
     pub(crate) fn accept_proposals(&mut self, plan: &Plan) {
         for waiting in &plan.waits {
             if let Wait::NoProvenReplica(lost) = &waiting.wait
@@ -26,7 +27,7 @@ impl FakeCluster {
         }
     }
 
-    /// A person calls a node by REST.
+    /// Sends a REST call to a node, as an administrator would.
     pub(crate) fn call(&mut self, node: &str, request: CallRequest) {
         let call = Call {
             id: self.fresh("call"),
@@ -41,8 +42,8 @@ impl FakeCluster {
             .push(call);
     }
 
-    /// Passes until nobody waits for an answer, and the objects that were named to
-    /// callers; an error is why one was refused.
+    /// Runs passes until every REST call is answered. Returns, for each call, the name of the
+    /// created object or the reason for the refusal.
     pub(crate) fn answers(&mut self) -> Vec<Result<String, String>> {
         for _ in 0..10 {
             if self.lives.values().all(|life| life.calls.is_empty()) {
@@ -62,7 +63,7 @@ impl FakeCluster {
         .collect()
     }
 
-    /// A change of the spec.
+    /// Edits the spec and increments the generation.
     pub(crate) fn edit(
         &mut self,
         change: impl FnOnce(&mut dynomite_api::crd::DynomiteClusterSpec),

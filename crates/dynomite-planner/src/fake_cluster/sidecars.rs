@@ -1,4 +1,4 @@
-//! The nodes: they take documents, warm up, and report.
+//! The fake sidecars: they accept desired documents, warm up, and report.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,8 @@ use crate::observed::Seen;
 use crate::observed::pod_status::module_files;
 
 impl FakeCluster {
-    /// A document arrives: taken only if it follows the one that is held.
+    /// Delivers a desired document. Its generation must be one above that of the node's current
+    /// document.
     pub(super) fn assign(&mut self, node: &str, desired: &NodeDesired) {
         let Some(pod) = self.observed.pods.get(node) else {
             return;
@@ -48,7 +49,7 @@ impl FakeCluster {
         });
     }
 
-    /// One step of a node's life, by what everyone was before.
+    /// Advances a node by one step. `before` is the state of all nodes at the start of the tick.
     pub(super) fn live(&mut self, name: &str, before: &BTreeMap<String, Life>) {
         let uid = self.observed.pods[name]
             .metadata
@@ -142,7 +143,7 @@ impl FakeCluster {
         }
     }
 
-    /// The sidecar's report and the kubelet's view of it.
+    /// Updates the sidecar's report and the pod's status.
     pub(crate) fn report(&mut self, name: &str) {
         let pod = self.observed.pods.get_mut(name).expect("it is there");
         let life = self.lives.entry(name.to_owned()).or_default();
@@ -285,7 +286,7 @@ fn says(name: &str, uid: &str, life: &Life, ready: bool, at: Timestamp) -> NodeR
     } else {
         EngineState::Standby
     };
-    // By its JSON form: a report may have more fields than matter here.
+    // Built from JSON, so that the fields that do not matter here can be left out.
     let report = json!({
         "node": name, "podUid": uid, "version": "1",
         "at": at + SignedDuration::from_hours(1),

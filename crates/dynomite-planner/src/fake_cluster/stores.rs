@@ -1,4 +1,5 @@
-//! Upgrades of the store, in which each pod runs the release of its image.
+//! Helpers for tests of store upgrades, in which each pod reports its image tag as the store's
+//! version.
 
 use k8s_openapi::api::core::v1::PodSpec;
 use serde_json::{from_value, json};

@@ -1,4 +1,4 @@
-//! The commands that messages offer to people, ready to paste.
+//! The `kubectl` commands that messages suggest, ready to paste.
 
 pub(crate) fn annotate(kind: &str, name: &str, namespace: &str, key: &str, value: &str) -> String {
     format!("kubectl annotate {kind} {name} --namespace {namespace} --overwrite {key}={value}")

@@ -1,4 +1,4 @@
-//! Small functions that know nothing of rings.
+//! Small functions that do not depend on the ring's types.
 
 mod digest;
 pub(crate) mod kubectl;

@@ -1,8 +1,8 @@
-//! Kubernetes quantities: parsed exactly, compared by what they mean.
+//! Parses Kubernetes quantities without rounding errors, so that they can be compared by value.
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 
-/// A quantity in billionths of its unit, or `None` when the text is not one.
+/// A quantity in billionths of its unit, or `None` if the text is not a valid quantity.
 pub fn parse(text: &str) -> Option<i128> {
     let split = text
         .find(|c: char| !(c.is_ascii_digit() || c == '.' || c == '+' || c == '-'))
@@ -30,7 +30,7 @@ pub fn parse(text: &str) -> Option<i128> {
     Some(if negative { -value } else { value })
 }
 
-/// A quantity of bytes, rounded down; `None` when it is not one or negative.
+/// A quantity of bytes, rounded down; `None` if the quantity is invalid or negative.
 pub fn bytes(text: &str) -> Option<u64> {
     u64::try_from(parse(text)? / NANO).ok()
 }
@@ -40,7 +40,8 @@ pub(crate) fn memory_limit(resources: Option<&ResourceRequirements>) -> Option<&
     Some(&resources?.limits.as_ref()?.get("memory")?.0)
 }
 
-/// The probable meaning of less than a mebibyte of memory or storage: the same number in `unit`.
+/// Suggests a correction for an amount of memory or storage below 1 MiB, which probably has the
+/// wrong unit. The suggestion is the same number with `unit`, such as `512Mi` for `512m`. Returns
 /// `None` for a plausible amount.
 pub fn meant(text: &str, unit: &str) -> Option<String> {
     const LEAST: i128 = NANO << 20;
@@ -58,7 +59,7 @@ pub fn meant(text: &str, unit: &str) -> Option<String> {
     Some(format!("{number}{unit}"))
 }
 
-/// One of a unit, in billionths.
+/// The number of billionths in one unit.
 pub(crate) const NANO: i128 = 1_000_000_000;
 
 /// The factor of a suffix, in billionths.

@@ -19,7 +19,7 @@ impl Kubernetes<'_> {
         }
     }
 
-    /// A deleted claim goes once no pod uses it.
+    /// Removes each claim that is marked for deletion, once no scheduled pod uses it.
     pub fn collect_claims(&mut self) {
         let deleted = self
             .objects
@@ -82,7 +82,7 @@ impl Kubernetes<'_> {
         }
     }
 
-    /// The revision of a set's template, which its status names from now on.
+    /// Returns the revision of a `StatefulSet`'s template, and records the revision in its status.
     fn revision(&mut self, set: &StatefulSet, spec: &StatefulSetSpec) -> String {
         let current = set
             .status

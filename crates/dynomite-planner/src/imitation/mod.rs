@@ -1,10 +1,11 @@
 //! An imitation of the API server and its controllers, for the planner's tests and for the simulation.
 //!
-//! It has no scheduler and no kubelet. Its user places, runs and ends the pods that a [`Change`] names.
+//! It has no scheduler and no kubelet. The caller schedules, runs and terminates pods in response
+//! to each [`Change`].
 //!
 //! - `objects`: server-side apply, and deletes with preconditions
 //! - `resources`: backups and restores, with their finalizers
-//! - `secrets`: certificates, and the objects that access is made from
+//! - `secrets`: the objects that hold passwords and certificates
 //! - `controllers`: the `StatefulSet` controller and the garbage collector
 
 mod controllers;
@@ -23,7 +24,7 @@ use crate::spec::ObjectKind;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallRefused {
-    /// The named object has changed or was replaced.
+    /// The object has changed or was replaced since the caller read it.
     Conflict,
     NotFound,
     /// The call changes a field that cannot be changed.
@@ -36,11 +37,11 @@ pub enum Change {
     ClaimMade(String),
     ClaimGone(String),
     PodMade(String, u32),
-    /// Its `StatefulSet` has fewer pods now, but not none.
+    /// The pod's `StatefulSet` was scaled down, but not to zero, and the pod is surplus.
     ScaledAway(String),
-    /// The pod has got its deletion timestamp.
+    /// The pod was given a deletion timestamp.
     PodDeleted(String),
-    /// The pod is gone without its kubelet.
+    /// The pod was force-deleted, without waiting for its kubelet.
     PodGone(String),
 }
 
@@ -48,7 +49,7 @@ pub enum Change {
 pub struct Kubernetes<'a> {
     objects: &'a mut Observed,
     resource: &'a mut DynomiteCluster,
-    /// Counts every change.
+    /// The resource version, which every change increments.
     version: &'a mut u64,
     now: Timestamp,
     changes: Vec<Change>,
@@ -85,7 +86,7 @@ impl<'a> Kubernetes<'a> {
         format!("{what}-{}", self.bump())
     }
 
-    /// Gives a new object all that the API server adds.
+    /// Sets the metadata that the API server adds to a new object.
     fn admit(&mut self, what: &str, metadata: &mut ObjectMeta) {
         metadata.uid = Some(self.fresh(what));
         metadata.resource_version = Some(self.version.to_string());

@@ -1,4 +1,4 @@
-//! The objects of Kubernetes itself, with their UIDs and versions.
+//! The built-in Kubernetes objects, with their UIDs and resource versions.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::observed::{Resources, ownership};
 use crate::plan::Object;
 use crate::spec::ObjectKind;
 
-/// An object that exists keeps its UID and its age.
+/// Creates or replaces an object. An existing object keeps its UID and its creation time.
 fn put<T: Resource>(all: &mut BTreeMap<String, T>, mut new: T, fresh: ObjectMeta) {
     let old = all.get(&new.name_any()).map_or(&fresh, Resource::meta);
     new.meta_mut().uid.clone_from(&old.uid);
@@ -25,7 +25,7 @@ fn put<T: Resource>(all: &mut BTreeMap<String, T>, mut new: T, fresh: ObjectMeta
 }
 
 impl Kubernetes<'_> {
-    /// Server-side apply with force, by the only manager of these fields.
+    /// Forced server-side apply. It assumes that no other field manager owns these fields.
     pub(super) fn apply(&mut self, object: &Object) -> Result<(), CallRefused> {
         let (name, mut fresh) = (object.name(), ObjectMeta::default());
         self.admit("uid", &mut fresh);
@@ -137,7 +137,7 @@ impl Kubernetes<'_> {
         Ok(())
     }
 
-    /// A pod only gets a deletion timestamp, and its kubelet ends it.
+    /// Only sets the pod's deletion timestamp. The caller's kubelet then terminates the pod.
     pub fn delete_pod(&mut self, name: &str) {
         let version = self.bump();
         if let Some(pod) = self.objects.pods.get_mut(name)
@@ -149,7 +149,7 @@ impl Kubernetes<'_> {
         }
     }
 
-    /// A pod that is about to change.
+    /// Returns a pod for modification, and increments its resource version.
     pub(super) fn pod(&mut self, name: &str, uid: &str) -> Result<&mut Pod, CallRefused> {
         self.check(ObjectKind::Pod, name, uid, None)?;
         let version = self.bump();
@@ -162,7 +162,7 @@ impl Kubernetes<'_> {
         Ok(pod)
     }
 
-    /// A `StatefulSet` goes and its pods stay, owned by nobody.
+    /// Deletes a `StatefulSet` and leaves its pods running without an owner.
     pub(super) fn orphan(&mut self, name: &str, uid: &str) -> Result<(), CallRefused> {
         self.check(ObjectKind::StatefulSet, name, uid, None)?;
         self.bump();

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use super::{CallRefused, Kubernetes};
 use crate::plan::{Action, AsSeen};
 
-/// The API server cuts times to whole seconds.
+/// Round-trips a value through JSON, which truncates times to seconds as the API server does.
 fn stored<T: Serialize + DeserializeOwned>(value: &T) -> Result<T, CallRefused> {
     let json = serde_json::to_value(value).and_then(serde_json::from_value);
     json.map_err(|_| CallRefused::Invalid)
@@ -34,7 +34,7 @@ fn create<T: Resource + Serialize + DeserializeOwned>(
     Ok(())
 }
 
-/// An object that is about to change. Without a `version`, it may have changed since it was seen.
+/// Returns an object for modification. The UID must match, and so must `version` if it is given.
 fn changed<'a, T: Resource>(
     all: &'a mut BTreeMap<String, T>,
     (name, uid, version): (&str, &str, Option<&str>),
@@ -99,7 +99,7 @@ impl Kubernetes<'_> {
         Ok(())
     }
 
-    /// A deleted backup or restore goes with its last finalizer.
+    /// Removes the deleted backups and restores that have no finalizer left.
     pub(super) fn forget_finalized(&mut self) {
         let stays = |it: &ObjectMeta| it.deletion_timestamp.is_none() || it.finalizers.is_some();
         self.objects.backups.retain(|_, it| stays(&it.metadata));

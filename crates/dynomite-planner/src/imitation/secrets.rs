@@ -1,4 +1,4 @@
-//! Stand-ins for certificates, and the objects that access is made from.
+//! Fake certificates, and the objects that hold passwords and certificates.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ impl Kubernetes<'_> {
             uid: self.fresh("secret"),
             owner_uid: self.resource.metadata.uid.clone(),
             complete: true,
-            // The operator dates its certificates back, for clocks that differ.
+            // The operator backdates its certificates to allow for clock skew.
             not_before: Some(now - SignedDuration::from_hours(24)),
             not_after: now.checked_add(SignedDuration::from_hours(24 * 365)).ok(),
             ca_renewal: Some(now + SignedDuration::from_hours(24 * 2440)),
@@ -55,7 +55,7 @@ impl Kubernetes<'_> {
             .as_ref()
     }
 
-    /// Somebody writes an object, or deletes it.
+    /// Writes or deletes an object, as an administrator or another controller would.
     pub fn put_source(&mut self, name: &SourceName, mut object: Option<SourceObject>) {
         let version = self.bump();
         if let Some(object) = &mut object {
@@ -66,7 +66,8 @@ impl Kubernetes<'_> {
         sources.objects.insert(name.clone(), Seen::Known(object));
     }
 
-    /// A Secret with a certificate by the CA of this name. A certificate's text begins with that name.
+    /// A Secret with a certificate signed by the CA named `ca`. The fake certificate's text begins
+    /// with that name.
     pub fn certificate(&mut self, ca: &str, names: BTreeSet<String>) -> SourceObject {
         let (chain, key) = (self.fresh(&format!("{ca} signed")), self.fresh("key"));
         let entries = [

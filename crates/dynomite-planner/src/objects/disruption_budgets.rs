@@ -1,4 +1,4 @@
-//! The disruption budgets: for each token, one eviction at a time in the whole datacenter.
+//! The `PodDisruptionBudget`s, which allow one eviction at a time for each token in the datacenter.
 
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -9,22 +9,26 @@ use crate::observed::pod_status::LABEL_ORDINAL;
 use crate::ring::Ring;
 use crate::spec::{Cluster, DeclaredRack};
 
-/// The budgets. A ring of one rack has none: they would block every drain and protect nothing.
+/// Builds the budgets. A ring of one rack gets no budget, which would block every drain and protect
+/// nothing.
 ///
-/// A budget per rack would let all replicas of a token go at once. A budget per datacenter could
-/// block the drain of a machine with two nodes of a rack for ever. So each token has a budget,
-/// selected by ordinal: all racks have the same tokens in the same order. Every token can spare a
-/// replica, because a quorum needs three racks.
+/// A budget per rack would let all replicas of a token be evicted at once. A single budget for the
+/// datacenter could block for ever the drain of a machine that runs two nodes of one rack. So each
+/// token has its own budget. It selects pods by ordinal, because all racks have the same tokens in
+/// the same order. One eviction never breaks a quorum, because a ring that uses quorums must have
+/// at least three racks.
 ///
 /// Budgets never overlap: Kubernetes does not evict a pod that two budgets select.
 ///
-/// `leaving` racks count too, because the selector matches their pods.
+/// `leaving` is the number of racks that are being removed. They count too, because the selector
+/// matches their pods.
 pub(crate) fn disruption_budgets(
     cluster: &Cluster,
     ring: &Ring<'_>,
     leaving: usize,
 ) -> Vec<PodDisruptionBudget> {
-    // A new rack that cannot start has no pod to spare: counting it would block every eviction.
+    // Leave out a new rack that has not started. Its pods are not ready, so counting it would block
+    // every eviction.
     let has_begun = |rack: &&DeclaredRack| {
         !ring
             .of_rack(&rack.name)
@@ -37,7 +41,8 @@ pub(crate) fn disruption_budgets(
     let ordinals = 0..ring.tokens.by_ordinal.len();
     ordinals
         .map(|ordinal| {
-            // Kubernetes counts ready pods. A ready pod without a vote has used the budget already.
+            // Kubernetes only counts ready pods. A replica that is ready but cannot vote is as bad
+            // as an evicted replica, so allow no eviction.
             let mut replicas = ring
                 .all()
                 .filter(|it| it.ordinal == ordinal && ring.counts(it));
@@ -47,7 +52,7 @@ pub(crate) fn disruption_budgets(
         .collect()
 }
 
-/// When a drain may take a pod that runs and is not ready.
+/// The `unhealthyPodEvictionPolicy`: when a drain may evict a pod that is running but not ready.
 fn unready_pods(cluster: &Cluster) -> &'static str {
     if cluster.persistent() {
         "AlwaysAllow"
@@ -65,8 +70,8 @@ fn budget(cluster: &Cluster, staying: usize, ordinal: usize) -> PodDisruptionBud
     let budget = PodDisruptionBudget {
         metadata: owned(cluster, name, None),
         spec: Some(PodDisruptionBudgetSpec {
-            // Not `maxUnavailable: 1`: that counts the replicas of the whole StatefulSets,
-            // of which these pods are a part, and would never allow any.
+            // `maxUnavailable: 1` would never allow an eviction. Kubernetes would subtract it from
+            // the total size of the StatefulSets, but this budget selects only one pod of each.
             min_available: Some(IntOrString::Int(spared)),
             selector: Some(super::matching(labels)),
             unhealthy_pod_eviction_policy: Some(unready_pods(cluster).to_owned()),

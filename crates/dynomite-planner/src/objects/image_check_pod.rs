@@ -1,4 +1,4 @@
-//! The pod that runs changed images once, before any node gets them.
+//! The pod that test-runs changed images once, before any node gets them.
 
 use dynomite_api::annotations::{APP_SCRATCH, LABEL_COMPONENT, LABEL_NAME};
 use dynomite_protocol::store::ModuleFile;
@@ -10,7 +10,8 @@ use super::{pairs, pod, scratch_pod};
 use crate::helpers::digest;
 use crate::spec::Cluster;
 
-/// The pod. Its name changes with its spec, so a result never counts for another image.
+/// Builds the image check pod. Its name includes a digest of its spec, so the result for one image
+/// is never used for another.
 pub(crate) fn image_check(cluster: &Cluster, modules: &[ModuleFile]) -> Pod {
     let kind = cluster.store.kind;
     let store = container("store", &cluster.spec.store.image, kind.program().trial);
@@ -20,7 +21,9 @@ pub(crate) fn image_check(cluster: &Cluster, modules: &[ModuleFile]) -> Pod {
         None => &["dynomite", "--version"],
     };
     let engine = engine.map(|image| container("dynomite", image, command));
-    // The vendor is not known yet, so each possible file gets a container. A file that cannot exist ends its store.
+    // A module's path depends on the image's vendor, which is not known yet, so each possible path
+    // gets its own container. The second `--loadmodule` names a file that cannot exist, which makes
+    // the store exit after it has tried the first.
     let trials =
         modules
             .iter()
@@ -52,7 +55,7 @@ pub(crate) fn image_check(cluster: &Cluster, modules: &[ModuleFile]) -> Pod {
     }
 }
 
-/// The containers that try a module, each with its file.
+/// The name and the module path of each container that test-loads a module.
 pub(crate) fn module_trials(file: &ModuleFile) -> impl Iterator<Item = (String, &str)> {
     let name = file.module.name().to_lowercase();
     let paths = file.paths().into_iter().enumerate();
@@ -60,14 +63,15 @@ pub(crate) fn module_trials(file: &ModuleFile) -> impl Iterator<Item = (String, 
 }
 
 fn container(name: &str, image: &str, command: &[&str]) -> Container {
-    // A quota may demand every request and limit.
+    // A ResourceQuota may require every container to have requests and limits.
     let amounts = [("cpu", "100m"), ("memory", "64Mi")];
     let amounts = amounts.map(|(name, amount)| (name.to_owned(), Quantity(amount.to_owned())));
     Container {
         name: name.to_owned(),
         image: Some(image.to_owned()),
         command: Some(pod::words(command)),
-        // Puts the end of the log into the pod's status: the operator may not read logs.
+        // Puts the end of the log into the pod's status, because the operator has no permission to
+        // read logs.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         resources: Some(ResourceRequirements {
             limits: Some(amounts.into()),

@@ -1,4 +1,5 @@
-//! The default images of a ring. A ring keeps them, so that an upgrade of the operator restarts no pod.
+//! The default images of a ring. A ring keeps its recorded images, so that an upgrade of the
+//! operator restarts no pod.
 
 use dynomite_api::annotations::ANNOTATION_IMAGES;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -14,16 +15,18 @@ use crate::spec::Cluster;
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Images {
     pub(crate) sidecar: String,
-    /// The engine's, where the spec names none.
+    /// The engine's image, used if `spec.dynomite.image` is not set.
     pub(crate) engine: String,
-    /// `imagePullPolicy` of both.
+    /// The `imagePullPolicy` of both images.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pull_policy: Option<String>,
-    /// Whether the probes allow for a slow sidecar. Earlier images keep their probes, because a pod
-    /// with other probes could not be resized in place.
+    /// Whether the probes have the longer timeouts that tolerate a slow sidecar. Pods of older
+    /// releases keep their short timeouts: changing a probe would change the template, and the pods
+    /// could then not be resized in place.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) patient_probes: bool,
-    /// Whether only the replicas of a token repel each other. Earlier images keep their affinity too.
+    /// Whether the pod anti-affinity applies only to replicas of the same token. Pods of older
+    /// releases keep their anti-affinity to all pods of the ring.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) repels_replicas_only: bool,
 }
@@ -41,14 +44,16 @@ impl Images {
         }
     }
 
-    /// Seconds for the sidecar's answer about its start or readiness. The engine serves without the
-    /// sidecar, but a frozen pod keeps its clients for this long.
+    /// The timeout of the startup and readiness probes, in seconds. It is a compromise: the engine
+    /// still serves while the sidecar is slow, but a frozen pod stays in the Services for this
+    /// long.
     pub(super) fn probe_timeout(&self) -> i32 {
         if self.patient_probes { 5 } else { 2 }
     }
 
-    /// Seconds for the sidecar's answer about its liveness. The launcher replaces a hung sidecar
-    /// much sooner, and unlike the kubelet it spares a starved sidecar.
+    /// The timeout of the liveness probe, in seconds. It can be long, because the launcher restarts
+    /// a hung sidecar much sooner. Unlike the kubelet, the launcher does not kill a sidecar that is
+    /// only starved of CPU.
     pub(super) fn liveness_timeout(&self) -> i32 {
         if self.patient_probes { 30 } else { 5 }
     }
@@ -71,8 +76,8 @@ impl Images {
     }
 }
 
-/// The images in the pod template, for a ring without a readable record. The installation's images
-/// would replace every pod without an approval.
+/// Reads the images from the pod template, for a ring whose images annotation is missing or
+/// unreadable. Falling back to the installation's images would replace every pod without approval.
 fn in_template(cluster: &Cluster, set: &StatefulSet) -> Option<Images> {
     let pod = set.spec.as_ref()?.template.spec.as_ref()?;
     let container = |name: &str| {
@@ -90,8 +95,8 @@ fn in_template(cluster: &Cluster, set: &StatefulSet) -> Option<Images> {
     Some(images)
 }
 
-/// The images that a `StatefulSet` records. Reading the annotation instead of the template reverts
-/// manual edits.
+/// The images recorded in a `StatefulSet`'s annotation. The annotation has priority over the
+/// template, so manual edits of the template are reverted.
 fn recorded(set: &StatefulSet) -> Option<Images> {
     let text = set.annotations().get(ANNOTATION_IMAGES)?;
     serde_json::from_str(text).ok()

@@ -1,5 +1,5 @@
-//! Service meshes: the ports that their proxies must leave alone, and advice for nodes that do not
-//! answer the operator because a mesh or a policy may be in the way.
+//! Service meshes: the ports that must bypass their proxies, and advice for when a mesh or a
+//! network policy may be keeping the operator from reaching a node.
 
 use std::collections::BTreeSet;
 
@@ -19,11 +19,13 @@ pub(crate) struct Mesh {
     container: &'static str,
     /// The annotations that list the inbound and the outbound ports which bypass the proxy.
     bypass: [&'static str; 2],
-    /// The annotation that lists the ports at which the proxy must not guess the protocol.
+    /// The annotation that lists the ports on which the proxy must skip protocol detection.
     opaque: Option<&'static str>,
-    /// The port at which the proxies of clients reach the proxy, instead of the port that was dialled.
+    /// The port on which this proxy receives traffic from the clients' proxies, whichever port the
+    /// client dialled.
     tunnel: Option<u16>,
-    /// The default namespace of the control plane, and the ports without which a proxy does not start.
+    /// The default namespace of the control plane, and its ports that a proxy must reach in order
+    /// to start.
     control_plane: (&'static str, &'static [u16]),
 }
 
@@ -52,10 +54,11 @@ const MESHES: [Mesh; 2] = [
     },
 ];
 
-/// The declared annotations of a pod, with what its mesh needs.
+/// The pod annotations from the spec, plus the annotations that the mesh needs.
 ///
-/// Adds the ring's ports to those that a person has listed. Peers and operator have their own
-/// mutual TLS, and dial pods by address before they are ready, which a proxy may refuse.
+/// Adds the ring's peer and sidecar ports to any bypass ports that the spec already lists. These
+/// ports have their own mutual TLS. Also, peers and the operator dial pods by IP address before the
+/// pods are ready, which a proxy may refuse.
 pub(super) fn pod_annotations(cluster: &Cluster) -> Pairs {
     let mut annotations = cluster.spec.pod.annotations.clone();
     let mut add = |key: &str, ports: &[u16]| {
@@ -89,7 +92,7 @@ impl Mesh {
         self.control_plane
     }
 
-    /// Whether the mesh's proxy takes the operator's connections to a pod.
+    /// Whether the mesh's proxy intercepts the operator's connections to a pod.
     fn intercepts(&self, pod: &Pod) -> bool {
         let mut containers = pod.spec.iter().flat_map(pod_status::all_containers);
         let bypassed = pod.annotations().get(self.bypass[0]);
@@ -99,8 +102,8 @@ impl Mesh {
     }
 }
 
-/// Istio's ambient mode has no proxy in the pod, and no ports that bypass it. All its traffic arrives
-/// at one port, so a policy could not tell clients from peers.
+/// Advice for a pod in Istio's ambient mode, which has no proxy in the pod and no bypass ports. All
+/// traffic arrives at one port, so a network policy could not distinguish clients from peers.
 pub(crate) fn ambient_advice(node: &Node<'_>) -> Option<String> {
     let redirection = node.pod_annotation("ambient.istio.io/redirection");
     redirection.filter(|it| *it == "enabled").map(|_| format!(
@@ -109,7 +112,7 @@ pub(crate) fn ambient_advice(node: &Node<'_>) -> Option<String> {
     ))
 }
 
-/// Adds the likely cause to the error with which a node could not be asked.
+/// Adds the likely cause to the error of a failed request for a node's report.
 pub(crate) fn explain(ring: &Ring<'_>, node: &Node<'_>, error: &str) -> String {
     if let Some(cause) = &node.silence {
         return cause.message.clone();

@@ -2,9 +2,10 @@
 //! override.
 //!
 //! Argo CD 2 finds an application's objects by the label `app.kubernetes.io/instance`. The operator
-//! puts the ring's name into the same label, and cannot stop, because selectors are frozen. If
-//! application and ring have one name, Argo CD prunes such an object as "not in Git".
-//! So objects without an owner get annotations that forbid this.
+//! puts the ring's name into the same label, and cannot change that, because selectors are
+//! immutable. If the application and the ring have the same name, Argo CD prunes a ring's object
+//! that has no owner as "not in Git". So objects without an owner get annotations that forbid
+//! pruning.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +41,7 @@ pub(crate) fn labels(cluster: &Cluster, rack: Option<&str>) -> Pairs {
     labels
 }
 
-/// The metadata of an object that goes with its cluster.
+/// The metadata of an object that the `DynomiteCluster` owns, so that both are deleted together.
 pub(crate) fn owned(cluster: &Cluster, name: String, rack: Option<&str>) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
@@ -62,7 +63,9 @@ pub(crate) fn controller(cluster: &Cluster) -> OwnerReference {
     }
 }
 
-/// Compares the spec with the generated objects, so that no list of our own keys can fall behind.
+/// Warns about labels and annotations in the spec that the operator or Kubernetes overrides. It
+/// compares the spec with the generated objects, because a hand-written list of reserved keys could
+/// become outdated.
 pub(crate) fn notice(cluster: &Cluster) -> Option<Notice> {
     let spec = &cluster.spec;
     let mut fields = BTreeSet::new();
@@ -94,7 +97,8 @@ pub(crate) fn notice(cluster: &Cluster) -> Option<Notice> {
     })
 }
 
-/// The annotations: do not prune, do not delete with the application, do not report `OutOfSync`.
+/// The annotations that tell Argo CD not to prune an object, not to delete it with the application,
+/// and not to report it as `OutOfSync`.
 pub(crate) fn annotations() -> Pairs {
     pairs([
         (
@@ -105,7 +109,8 @@ pub(crate) fn annotations() -> Pairs {
     ])
 }
 
-/// The annotations for an existing object. A value that is there stays: a person may have chosen it.
+/// The Argo CD annotations for an existing object. Existing values are kept, because an
+/// administrator may have chosen them.
 pub(crate) fn annotations_for(seen: &ObjectMeta) -> Pairs {
     let mut wanted = annotations();
     for (key, value) in &mut wanted {

@@ -1,4 +1,5 @@
-//! The objects of a cluster as the operator wants them: only the fields it owns.
+//! Builds the desired Kubernetes objects of a cluster. Each has only the fields that the operator
+//! owns.
 //!
 //! Begin with `statefulset`, `pod` and `services`. Each other file builds one object or one part.
 

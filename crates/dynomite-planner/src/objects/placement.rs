@@ -1,4 +1,5 @@
-//! Where the scheduler should put the pods of a ring: above all, the replicas of a token apart.
+//! The scheduling rules for a ring's pods. Above all, they keep the replicas of a token on
+//! different machines.
 
 use dynomite_api::crd::RackSpec;
 use k8s_openapi::api::core::v1::{
@@ -13,13 +14,16 @@ use crate::spec::{Cluster, DeclaredRack};
 const ZONE: &str = "topology.kubernetes.io/zone";
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
-/// A machine with two replicas of a token takes the quorum with it when it dies.
+/// The weight of the anti-affinity between replicas. If a machine with two replicas of a token
+/// fails, the token loses its quorum.
 const WEIGHT_OF_REPLICA: i32 = 100;
-/// Pods of release 0.5 or earlier also repel the other pods of their ring. Later pods do not, because
-/// Karpenter takes a preference as a rule, and buys a machine for each pod.
+/// The weight of the anti-affinity to all other pods of the ring, which only pods of release 0.5 or
+/// earlier have. Later releases leave it out, because Karpenter treats a preferred anti-affinity as
+/// required, and provisions a machine for each pod.
 const WEIGHT_OF_OTHER_POD: i32 = 5;
 
-/// The declared affinity. The default rules apply too if it only chooses Kubernetes nodes.
+/// The pod's affinity. `spec.pod.affinity` replaces the default anti-affinity, unless it contains
+/// only a `nodeAffinity`.
 pub(super) fn affinity(cluster: &Cluster, repels_replicas_only: bool) -> Affinity {
     let node_affinity = match &cluster.spec.pod.affinity {
         None => None,

@@ -36,15 +36,19 @@ use crate::spec::{CLAIM, Cluster, DeclaredRack, settings};
 const USER: i64 = 65_532;
 /// The shared volume holds sockets, rendered files and the launcher's binary.
 const RUN_SIZE: &str = "64Mi";
-/// Seconds that a token for a store of backups lasts; the kubelet replaces it long before.
+/// The TTL, in seconds, of the service account token for a backup store. The kubelet renews the
+/// token long before it expires.
 const TOKEN_LIFE: i64 = 3600;
-/// Seconds between a launcher's last wait and the end of the pod's grace.
+/// How many seconds before the end of the pod's termination grace period the launcher stops waiting
+/// for the sidecar.
 const LAUNCHER_MARGIN: i64 = 5;
-/// The sidecar waits for the operator as long as it takes: a killed sidecar
-/// would not get its desired document sooner.
+/// The failure threshold of the startup probe, in effect unlimited. A starting sidecar waits for
+/// its desired document from the operator, and killing the sidecar would not make the document
+/// arrive sooner.
 const STARTUP_FAILURES: i32 = 1_000_000;
-/// The default for each container. On a busy machine, requests are the shares of the processors. A
-/// copy passes through the sidecar, so the sidecar needs the same share as the store.
+/// The default CPU request of each container. On a busy machine, CPU time is shared in proportion
+/// to the requests. The data of a warm-up passes through the sidecar, so the sidecar needs the same
+/// share as the store.
 const CPU_REQUEST: &str = "50m";
 
 pub(crate) fn template(
@@ -124,7 +128,8 @@ pub(super) fn labels(cluster: &Cluster, rack: &DeclaredRack) -> Pairs {
 }
 
 pub(super) fn annotations(cluster: &Cluster) -> Pairs {
-    // Pods have no owner while their StatefulSet is recreated around them.
+    // A pod has no owner while the operator recreates its StatefulSet, so Argo CD must be told not
+    // to prune it.
     let mut annotations = metadata::annotations();
     annotations.extend(super::mesh::pod_annotations(cluster));
     annotations.extend(store_kind::annotation(cluster));
@@ -184,7 +189,8 @@ pub(super) fn some<T: Clone>(list: &[T]) -> Option<Vec<T>> {
 }
 
 pub(super) fn pod_security(cluster: &Cluster) -> PodSecurityContext {
-    // 0 leaves the choice to the platform, which gives each namespace its own range.
+    // `runAsUser: 0` leaves the choice of the user to a platform such as OpenShift, which gives
+    // each namespace its own range of IDs.
     let user = Some(cluster.spec.pod.run_as_user.unwrap_or(USER)).filter(|id| *id != 0);
     PodSecurityContext {
         run_as_non_root: Some(true),
@@ -227,7 +233,8 @@ pub(super) fn sidecar(cluster: &Cluster, images: &Images) -> Container {
             images.probe_timeout(),
             STARTUP_FAILURES,
         )),
-        // One failed answer is enough: the sidecar has already been patient.
+        // One failed probe is enough, because the sidecar applies its own timeouts before it
+        // reports that the node is not ready.
         readiness_probe: Some(probe(
             PATH_READY,
             cluster.spec.health.probe_period_seconds,
@@ -277,8 +284,8 @@ fn opened_by_role(cluster: &Cluster) -> impl Iterator<Item = (&BackupStore, &S3I
     stores.filter_map(|store| Some((store, store.s3.as_ref()?.identity.as_ref()?)))
 }
 
-/// A projected token for each store with a role. The API server refuses these tokens because of
-/// their audience.
+/// A projected service account token for each backup store that uses a role. These tokens have
+/// another audience, so they give no access to the Kubernetes API.
 fn tokens(cluster: &Cluster) -> Option<Volume> {
     let sources = opened_by_role(cluster).map(|(store, identity)| VolumeProjection {
         service_account_token: Some(ServiceAccountTokenProjection {
@@ -293,22 +300,23 @@ fn tokens(cluster: &Cluster) -> Option<Volume> {
         name: IDENTITY.to_owned(),
         projected: Some(ProjectedVolumeSource {
             sources: Some(sources),
-            // Readable by the group the volume belongs to, by nobody else.
+            // Readable only by the volume's owner and group.
             default_mode: Some(0o440),
         }),
         ..Volume::default()
     })
 }
 
-/// The stores of backups that are volumes, each with its claim.
+/// The backup stores that are volumes, each with the name of its claim.
 fn local_stores(cluster: &Cluster) -> impl Iterator<Item = (&BackupStore, &str)> {
     let backup = cluster.spec.backup.iter();
     let stores = backup.flat_map(|backup| &backup.stores);
     stores.filter_map(|store| Some((store, store.local.as_ref()?.claim_name.as_str())))
 }
 
-/// Names of volumes end at 63 characters, those of stores too. If two names are cut to the same
-/// text, the later store adds a digest.
+/// The volume name for a backup store. Both kinds of name may have 63 characters, so the store's
+/// name is truncated to fit the prefix. If two truncated names collide, the later store's name gets
+/// a digest appended.
 fn backup_volume(cluster: &Cluster, store: &BackupStore) -> String {
     let cut = |store: &BackupStore| {
         let name = format!("{BACKUPS}{:.48}", store.name);
@@ -345,7 +353,8 @@ fn engine(cluster: &Cluster, images: &Images) -> Container {
     variables.push(field_of_pod(env::POD_IPS, "status.podIPs"));
     variables.push(EnvVar {
         name: env::RING.to_owned(),
-        // Not the UID: a cluster that is made again takes its pods over, one by one.
+        // The ring is identified by name and not by UID. A recreated cluster replaces its pods one
+        // by one, so old and new pods must accept each other.
         value: Some(format!("{}/{}", cluster.id.namespace, cluster.id.name)),
         ..EnvVar::default()
     });
@@ -379,8 +388,8 @@ pub(super) fn words(words: &[&str]) -> Vec<String> {
     words.iter().map(|&word| word.to_owned()).collect()
 }
 
-/// A program beneath the launcher, which gives up waiting for the sidecar just
-/// before the pod's grace is used up.
+/// The command that runs a program under the launcher. At shutdown the launcher waits for the
+/// sidecar, but only until shortly before the pod's termination grace period ends.
 fn launch(cluster: &Cluster, name: &str, modules: &[ModuleFile], program: &[&str]) -> Vec<String> {
     let pod = cluster.spec.pod.termination_grace_period_seconds;
     let grace = (pod - LAUNCHER_MARGIN).max(pod / 2).max(1).to_string();
@@ -423,8 +432,9 @@ fn field_of_pod(name: &str, path: &str) -> EnvVar {
     }
 }
 
-/// The declared resources, with a default request for each resource that they leave out. Kubernetes
-/// takes a limit without a request as the request. There are no default limits: they depend on the data.
+/// The declared resources, plus a default request for each resource that has neither a request nor
+/// a limit. (If only a limit is set, Kubernetes uses it as the request.) There are no default
+/// limits, because the right limits depend on the data.
 fn resources(given: Option<&ResourceRequirements>, memory: &str) -> ResourceRequirements {
     let mut all = given.cloned().unwrap_or_default();
     for (name, amount) in [("cpu", CPU_REQUEST), ("memory", memory)] {
@@ -482,7 +492,7 @@ pub(super) fn volumes(cluster: &Cluster) -> Vec<Volume> {
             name: TLS.to_owned(),
             secret: Some(SecretVolumeSource {
                 secret_name: Some(cluster.node_secret()),
-                // Readable by the group the volume belongs to, by nobody else.
+                // Readable only by the volume's owner and group.
                 default_mode: Some(0o440),
                 ..SecretVolumeSource::default()
             }),

@@ -1,7 +1,9 @@
-//! The pod that verifies and derives backups: a sidecar and a store, which belong to no ring.
+//! The scratch pod: a temporary pod with a sidecar and a store that is not a node of the ring. It
+//! verifies backups, and derives point-in-time backups by replaying the archive.
 //!
-//! The ring's Services and disruption budgets do not select it. Other Services and budgets may, by
-//! `spec.pod.labels`, so it never becomes Ready. Kubernetes removes it with its backup.
+//! The ring's Services and disruption budgets do not select this pod. Other Services and budgets
+//! may select it by `spec.pod.labels`, so it never becomes Ready. Kubernetes deletes it together
+//! with its `DynomiteBackup`.
 
 use dynomite_api::annotations::{
     APP_SCRATCH, FIELD_MANAGER, LABEL_COMPONENT, LABEL_INSTANCE, LABEL_MANAGED_BY, LABEL_NAME,
@@ -25,15 +27,18 @@ use super::{Images, pairs};
 use crate::helpers::quantity;
 use crate::spec::{CLAIM, Cluster};
 
-/// The longest life of the pod, in seconds. It matters only if the operator is gone.
+/// The pod's `activeDeadlineSeconds`. It matters only if the operator is not running to delete the
+/// pod.
 const LIFE: i64 = 24 * 3600;
-/// The same for a derived backup, which may replay the writes of many days.
+/// The `activeDeadlineSeconds` for deriving a point-in-time backup, which may replay many days of
+/// writes.
 const REPLAY_LIFE: i64 = 7 * LIFE;
 /// The grace period in seconds. The pod has no data to keep.
 const GRACE: i64 = 5;
-/// Bytes of the volume beside the staged object.
+/// Extra bytes on the volume, in addition to the downloaded backup object.
 const SPARE: u64 = 128 << 20;
-/// An evicted pod would begin its work again, which may be hours of a replay.
+/// Annotations that keep autoscalers from evicting the pod. An evicted pod would start again, and a
+/// replay can take hours.
 const UNDISTURBED: [(&str, &str); 2] = [
     ("karpenter.sh/do-not-disrupt", "true"),
     ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false"),
@@ -49,7 +54,8 @@ pub(crate) fn scratch(
     backup: &DynomiteBackup,
     bytes: u64,
 ) -> Pod {
-    // A cloud identity or a mesh may go by the labels and annotations of the ring's pods.
+    // Copy the labels and annotations of the ring's pods, because a cloud identity or a mesh may
+    // depend on them.
     let mut labels = cluster.spec.pod.labels.clone();
     labels.retain(|key, _| !repels(cluster, key));
     labels.extend(pairs([
@@ -84,7 +90,8 @@ pub(crate) fn scratch(
     }
 }
 
-/// Whether the ring's pods keep pods with this label away: there may be one on every machine.
+/// Whether the ring's pods have a required anti-affinity that uses this label. The scratch pod must
+/// not have such a label, because every machine may run a pod of the ring.
 fn repels(cluster: &Cluster, key: &str) -> bool {
     let affinity = cluster.spec.pod.affinity.as_ref();
     let terms = affinity.and_then(|all| {
@@ -119,7 +126,7 @@ fn spec(cluster: &Cluster, images: &Images, modules: &[ModuleFile], bytes: u64) 
         init_containers: Some(vec![sidecar(cluster, images)]),
         containers: vec![store],
         volumes: Some(volumes),
-        // Nothing ever sets this condition.
+        // Nothing ever sets this condition, so the pod never becomes Ready.
         readiness_gates: Some(vec![PodReadinessGate {
             condition_type: format!("{GROUP}/serves-clients"),
         }]),
@@ -129,7 +136,7 @@ fn spec(cluster: &Cluster, images: &Images, modules: &[ModuleFile], bytes: u64) 
     spec
 }
 
-/// The placement and identity of a pod that works for a ring and is not a node.
+/// The scheduling rules and the service account of a helper pod, which is not a node of the ring.
 pub(super) fn placement(cluster: &Cluster) -> PodSpec {
     let wanted = &cluster.spec.pod;
     // The pod may run wherever the ring's nodes may run, in any zone.
@@ -163,7 +170,8 @@ fn empty_dir(bytes: u64) -> Volume {
     }
 }
 
-/// Without a request, the pod may land on a full disk, and some platforms evict it at their default.
+/// Requests ephemeral storage. Without a request, the pod may be scheduled onto a full disk, and
+/// some platforms evict it when it exceeds their default limit.
 fn request_disk(store: &mut Container, bytes: u64) {
     let resources = store.resources.get_or_insert_default();
     let given = resources.requests.as_ref().and_then(|it| it.get(DISK));
@@ -187,7 +195,7 @@ fn request_disk(store: &mut Container, bytes: u64) {
 /// The data volume for `backup.scratchVolume`. Kubernetes deletes its claim with the pod.
 fn claim(cluster: &Cluster, bytes: u64) -> Option<Volume> {
     let wanted = cluster.spec.backup.as_ref()?.scratch_volume.as_ref()?;
-    // A tenth more is for the file system.
+    // Add 10 % for the file system's overhead.
     let size = Quantity(format!(
         "{}Gi",
         bytes.saturating_add(bytes / 10).div_ceil(1 << 30)
@@ -229,7 +237,8 @@ fn sidecar(cluster: &Cluster, images: &Images) -> Container {
     Container {
         command: Some(words(&["dynomite-sidecar", "verify"])),
         ports: None,
-        // The sidecar listens once the files for the store's container are in place.
+        // The sidecar starts listening only after it has written the files that the store's
+        // container needs.
         startup_probe: Some(Probe {
             tcp_socket: Some(TCPSocketAction {
                 port: IntOrString::Int(i32::from(PORT_SECURE)),
@@ -282,7 +291,7 @@ mod tests {
         let spec = pod.spec.expect("it has one");
         let gates = spec.readiness_gates.as_deref().unwrap_or_default();
         assert_eq!(gates.len(), 1, "a Service of people may select its labels");
-        // The restricted level of Pod Security, for each container.
+        // Each container meets the restricted Pod Security level.
         let security = spec.security_context.expect("it has one");
         assert_eq!(security.run_as_non_root, Some(true));
         let init = spec.init_containers.expect("the sidecar");

@@ -1,5 +1,5 @@
-//! The Services: all ready nodes, the ready nodes of each rack, and every node for its peers and
-//! for other datacenters.
+//! The ring's Services: one for clients with all ready nodes, one for each rack with its ready
+//! nodes, and Services with all nodes for peers and for other datacenters.
 
 use dynomite_api::annotations::LABEL_RACK;
 use dynomite_api::contract::{PORT_CLIENT, PORT_PEER, PORT_PLAIN, PORT_SECURE, env};
@@ -28,7 +28,8 @@ pub(crate) fn services(cluster: &Cluster) -> Vec<Service> {
     list
 }
 
-/// `<cluster>`: clients that do not care, or let Kubernetes prefer their zone.
+/// The Service `<cluster>`, for clients that may use any rack. Kubernetes prefers nodes in the
+/// client's zone.
 pub(super) fn everyone(cluster: &Cluster) -> Service {
     let declared = cluster.spec.service.clone().unwrap_or_default();
     let ranges = declared.load_balancer_source_ranges;
@@ -41,7 +42,7 @@ pub(super) fn everyone(cluster: &Cluster) -> Service {
         ..for_clients(cluster, None)
     };
     let mut metadata = owned(cluster, cluster.client_service(), None);
-    // The operator finds its objects by its own labels, so these win.
+    // The operator finds its objects by its own labels, so they override the labels from the spec.
     let mut labels = declared.labels;
     labels.remove(LABEL_RACK);
     labels.extend(metadata.labels.take().unwrap_or_default());
@@ -50,8 +51,8 @@ pub(super) fn everyone(cluster: &Cluster) -> Service {
     service(metadata, spec)
 }
 
-/// Warns if the Services ask for both address families while pods of an earlier operator run. Their
-/// engines know only their first address.
+/// Warns if the Services ask for both IP families while pods of an older release run. The engines
+/// of those pods know only their pod's first IP address.
 pub(crate) fn single_stack_notice(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     if cluster.spec.service.as_ref()?.ip_family_policy? == IpFamilyPolicy::SingleStack {
         return None;
@@ -82,7 +83,8 @@ fn name_of(value: impl Serialize) -> Option<String> {
     Some(serde_json::to_value(value).ok()?.as_str()?.to_owned())
 }
 
-/// The `trafficDistribution` that prefers the client's zone. kubectl warns of the old name.
+/// The `trafficDistribution` that prefers the client's zone. The newer name is used where possible,
+/// because kubectl warns that `PreferClose` is deprecated.
 fn near(cluster: &Cluster) -> &'static str {
     if cluster.defaults.knows_same_zone {
         "PreferSameZone"
@@ -91,14 +93,14 @@ fn near(cluster: &Cluster) -> &'static str {
     }
 }
 
-/// `<cluster>-<rack>`: clients that stay in one rack.
+/// The Service `<cluster>-<rack>`, for clients that use only one rack.
 fn of_rack(cluster: &Cluster, rack: &str) -> Service {
     let metadata = owned(cluster, cluster.rack_name(rack), Some(rack));
     service(metadata, for_clients(cluster, Some(rack)))
 }
 
-/// `<cluster>-nodes`: the host names under which nodes find each other, before
-/// they are ready too.
+/// The headless Service `<cluster>-nodes`. It provides the host names by which nodes find each
+/// other, even before they are ready.
 fn peers(cluster: &Cluster) -> Service {
     let spec = ServiceSpec {
         cluster_ip: Some("None".to_owned()),
@@ -110,7 +112,8 @@ fn peers(cluster: &Cluster) -> Service {
     service(owned(cluster, cluster.nodes_service(), None), spec)
 }
 
-/// `<cluster>-gateway`: other datacenters. A following node becomes ready only after it has heard them.
+/// The Service `<cluster>-gateway`, for other datacenters. It includes unready nodes, because a
+/// following node becomes ready only after contact with those datacenters.
 fn gateway(cluster: &Cluster) -> Service {
     let declared = cluster.spec.gateway.clone().unwrap_or_default();
     let ranges = declared.load_balancer_source_ranges;
@@ -144,8 +147,8 @@ fn client_ports(cluster: &Cluster) -> Vec<ServicePort> {
     ]
 }
 
-/// The target is a number, because the sidecar is an init container. AWS's load balancer controller
-/// finds the named ports of such a container only from 2.13.4.
+/// The target port is a number and not a name, because the sidecar is an init container. AWS's load
+/// balancer controller resolves the named ports of init containers only since version 2.13.4.
 fn port(name: &str, number: u16) -> ServicePort {
     ServicePort {
         name: Some(name.to_owned()),
@@ -156,7 +159,8 @@ fn port(name: &str, number: u16) -> ServicePort {
     }
 }
 
-/// Whether an API server of this version accepts `PreferSameZone`. Any other rejects the Service.
+/// Whether an API server of this version accepts `PreferSameZone`. An older API server rejects the
+/// Service.
 pub fn knows_same_zone(major: &str, minor: &str) -> bool {
     let number = |text: &str| text.trim_end_matches('+').parse::<u32>().unwrap_or(0);
     (number(major), number(minor)) >= (1, 34)

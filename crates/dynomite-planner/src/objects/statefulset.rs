@@ -26,13 +26,14 @@ use crate::ring::rescale::Groups;
 use crate::ring::tokens::Tokens;
 use crate::spec::{CLAIM, Cluster, DeclaredRack};
 
-/// Old revisions that are kept: enough to see what a roll came from.
+/// How many old revisions are kept: enough to see the template from before a roll.
 const REVISIONS: i32 = 3;
 
 /// The `StatefulSet` of a rack.
 ///
-/// Three things come from the existing `StatefulSet`: the immutable size in the claim template, the
-/// default images, and the whole template if only the operator has changed.
+/// Three things are taken from the existing `StatefulSet`: the immutable size in the claim
+/// template, the default images, and the whole pod template if the operator was upgraded but the
+/// spec is unchanged.
 pub(crate) fn stateful_set(
     cluster: &Cluster,
     observed: &Observed,
@@ -63,7 +64,7 @@ pub(crate) fn stateful_set(
             replicas: i32::try_from(tokens.by_ordinal.len()).ok(),
             service_name: Some(cluster.nodes_service()),
             selector: super::matching(selector(cluster, Some(&rack.name))),
-            // All nodes of a ring come up together and wait for each other.
+            // Start all pods at once, because the nodes of a ring wait for each other.
             pod_management_policy: Some("Parallel".to_owned()),
             update_strategy: Some(StatefulSetUpdateStrategy {
                 type_: Some("OnDelete".to_owned()),
@@ -93,12 +94,14 @@ pub(crate) struct Template {
     pods: PodTemplateSpec,
     origin: TemplateOrigin,
     images: Images,
-    /// Whether the template comes from an earlier operator and awaits approval.
+    /// Whether the template is that of an older release, kept until an administrator approves the
+    /// upgrade.
     held: bool,
 }
 
 impl Template {
-    /// The template of a rack. It is made once in a pass: its digests are most of what a pass costs.
+    /// Builds the template of a rack. Call this only once per pass, because computing its digests
+    /// takes most of a pass's CPU time.
     pub(crate) fn of(
         cluster: &Cluster,
         observed: &Observed,
@@ -119,7 +122,8 @@ impl Template {
         }
     }
 
-    /// The sidecar image of a rack that still runs as an earlier operator made it.
+    /// The rack's current sidecar image, if the rack still has the images or the template of an
+    /// older release.
     pub(crate) fn upgrade_awaits(&self, cluster: &Cluster) -> Option<String> {
         let fresh = Images::of_installation(cluster);
         let engine = cluster.spec.dynomite.image.is_none() && self.images.engine != fresh.engine;
@@ -155,12 +159,12 @@ fn claim_template(
     }
 }
 
-/// The size a `StatefulSet` asks for each new volume.
+/// The size that a `StatefulSet` requests for each new volume.
 pub(crate) fn template_size(set: &StatefulSet) -> Option<Quantity> {
     pod_status::claim_request(claim_of(set)?).cloned()
 }
 
-/// The `StorageClass` it names for them.
+/// The `StorageClass` that a `StatefulSet` requests for each new volume.
 pub(crate) fn template_class(set: &StatefulSet) -> Option<&str> {
     claim_of(set)?.spec.as_ref()?.storage_class_name.as_deref()
 }
@@ -207,7 +211,7 @@ mod tests {
             let found = volumes.find(|it| it["persistentVolumeClaim"]["claimName"] == claim);
             found.and_then(|it| it["name"].as_str()).expect("a volume")
         };
-        // Existing rings have this name.
+        // Existing rings have this volume name, so it must not change.
         assert_eq!(name_of("one"), format!("backups-{stem}"));
         assert_ne!(name_of("two"), name_of("one"));
         assert!(name_of("two").len() <= 63);
@@ -287,8 +291,9 @@ mod tests {
         assert_eq!(identity["tokenFile"], "/etc/dynomite/identity/minio");
     }
 
-    /// After a change here, every ring asks for approval to restart its nodes when the operator
-    /// is upgraded. To accept it, run with `UPDATE_GOLDEN=1`, and say so in the notes.
+    /// If the template changes, every ring asks for approval to restart its nodes after the
+    /// operator is upgraded. To accept a change, run this test with `UPDATE_GOLDEN=1`, and mention
+    /// the change in the release notes.
     #[test]
     fn the_template_is_what_it_was() {
         let path = concat!(
@@ -300,7 +305,7 @@ mod tests {
         let mut seen = rendered(&FakeCluster::new(resource));
         let annotations = &mut seen["metadata"]["annotations"];
         annotations["dynomite.io/applied-hash"] = Value::Null;
-        // How the program makes pods of other specs.
+        // Leave out `program`, the digest of the templates for other specs than this one.
         let origin = annotations[ANNOTATION_TEMPLATE].as_str();
         let mut origin: Value = serde_json::from_str(origin.expect("text")).expect("JSON");
         origin.as_object_mut().expect("a map").remove("program");

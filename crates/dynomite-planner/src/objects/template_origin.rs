@@ -1,9 +1,9 @@
 //! Records the inputs of a pod template, to distinguish an upgrade of the operator from a change of the spec.
 //!
 //! ```text
-//! the same program, another template -> the spec has changed: pods are replaced
-//! another program                    -> the template stays until a person approves, unless the
-//!                                       spec has changed too
+//! same operator code, new template -> the spec has changed: pods are replaced
+//! new operator code                -> the old template stays until an administrator approves,
+//!                                     unless the spec has changed too
 //! ```
 
 use std::collections::BTreeMap;
@@ -28,22 +28,24 @@ use crate::spec::{Cluster, DeclaredRack, Defaults, PodExtension, settings};
 pub(crate) struct TemplateOrigin {
     inputs: String,
     template: String,
-    /// The templates that the operator makes of [`REFERENCE`]. The first release did not record it.
+    /// A digest of the templates that this release builds from [`REFERENCE`]. The first release did
+    /// not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     program: Option<String>,
 }
 
-/// A ring that uses every field of the spec that its pods are made from.
+/// A reference ring that sets every field of the spec that affects pods.
 const REFERENCE: &str = include_str!("reference.json");
 
-/// A digest that changes whenever the operator's code makes other pods.
+/// A digest that changes whenever a change to the operator's code changes the pod templates.
 fn program() -> &'static str {
     static PROGRAM: LazyLock<String> = LazyLock::new(|| digest(&reference_templates()));
     &PROGRAM
 }
 
-/// The templates of [`REFERENCE`] and of its variants. They must cover the defaults too: a changed
-/// default that no variant shows would count as a change of the spec, and restart all pods.
+/// The templates of [`REFERENCE`] and of its variants. The variants must use every default too.
+/// Otherwise a release that changes a default would look like a change of the spec, and would
+/// restart all pods.
 fn reference_templates() -> Option<[PodTemplateSpec; 3]> {
     let image = "reference".to_owned();
     let defaults = Defaults {
@@ -70,8 +72,8 @@ fn reference_templates() -> Option<[PodTemplateSpec; 3]> {
     )
 }
 
-/// The inputs of a template, as the first release recorded them. Never change this struct: another
-/// digest would restart the pods of that release.
+/// The inputs of a template, as the first release recorded them. Never change this struct: its
+/// digest would change, and the pods of that release would restart.
 #[derive(Serialize)]
 struct Inputs<'a> {
     cluster: &'a str,
@@ -148,8 +150,9 @@ pub(crate) fn changes_template(existing: &StatefulSet, wanted: &StatefulSet) -> 
     digests.is_some_and(|(existing, wanted)| existing.template != wanted.template)
 }
 
-/// The template of an earlier operator, if the spec is unchanged and this operator would make
-/// another template. It stays until a person approves the upgrade.
+/// Returns the existing template of an older release, if the spec is unchanged but this release
+/// would build a different template. The old template is kept until an administrator approves the
+/// upgrade.
 pub(crate) fn held(
     cluster: &Cluster,
     observed: &Observed,

@@ -15,7 +15,7 @@ use crate::ring::rescale::Record;
 use crate::ring::tokens::{self, LAST_SERVED_KEY, LastServed, RECORD_KEY};
 use crate::spec::Cluster;
 
-/// The record; it has no owner, so that it stays when the cluster goes.
+/// Builds the token record. It has no owner, so it is not deleted with the cluster.
 pub(crate) fn token_record(
     cluster: &Cluster,
     observed: &Observed,
@@ -33,7 +33,7 @@ pub(crate) fn token_record(
     )
 }
 
-/// The record with the next state of a change of size.
+/// Builds the token record with the next state of a rescale.
 pub(crate) fn rescaled_token_record(
     cluster: &Cluster,
     observed: &Observed,
@@ -70,7 +70,7 @@ fn build(
     } else if ignores_old_record(cluster, observed) {
         None
     } else {
-        // Damaged text stays too, so that a person can repair it.
+        // Keep the text even if it is corrupt, so that an administrator can repair it.
         tokens::entry(cluster, observed, LAST_SERVED_KEY).map(str::to_owned)
     };
     data.extend(last.map(|text| (LAST_SERVED_KEY.to_owned(), text)));
@@ -93,7 +93,8 @@ fn build(
         ..ConfigMap::default()
     };
     let mut map = seal(map);
-    // Any ring that has served may have begun a change of size, which a stale write must not undo.
+    // Make the write conditional on the resource version. A ring that has served may have begun a
+    // rescale, and a write from a stale view must not undo that.
     let seen = observed
         .token_record(cluster)
         .filter(|_| ring.served_since.is_some() || rescaled.is_some());

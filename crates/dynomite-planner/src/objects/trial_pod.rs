@@ -11,12 +11,14 @@ use crate::observed::pod_status::LABEL_ORDINAL;
 use crate::ring::Node;
 use crate::spec::Cluster;
 
-/// The label by which a `StatefulSet` names each of its pods.
+/// The label in which a `StatefulSet` puts the name of each pod.
 pub(super) const LABEL_POD: &str = "statefulset.kubernetes.io/pod-name";
 
-/// The pod. It has another name, because the present pod holds the node's name.
+/// The pod that would replace a node's pod. It has a different name, because the current pod still
+/// has the node's name.
 ///
-/// With a `fresh` volume the pod is not bound to the place of the present volume.
+/// If `fresh` is set, the pod gets an `emptyDir` instead of its claim, so the location of the
+/// current volume does not restrict it.
 pub(crate) fn successor(set: &StatefulSet, node: &Node<'_>, fresh: bool) -> Option<Pod> {
     trial_pod(set, &node.name, node.ordinal, fresh)
 }
@@ -40,7 +42,8 @@ fn trial_pod(set: &StatefulSet, node: &str, ordinal: usize, fresh: bool) -> Opti
     let labels = metadata.labels.get_or_insert_default();
     labels.insert(LABEL_POD.to_owned(), node.to_owned());
     labels.insert(LABEL_ORDINAL.to_owned(), ordinal.to_string());
-    // Policies may check a pod's owner. `blockOwnerDeletion` would need another permission.
+    // Admission policies may check a pod's owner. `blockOwnerDeletion` is left out, because it
+    // would need another permission.
     metadata.owner_references = Some(vec![OwnerReference {
         api_version: "apps/v1".to_owned(),
         kind: "StatefulSet".to_owned(),

@@ -1,9 +1,9 @@
 //! The API server's replies to earlier actions. If a reply is lost, the action is tried once more.
 //!
 //! ```text
-//! a pod is to be replaced --Action::TrySuccessor--> a dry run, room on the nodes --> Replies::trials
+//! a pod is to be replaced --Action::TrySuccessor--> a dry run, capacity check -----> Replies::trials
 //!                         --Action::Evict--> a disruption budget refuses ----------> Replies::evictions
-//! an object of ours is written, and a field is changed back ----------------------> Replies::contested
+//! the operator writes an object, and another party reverts a field ---------------> Replies::contested
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,19 +15,19 @@ use serde::Serialize;
 use super::trial::Obstacle;
 use crate::helpers::digest;
 
-/// How often a field is changed back until it is left to the party that changes it.
+/// How many times another party may revert a field before the operator stops writing that field.
 pub const CONTEST_LOST: u32 = 3;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LatestReplies {
-    /// The trials by node; `None` in simulations without dry runs.
+    /// The latest dry run of each node's replacement pod; `None` in simulations without dry runs.
     pub trials: Option<BTreeMap<String, Trial>>,
-    /// The last trial of the new pods of a growing ring.
+    /// The latest dry run of the new pods of a growing ring.
     pub growth: Option<GrowthTrial>,
     /// Evictions that a disruption budget has refused, by pod.
     pub evictions: BTreeMap<String, EvictionRefused>,
-    /// By object, as [`Action::target`](crate::Action::target) names it, and by field: how often
-    /// somebody else has changed back what we wrote.
+    /// How often another party has reverted a field that the operator wrote. The keys are the
+    /// object, as [`Action::target`](crate::Action::target) names it, and the field.
     pub contested: BTreeMap<String, BTreeMap<String, Contest>>,
     /// Name of the last scratch pod that the API server refused, and why.
     pub refused_pod: Option<(String, String)>,
@@ -40,7 +40,7 @@ pub struct LatestReplies {
 pub struct Trial {
     /// UID of the pod that would be replaced.
     pub pod_uid: String,
-    /// A digest of the pod that was tried.
+    /// A digest of the pod in the dry run.
     pub tried: String,
     pub at: Timestamp,
     /// Since when the node's next pod has been refused.
@@ -51,21 +51,21 @@ pub struct Trial {
 /// The result of [`Action::TryGrowth`](crate::Action::TryGrowth).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GrowthTrial {
-    /// A digest of the growth that was tried.
+    /// A digest of the new pods and claims that were checked.
     pub tried: String,
     pub at: Timestamp,
     pub obstacle: Option<Obstacle>,
 }
 
-/// Whether a pod could be made, and would find a place.
+/// Whether a pod could be created and scheduled.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TrialVerdict {
-    /// It can, and would get these resources, defaults of the namespace included; `None` where
-    /// the API server did not name them.
+    /// The pod could be created and scheduled. It would get these resources, including the
+    /// namespace's defaults; `None` if the API server did not return them.
     Comes(Option<Resources>),
     Refused {
         why: String,
-        /// The field to change, or what else helps.
+        /// The fix, such as the field to change.
         remedy: String,
     },
     /// The dry run is not allowed, and why.
@@ -79,10 +79,10 @@ pub struct EvictionRefused {
     pub why: String,
 }
 
-/// A field of an object of ours that somebody else writes too.
+/// A field of one of the operator's objects that another party also writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Contest {
-    /// How often it was changed back.
+    /// How often the other party has reverted the field.
     pub times: u32,
     pub at: Timestamp,
 }

@@ -1,4 +1,4 @@
-//! Volumes that are gone for good.
+//! Detects volumes that are permanently lost.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 

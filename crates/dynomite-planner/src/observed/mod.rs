@@ -35,7 +35,7 @@ pub use sources::{AccessSources, CertificateFacts, SourceObject};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seen<T> {
     Known(T),
-    /// It could not be read, and why.
+    /// The fact could not be read. The text says why.
     Unknown(String),
 }
 
@@ -53,10 +53,10 @@ pub type Claims = BTreeMap<String, PersistentVolumeClaim>;
 
 /// Everything that was seen of one cluster, at about one moment.
 ///
-/// The maps hold, by object name, what lies in the cluster's namespace and
-/// either carries the cluster's instance label or has a name the operator
-/// would use for this cluster ([`Cluster::object_names`](crate::Cluster::object_names)):
-/// a foreign object on such a name must be seen to be left alone.
+/// The maps are keyed by object name. They hold the objects in the cluster's namespace that have
+/// either the cluster's instance label or a name that the operator would use for this cluster
+/// ([`Cluster::object_names`](crate::Cluster::object_names)). The operator must see a foreign
+/// object with such a name in order not to overwrite it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Observed {
     pub stateful_sets: BTreeMap<String, StatefulSet>,
@@ -64,16 +64,16 @@ pub struct Observed {
     /// `ConfigMap`s, among them the token record.
     pub config_maps: BTreeMap<String, ConfigMap>,
     pub pod_disruption_budgets: BTreeMap<String, PodDisruptionBudget>,
-    /// Volume claims; those of removed racks and of a deleted cluster of the
-    /// same name too.
+    /// Volume claims, including those of removed racks and of a deleted cluster of the same name.
     pub claims: Claims,
-    /// Claims of other rings that have the name a claim of this one would get:
-    /// a `StatefulSet` would take over the data on them.
+    /// Claims of other rings whose names collide with this ring's claim names. This ring's
+    /// `StatefulSet` would mount them and take over their data.
     pub foreign_claims: Claims,
     pub pods: BTreeMap<String, Pod>,
-    /// The pod that loads backups to prove them, which is no node, if there is one.
+    /// The temporary pod that verifies backups, if it exists. It is not a node of the ring.
     pub scratch: Option<Scratch>,
-    /// The pods that check changed images, by name; `None` in a world that runs no such pods.
+    /// The pods that check changed images, by name; `None` in tests and simulations without such
+    /// pods.
     pub image_checks: Option<BTreeMap<String, Pod>>,
     /// The Secret `<cluster>-ca`.
     pub ca_secret: Seen<Option<SecretFacts>>,
@@ -83,7 +83,8 @@ pub struct Observed {
     pub admin_secret: Seen<Option<SecretFacts>>,
     /// Metadata of these Secrets by name, for their owners.
     pub secrets: BTreeMap<String, ObjectMeta>,
-    /// The objects that access is made from; `None` in a world that has no such objects.
+    /// The objects that hold passwords, users and certificates; `None` in tests and simulations
+    /// without them.
     pub access: Option<AccessSources>,
     /// The Kubernetes nodes by name; unknown when the operator may not read them.
     pub kubernetes_nodes: Seen<BTreeMap<String, KubernetesNode>>,
@@ -91,10 +92,10 @@ pub struct Observed {
     pub reports: BTreeMap<String, Seen<NodeReport>>,
     /// The placement of volumes by claim name. Read only for pods that cannot be scheduled.
     pub volumes: BTreeMap<String, Seen<VolumeFacts>>,
-    /// The newest warning Event of each object that is stuck: a `StatefulSet` by its name, a pod
-    /// or a claim by its UID. Their status does not have the cause.
+    /// The newest warning Event of each stuck object, whose status does not show the cause. The key
+    /// is the name of a `StatefulSet`, or the UID of a pod or a claim.
     pub warnings: BTreeMap<String, String>,
-    /// By pod name: why a node has rejected several documents in a row.
+    /// By pod name: why a node has rejected several desired documents in a row.
     pub documents_refused: BTreeMap<String, String>,
     /// By pod name: resizes that the API server refused. If an entry is lost, the resize is tried
     /// once more.
@@ -103,15 +104,17 @@ pub struct Observed {
     pub restores: BTreeMap<String, DynomiteRestore>,
     /// The backups of the cluster, by name.
     pub backups: BTreeMap<String, DynomiteBackup>,
-    /// The key prefixes of the backups that any ring restores now. Gathered only for rings with a
-    /// retention or an archive.
+    /// The key prefixes of the backups that any ring is currently restoring. Gathered only for
+    /// rings with a retention policy or an archive.
     pub being_restored: Seen<BTreeSet<String>>,
-    /// By store: the id of its credentials. Read only while a backup, a restore or the archive needs them.
+    /// By backup store: the ID of its credentials. Read only while a backup, a restore or the
+    /// archive needs them.
     pub store_credentials: BTreeMap<String, Seen<String>>,
     /// The ids of all encryption keys in the Secret of `spec.backup.encryption`. Read together with
     /// the credentials.
     pub encryption_keys: BTreeSet<String>,
-    /// The tasks that the last plan ordered, by id. A forgotten task begins again.
+    /// The object storage tasks that the last plan requested, by ID. A task that is missing here
+    /// starts again.
     pub bucket_tasks: BTreeMap<String, TaskState>,
     /// By remote datacenter: the result of its `describe` request. No entry means not requested
     /// yet.
@@ -120,25 +123,25 @@ pub struct Observed {
 }
 
 impl Observed {
-    /// The `ConfigMap` with the name of the token record, whoever owns it.
+    /// The `ConfigMap` that has the token record's name, even if it belongs to another owner.
     pub(crate) fn token_record(&self, cluster: &Cluster) -> Option<&ConfigMap> {
         self.config_maps.get(&cluster.token_record())
     }
 
-    /// The `StatefulSet` with the name of a rack, whoever owns it.
+    /// The `StatefulSet` that has a rack's name, even if it belongs to another owner.
     pub(crate) fn rack_set(&self, cluster: &Cluster, rack: &str) -> Option<&StatefulSet> {
         self.stateful_sets.get(&cluster.rack_name(rack))
     }
 }
 
-/// The pod that loads backups to prove them.
+/// The temporary pod that verifies backups by loading them.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Scratch {
     pub pod: Pod,
     pub report: Seen<NodeReport>,
 }
 
-/// Resources that a pod could not be given in place.
+/// An in-place resize of a pod that the API server refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResizeRefused {
     pub pod_uid: String,
@@ -183,7 +186,7 @@ impl Default for Observed {
     }
 }
 
-/// Facts about a Secret, without its keys.
+/// Facts about a TLS Secret, without its private keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecretFacts {
     pub uid: String,
@@ -191,9 +194,9 @@ pub struct SecretFacts {
     pub owner_uid: Option<String>,
     /// Whether `tls.crt`, `tls.key` and `ca.crt` can be read, and belong together.
     pub complete: bool,
-    /// When `tls.crt` begins; `None` if it cannot be read.
+    /// When `tls.crt` becomes valid; `None` if it cannot be read.
     pub not_before: Option<Timestamp>,
-    /// When `tls.crt` ends; `None` if it cannot be read.
+    /// When `tls.crt` expires; `None` if it cannot be read.
     pub not_after: Option<Timestamp>,
     /// When the CA is due for renewal; `None` unless the Secret holds a CA that can sign.
     pub ca_renewal: Option<Timestamp>,
@@ -209,16 +212,16 @@ pub struct SecretFacts {
 pub struct KubernetesNode {
     /// The value of `topology.kubernetes.io/zone`.
     pub zone: Option<String>,
-    /// Whether it takes new pods.
+    /// Whether the Kubernetes node accepts new pods.
     pub schedulable: bool,
-    /// Whether a person has said that it is down for good, by the taint
+    /// Whether an administrator has declared the Kubernetes node permanently down, with the taint
     /// `node.kubernetes.io/out-of-service`.
     pub out_of_service: bool,
     /// Whether Kubernetes has tainted it as `not-ready` or `unreachable`.
     pub not_ready: bool,
     /// The time of the first such taint, if the taint has a time.
     pub not_ready_since: Option<Timestamp>,
-    /// Its values of those [`HOST_LABELS`] that it carries.
+    /// The node's labels that are listed in [`HOST_LABELS`].
     pub host_labels: BTreeMap<String, String>,
 }
 
@@ -232,27 +235,28 @@ pub const HOST_LABELS: &[&str] = &[
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VolumeFacts {
-    /// Label and value of each Kubernetes node it can be used on; empty when it
-    /// is not bound to single ones.
+    /// The label and its value for each Kubernetes node that can mount the volume; empty if the
+    /// volume is not tied to specific nodes.
     pub hosts: Vec<(String, String)>,
 }
 
 /// The result of the `describe` requests to a remote datacenter.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Described {
-    /// Its nodes by the last good answer, if there was one.
+    /// The datacenter's nodes according to the last successful response, if any.
     pub nodes: Option<Vec<Peer>>,
     pub trouble: Option<String>,
 }
 
-/// The state of a task in the operator's memory.
+/// The state of an object storage task, which the operator keeps only in memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TaskState {
     pub running: bool,
     /// The result of the last attempt.
     pub(crate) result: Option<Result<TaskOutput, TaskError>>,
     pub(crate) ended_at: Timestamp,
-    /// Failed attempts in a row. Each leads to the next node, which may have newer credentials.
+    /// The number of consecutive failed attempts. Each retry goes through the next node, which may
+    /// have newer credentials.
     pub(crate) failures: usize,
     pub(crate) failing_since: Option<Timestamp>,
 }

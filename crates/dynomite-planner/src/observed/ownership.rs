@@ -39,7 +39,8 @@ pub(crate) fn obstacle(cluster: &Cluster, kind: ObjectKind, metadata: &ObjectMet
     }
 }
 
-/// Whether the owner was an earlier cluster of the same name. Kubernetes collects its objects.
+/// Whether the owner is a deleted cluster of the same name, whose objects the garbage collector
+/// will delete.
 fn is_predecessor(cluster: &Cluster, owner: &OwnerReference) -> bool {
     owner.kind == "DynomiteCluster" && owner.name == cluster.id.name
 }
@@ -58,13 +59,15 @@ pub(crate) fn foreign_record(cluster: &Cluster, observed: &Observed) -> Option<W
     obstacle(cluster, ObjectKind::ConfigMap, &seen.metadata)
 }
 
-/// Whether an object is of a deleted cluster of the same name, and about to go.
+/// Whether an object belongs to a deleted cluster of the same name, and so will be
+/// garbage-collected soon.
 pub(crate) fn is_of_predecessor(cluster: &Cluster, metadata: &ObjectMeta) -> bool {
     let obstacle = obstacle(cluster, ObjectKind::Secret, metadata);
     matches!(obstacle, Some(Wait::PreviousOwner { .. }))
 }
 
-/// Why an object that is not of this ring is left alone.
+/// The notice that explains why the operator does not write an object that belongs to another
+/// owner.
 pub(crate) fn name_taken(
     cluster: &Cluster,
     name: &SourceName,

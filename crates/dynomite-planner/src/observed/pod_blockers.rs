@@ -1,4 +1,5 @@
-//! External causes that keep a pod from running, their remedies, and when missing pods are tried again.
+//! External causes that keep a pod from running, how to fix them, and when the creation of missing
+//! pods is retried.
 
 use dynomite_api::annotations::ANNOTATION_TRY_AGAIN;
 use jiff::{SignedDuration, Timestamp};
@@ -9,7 +10,8 @@ use super::{Observed, pod_status, trial};
 use crate::reason;
 use crate::spec::DeclaredRack;
 
-/// How often a `StatefulSet` that cannot make its pods is touched.
+/// How often the operator touches a `StatefulSet` that cannot create its pods, to make its
+/// controller retry.
 const TRY_AGAIN: SignedDuration = SignedDuration::from_secs(20);
 
 const NO_ADDRESS: &str =
@@ -18,9 +20,9 @@ const NO_ADDRESS: &str =
 /// An external cause that keeps a pod from running.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Blocker {
-    /// One word, `CamelCase`.
+    /// The reason, in `CamelCase`.
     pub reason: &'static str,
-    /// The problem and its remedy.
+    /// The problem and how to fix it.
     pub message: String,
 }
 
@@ -41,8 +43,8 @@ pub fn of_pod(
     unschedulable(rack, pod, claim, observed).or_else(|| container(pod))
 }
 
-/// The warning of Kubernetes about a pod that does not start, or about its claim. An Event may be
-/// outdated, so only messages use it.
+/// The warning Event about a pod that does not start, or about its claim. An Event may be outdated,
+/// so it is used only in messages and never for decisions.
 pub(crate) fn of_events(
     pod: &Pod,
     claim: Option<&PersistentVolumeClaim>,
@@ -59,8 +61,8 @@ pub(crate) fn of_events(
     Some(blocker(reason::VOLUME_NOT_BOUND, message))
 }
 
-/// How far a pod has come that does not run. The scheduler reports nothing while it waits for a
-/// volume to be made, so a provisioner that does not work shows only here.
+/// Describes the state of a pod that is not running. The scheduler reports nothing while it waits
+/// for a volume to be provisioned, so this message is the only sign of a broken provisioner.
 pub(crate) fn why_not_running(pod: &Pod, claim: Option<&PersistentVolumeClaim>) -> String {
     let unbound = claim.filter(|claim| pod_status::claim_phase(claim) != Some("Bound"));
     match (pod_status::host(pod), unbound) {
@@ -78,7 +80,7 @@ pub(crate) fn why_not_running(pod: &Pod, claim: Option<&PersistentVolumeClaim>) 
     }
 }
 
-/// Why a rack's pods are not even created, if an event said so.
+/// Why a rack's `StatefulSet` cannot create its pods, if an Event reports that.
 pub fn of_set(set: &str, observed: &Observed) -> Option<Blocker> {
     let warning = observed.warnings.get(set)?;
     let seen = observed.stateful_sets.get(set);
@@ -91,7 +93,7 @@ pub fn of_set(set: &str, observed: &Observed) -> Option<Blocker> {
     ))
 }
 
-/// Why the scheduler finds no place.
+/// Why the pod cannot be scheduled.
 fn unschedulable(
     rack: &DeclaredRack,
     pod: &Pod,
@@ -138,7 +140,8 @@ fn unschedulable(
     })
 }
 
-/// Whether the scheduler speaks of volumes; its words differ from version to version.
+/// Whether the scheduler's message is about volumes. The match is loose, because the wording
+/// differs between versions.
 fn is_about_volumes(said: &str) -> bool {
     let said = said.to_ascii_lowercase();
     said.contains("volume") || said.contains("storageclass")
@@ -172,7 +175,8 @@ fn container_blocker(container: &ContainerStatus, reason: &str, said: &str) -> O
     let found = match reason {
         "ErrImagePull" | "ImagePullBackOff" | "InvalidImageName" | "ErrImageNeverPull" => blocker(
             reason::IMAGE_NOT_PULLED,
-            // The runtime alternates between two messages, and the status must stay the same.
+            // Do not quote the runtime's message: it alternates between two texts, which would keep
+            // changing the status.
             format!(
                 "image {} of container {name} cannot be pulled: correct the image, or give a secret in pod.imagePullSecrets",
                 container.image
@@ -195,9 +199,9 @@ fn container_blocker(container: &ContainerStatus, reason: &str, said: &str) -> O
     Some(found)
 }
 
-/// When a `StatefulSet` that cannot create its pods was last touched. Its controller doubles its
-/// pause after each failure, up to 15 minutes, but reacts to a change at once. So touching it picks
-/// up a raised quota.
+/// The value of the annotation that makes a `StatefulSet` retry creating its pods: the time of the
+/// last touch. The controller doubles its backoff after each failure, up to 15 minutes, but retries
+/// at once when the object changes. So the pods appear soon after a quota is raised, for example.
 pub(crate) fn try_again(observed: &Observed, name: &str, now: Timestamp) -> Option<String> {
     let existing = observed.stateful_sets.get(name)?;
     let last = existing.annotations().get(ANNOTATION_TRY_AGAIN);

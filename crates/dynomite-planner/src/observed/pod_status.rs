@@ -23,7 +23,7 @@ pub fn is(pod: &Pod, kind: &str) -> bool {
     condition(pod, kind).is_some_and(|it| it.status == "True")
 }
 
-/// Whether all containers of the pod have ended for good.
+/// Whether all containers of the pod have terminated and will not be restarted.
 pub fn has_ended(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|it| it.phase.as_deref());
     matches!(phase, Some("Succeeded" | "Failed"))
@@ -56,7 +56,8 @@ pub fn awaits_setup(pod: &Pod) -> bool {
         && pod.metadata.deletion_timestamp.is_none()
 }
 
-/// Whether store and engine may run in a pod that nobody has heard.
+/// Whether the store and the engine may be running in a pod, judged without a report from its
+/// sidecar.
 pub(crate) fn may_run(pod: &Pod) -> bool {
     let address = pod.status.as_ref().and_then(|it| it.pod_ip.as_deref());
     address.is_some_and(|ip| !ip.is_empty()) && !has_ended(pod)
@@ -100,7 +101,7 @@ pub(crate) fn template(set: &StatefulSet) -> Option<&PodSpec> {
     set.spec.as_ref()?.template.spec.as_ref()
 }
 
-/// The memory limit of a container as the kubelet enforces it, or else as it is asked for.
+/// The memory limit of a container as the kubelet enforces it, or else the limit in the pod's spec.
 pub(crate) fn memory_limit(pod: &Pod, name: &str) -> Option<u64> {
     let limit = |resources| quantity::bytes(quantity::memory_limit(resources)?);
     let enforced = container(pod, name);
@@ -117,7 +118,8 @@ pub(crate) fn annotation<'a>(metadata: Option<&'a ObjectMeta>, key: &str) -> Opt
     metadata?.annotations.as_ref()?.get(key)
 }
 
-/// Whether a pod was made from the template but for resources.
+/// Whether a pod matches the `StatefulSet`'s template, except for the resources that can be resized
+/// in place.
 pub(crate) fn same_shape(set: &StatefulSet, pod: &Pod) -> bool {
     let shape = |metadata| annotation(metadata, ANNOTATION_SHAPE);
     let of_template = set.spec.as_ref().and_then(|s| s.template.metadata.as_ref());

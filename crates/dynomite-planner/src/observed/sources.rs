@@ -1,4 +1,5 @@
-//! The objects that access is made from. The operator reads them by name and watches none of them.
+//! The objects that hold a ring's passwords, users and certificates. The operator reads them by
+//! name and does not watch them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,20 +12,23 @@ use super::ownership::is_ours;
 use super::{Observed, Seen};
 use crate::spec::{Cluster, ObjectKind, SourceName};
 
-/// The most text of one field, bytes. All fields together must fit a Secret and a desired document.
+/// The maximum size of one field, in bytes. All fields together must fit into a Secret and into a
+/// desired document.
 const MAX_FIELD: usize = 64 * 1024;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SourceObject {
-    /// Its metadata, without annotations of others: `kubectl apply` copies the content there.
+    /// The object's metadata, without other parties' annotations, because `kubectl apply` copies a
+    /// Secret's content into an annotation.
     pub metadata: ObjectMeta,
     /// The entries of a Secret or a `ConfigMap` that are text.
     pub entries: BTreeMap<String, Hidden>,
-    /// The facts of `tls.crt` and `tls.key`, or why they cannot serve; `None` without `tls.crt`.
+    /// The facts about `tls.crt` and `tls.key`, or why they are unusable; `None` if there is no
+    /// `tls.crt`.
     pub certificate: Option<Result<CertificateFacts, String>>,
     /// The valid certificates in `ca.crt`, each PEM.
     pub authorities: Vec<String>,
-    /// The `spec` of the other kinds.
+    /// The `spec` of an object that is neither a Secret nor a `ConfigMap`.
     pub spec: Value,
 }
 
@@ -32,7 +36,7 @@ pub struct SourceObject {
 pub struct CertificateFacts {
     pub not_before: Timestamp,
     pub not_after: Timestamp,
-    /// Its host names and addresses.
+    /// The host names and IP addresses in the certificate.
     pub names: BTreeSet<String>,
     /// A digest of the first certificate in `ca.crt`, as in
     /// [`SecretFacts::ca_digest`](crate::SecretFacts::ca_digest).
@@ -50,7 +54,7 @@ pub struct AccessSources {
 }
 
 impl AccessSources {
-    /// An object, if it exists. The error says why that is unknown.
+    /// Returns an object, or `None` if it does not exist. Fails if the object could not be read.
     pub(crate) fn get(&self, name: &SourceName) -> Result<Option<&SourceObject>, String> {
         match self.objects.get(name) {
             Some(Seen::Known(object)) => Ok(object.as_ref()),
@@ -59,7 +63,8 @@ impl AccessSources {
         }
     }
 
-    /// An object that the spec names. The error says what is wrong.
+    /// Returns an object that the spec refers to. Fails with a message for users if it is missing
+    /// or unreadable.
     pub(crate) fn existing(&self, name: &SourceName) -> Result<&SourceObject, String> {
         let object = self.get(name)?;
         object.ok_or_else(|| format!("{name} does not exist: create it"))
@@ -82,7 +87,7 @@ pub(crate) fn entry<'a>(object: &'a SourceObject, key: &str) -> Result<&'a str, 
 }
 
 impl SourceObject {
-    /// The facts of its certificate, if that can serve.
+    /// The facts about the object's certificate, if the certificate is usable.
     pub(crate) fn facts(&self) -> Option<&CertificateFacts> {
         self.certificate.as_ref()?.as_ref().ok()
     }

@@ -1,7 +1,8 @@
-//! A ring's kind of store: the sidecars must know it, and it stays for life.
+//! Checks a ring's kind of store (`spec.store.kind`): the sidecars must support it, and it can
+//! never change.
 //!
-//! The schema keeps the kind of one resource fixed. Claims, pods and the token record can outlive
-//! their resource, so they carry the kind too.
+//! The CRD's schema makes the kind immutable. But claims, pods and the token record can outlive
+//! their `DynomiteCluster`, so they record the kind too.
 
 use dynomite_api::annotations::{
     ANNOTATION_BACKUP, ANNOTATION_CATALOG, ANNOTATION_NO_LEADERS_IN, ANNOTATION_RESTORE,
@@ -16,7 +17,8 @@ use crate::reason;
 use crate::spec::Cluster;
 use crate::wait::{Notice, Wait};
 
-/// A message for each annotation of a person that needs a missing ability.
+/// A message for each annotation on the cluster that needs a feature which the kind of store does
+/// not have.
 pub(crate) fn refused_annotations(cluster: &Cluster) -> impl Iterator<Item = String> {
     cluster.annotation_keys.iter().filter_map(|key| {
         let ability = match key.as_str() {
@@ -31,7 +33,8 @@ pub(crate) fn refused_annotations(cluster: &Cluster) -> impl Iterator<Item = Str
     })
 }
 
-/// The annotation with the ring's kind. The default kind has none, like the rings of earlier releases.
+/// The annotation that records the ring's kind of store. The default kind has no annotation, like
+/// the rings of older releases.
 pub(crate) fn annotation(cluster: &Cluster) -> Option<(String, String)> {
     let kind = cluster.store.kind;
     (kind != StoreKind::default()).then(|| (ANNOTATION_STORE_KIND.to_owned(), kind.to_string()))
@@ -42,14 +45,15 @@ fn recorded(object: &impl ResourceExt) -> &str {
     annotated.map_or(StoreKind::default().name(), String::as_str)
 }
 
-/// The wait if a volume or a pod of the ring has the data of another kind.
+/// Returns a wait if a volume or a pod of the ring has data of another kind of store.
 pub(crate) fn conflict(cluster: &Cluster, observed: &Observed) -> Option<Wait> {
     let record = observed.token_record(cluster);
     let claims = observed.claims.iter().filter_map(|(name, claim)| {
         let kind = if claim.annotations().contains_key(ANNOTATION_TOKEN) {
             recorded(claim)
         } else {
-            // A claim that was made from a snapshot may lack its annotations.
+            // A claim that was created from a volume snapshot may have no annotations. If it is
+            // older than the cluster, use the kind in the token record.
             let is_older = claim.creation_timestamp()?.0 < cluster.created?;
             recorded(record.filter(|_| is_older)?)
         };
@@ -67,7 +71,8 @@ pub(crate) fn conflict(cluster: &Cluster, observed: &Observed) -> Option<Wait> {
     Some(Notice::asks_person(reason::STORE_KIND_MISMATCH, message).into())
 }
 
-/// The notice for a sidecar that does not know the kind. Such a sidecar gets no document.
+/// The notice for a sidecar that does not support the kind of store. That sidecar gets no desired
+/// document.
 pub(crate) fn old_sidecar(cluster: &Cluster, report: &NodeReport) -> Option<Notice> {
     let kind = cluster.store.kind;
     (!report.has_feature(kind.feature()?)).then(|| {

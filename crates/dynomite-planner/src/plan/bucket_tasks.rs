@@ -1,12 +1,13 @@
-//! Orders tasks in a bucket: which node carries them, and when a failed task is retried.
+//! Requests tasks in object storage: which node executes a task, and when a failed task is retried.
 //!
 //! ```text
 //! order --> Action::RunBucketTask --> Observed::bucket_tasks --next pass--> TaskProgress
 //! ```
 //!
-//! Every pass repeats its orders in [`Plan::bucket_tasks`](crate::Plan::bucket_tasks). The operator stops and
-//! forgets all other tasks, so a changed order never acts on old facts. Bucket tasks go through nodes
-//! because the nodes have the cloud identity.
+//! Every pass lists the tasks that it still wants in
+//! [`Plan::bucket_tasks`](crate::Plan::bucket_tasks). The operator cancels and forgets all other
+//! tasks, so a changed request never gets the result of an old one. The tasks go through nodes,
+//! because only the nodes have the cloud identity.
 
 use dynomite_api::contract::{BackupPlace, BucketAction, NodeReport};
 use dynomite_snapshot::layout::BackupObject;
@@ -21,21 +22,23 @@ use crate::ring::backup_store::opens;
 use crate::ring::{Node, Ring};
 use crate::spec::Cluster;
 
-/// The pause after a transient failure.
+/// The backoff after a transient failure.
 const RETRY: SignedDuration = SignedDuration::from_secs(5);
-/// The pause after any other failure: a person may have helped by then.
+/// The backoff after any other failure. It is long enough for an administrator to have fixed the
+/// cause.
 const RETRY_REFUSED: SignedDuration = SignedDuration::from_mins(1);
 
 pub(crate) enum TaskProgress<'a> {
     /// The first attempt has not ended.
     Running,
-    /// The last attempt has failed, and the task is retried. The duration is the time from the first
-    /// failure to the last, so a restarted operator tries again before it gives up.
+    /// The last attempt has failed, and the task is retried. The duration is the time from the
+    /// first failure to the last that this operator process has seen. So after a restart, the
+    /// operator retries before it gives up.
     Failing(TaskError, SignedDuration),
     Done(&'a TaskOutput),
 }
 
-/// A pod through which tasks can run.
+/// A pod that can execute object storage tasks for the operator.
 pub(crate) struct Carrier<'a> {
     pub(crate) name: &'a str,
     pub(crate) pod_uid: &'a str,
@@ -53,7 +56,7 @@ impl<'a> Carrier<'a> {
         })
     }
 
-    /// Hands the pod the credentials of a place, unless it has them.
+    /// Sends the pod the credentials of a backup store, unless it has them already.
     pub(crate) fn hand_credentials(&self, step: &mut Step, place: &BackupPlace) {
         if place.credentials.is_empty() || self.report.credentials.contains(&place.credentials) {
             return;
@@ -67,7 +70,7 @@ impl<'a> Carrier<'a> {
     }
 }
 
-/// The nodes of a ring through which tasks in a place can run.
+/// The nodes of a ring that can execute tasks in a backup store.
 pub(crate) fn carriers<'a>(
     cluster: &Cluster,
     ring: &'a Ring<'_>,
@@ -89,7 +92,8 @@ pub(super) fn id(place: &BackupPlace, task: &BucketTask) -> String {
     digest(&(place, format!("{task:?}")))
 }
 
-/// Orders a task. Its result stays for as long as every pass orders the same task.
+/// Requests a task and returns its progress. The result is kept for as long as every pass requests
+/// the same task.
 pub(crate) fn order<'a>(
     observed: &'a Observed,
     carriers: &[Carrier<'_>],

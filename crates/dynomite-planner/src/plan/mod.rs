@@ -35,13 +35,15 @@ pub struct Plan {
     /// and the next pass decides again.
     pub actions: Vec<Planned>,
     pub waits: Vec<Waiting>,
-    /// When to plan again although nothing is seen to change.
+    /// When to requeue the cluster even if nothing changes.
     pub wake_at: Option<Timestamp>,
-    /// Racks that keep their pod template, because the changed pod is refused or not tried yet.
+    /// Racks that keep their pod template, because the dry run of the changed pod has failed or has
+    /// not run yet.
     pub held_racks: Vec<String>,
-    /// The ids of the tasks that are still wanted. The operator stops and forgets all others.
+    /// The IDs of the object storage tasks that are still wanted. The operator cancels and forgets
+    /// all other tasks.
     pub bucket_tasks: BTreeSet<String>,
-    /// The writes that the actions give up.
+    /// The writes that will be lost through these actions.
     pub losses: Vec<LossStatus>,
 }
 
@@ -57,8 +59,8 @@ impl Plan {
         self
     }
 
-    /// How many disruptions the plan causes. Nodes of one rack that are renewed together count
-    /// once, because each token keeps its other replicas.
+    /// How many disruptions the plan causes. Nodes of one rack that are told to warm up again
+    /// together count once, because each token keeps its other replicas.
     pub fn disruptions(&self) -> usize {
         let disrupting = self.actions.iter().map(|planned| &planned.action);
         let disrupting = disrupting.filter(|action| action.disrupts());
@@ -71,7 +73,8 @@ impl Plan {
         parts.len()
     }
 
-    /// Whether it waits for a change of an object that is read by name.
+    /// Whether the plan waits for a change to an object that the operator does not watch, such as a
+    /// Secret with passwords.
     pub fn waits_for_sources(&self) -> bool {
         let mut waits = self
             .waits
@@ -95,7 +98,7 @@ impl Plan {
 pub struct Planned {
     pub step: StepName,
     pub action: Action,
-    /// Why, for people.
+    /// A human-readable reason for the action.
     pub why: String,
 }
 
@@ -113,33 +116,34 @@ pub enum StepName {
     Hibernate,
     /// Certificates, token record, Services, disruption budget, `StatefulSet`s.
     Provision,
-    /// Passwords, TLS, the Secret for applications, the network policy.
+    /// Passwords, TLS, the Secret for applications, and the network policy.
     Access,
-    /// The owners of generated credentials, and the Secret for applications of an open ring.
-    /// A failure of this step leaves the ring `Ready`.
+    /// Sets the owners of generated credentials, and writes the Secret for applications if the ring
+    /// is open (has no password or TLS). If this step fails, the ring stays `Ready`.
     Bind,
-    /// Tokens onto the volumes.
+    /// Records each node's token on its volume claim.
     AssignTokens,
-    /// Desired documents to the nodes.
+    /// Sends the desired documents to the nodes.
     Configure,
-    /// Permissions, the serve gate, nodes that copy.
+    /// Permits nodes to begin empty or to serve their own data, lets a new ring start serving, and
+    /// tracks warm-ups.
     WarmUp,
-    /// Nodes that have missed writes.
+    /// Makes nodes that have missed writes warm up again.
     Renew,
-    /// Nodes that lost their volume or Kubernetes node for good.
+    /// Replaces nodes that have permanently lost their volume or their Kubernetes node.
     Replace,
-    /// Racks that left the spec.
+    /// Removes racks that are no longer in the spec.
     Retire,
-    /// Pods that need other resources only.
+    /// Resizes pods in place if only their resources have changed.
     Resize,
-    /// Pods of an older revision.
+    /// Replaces pods of an older revision.
     Roll,
-    /// Calls of people by the old REST.
+    /// Answers the calls that administrators make through the legacy REST API.
     Answer,
     Restore,
     Snapshot,
     Compare,
-    /// Another number of nodes in each rack.
+    /// Changes the number of nodes in each rack.
     Rescale,
 }
 
@@ -181,7 +185,8 @@ pub enum Action {
         kind: ObjectKind,
         name: String,
         uid: String,
-        /// The resource version it was seen with; a pod is deleted only as it was seen.
+        /// The observed resource version, as a precondition. A pod is deleted only if it has not
+        /// changed since.
         resource_version: Option<String>,
     },
     /// Force-delete a pod on a Kubernetes node that is gone, with the UID as a precondition.
@@ -189,8 +194,9 @@ pub enum Action {
         name: String,
         uid: String,
     },
-    /// Evict a pod that may serve, exactly as it was seen: the disruption budgets are asked, so
-    /// that a drain and a change never take two replicas.
+    /// Evict a pod that may be serving, unless it has changed since it was observed. An eviction
+    /// respects the disruption budgets, so a drain and a roll together never take down two
+    /// replicas.
     Evict {
         name: String,
         uid: String,
@@ -200,12 +206,12 @@ pub enum Action {
     /// [`LatestReplies::trials`](crate::LatestReplies::trials).
     TrySuccessor {
         node: String,
-        /// UID of the pod that would go.
+        /// The UID of the pod that would be replaced.
         uid: String,
-        /// The pod that would come.
+        /// The replacement pod.
         pod: Box<Pod>,
     },
-    /// Check that the new pods of a growing ring could be made, and would find room.
+    /// Check that the new pods of a growing ring could be created and scheduled.
     TryGrowth(Box<Growth>),
     /// Delete a `StatefulSet` and orphan its pods. It is recreated with other immutable fields, and
     /// adopts the pods.
@@ -228,7 +234,7 @@ pub enum Action {
         said: String,
     },
     IssueCertificates(Certificates),
-    /// Write or delete an object that access is made from.
+    /// Write or delete an object for access control, such as a Secret or the network policy.
     WriteAccess(Box<AccessWrite>),
     SetSecretOwners {
         seen: AsSeen,
@@ -237,8 +243,7 @@ pub enum Action {
     SetFinalizer {
         present: bool,
     },
-    /// Hand a node the credentials of all backup stores, as the
-    /// operator reads them from Secrets.
+    /// Send a node the credentials of all backup stores, which the operator reads from Secrets.
     HandCredentials {
         node: String,
         pod_uid: String,
@@ -254,7 +259,7 @@ pub enum Action {
         place: Box<BackupPlace>,
         task: Box<BucketTask>,
     },
-    /// Send a node the answer to a person's waiting REST call.
+    /// Send a node the answer to a REST call that is waiting there.
     AnswerCall {
         node: String,
         pod_uid: String,
@@ -267,12 +272,12 @@ pub enum Action {
     },
     /// Create a `DynomiteBackup`. An existing backup of this name counts as success.
     MakeBackup(Box<DynomiteBackup>),
-    /// Take an annotation off the `DynomiteCluster`, if it still has this value.
+    /// Remove an annotation from the `DynomiteCluster`, if it still has this value.
     TakeAnnotation {
         annotation: &'static str,
         value: String,
     },
-    /// Take an annotation off a pod, if it still has this value.
+    /// Remove an annotation from a pod, if it still has this value.
     TakePodAnnotation {
         pod: String,
         uid: String,
@@ -285,8 +290,8 @@ pub enum Action {
         seen: AsSeen,
         status: Box<DynomiteRestoreStatus>,
     },
-    /// Set or remove the finalizer on a `DynomiteRestore`, and write beside its status how far
-    /// it is, in one write.
+    /// Set or remove the finalizer on a `DynomiteRestore`. The same write records the restore's
+    /// progress in an annotation, which survives a loss of the status.
     SetRestoreFinalizer {
         name: String,
         uid: String,
@@ -304,9 +309,9 @@ pub enum Action {
         uid: String,
         annotations: BTreeMap<String, String>,
     },
-    /// Make a scratch pod: it verifies a backup, or checks images.
+    /// Create a scratch pod: a temporary pod that verifies a backup or checks images.
     MakeScratch(Box<Pod>),
-    /// Delete a scratch pod. It is no node, so the ring loses nothing.
+    /// Delete a scratch pod. It is not a node, so the ring loses no data.
     EndScratch {
         name: String,
         uid: String,
@@ -315,14 +320,14 @@ pub enum Action {
     /// if that action fails.
     Event {
         kind: EventKind,
-        /// `CamelCase`, documented.
+        /// A documented reason in `CamelCase`.
         reason: &'static str,
         message: String,
     },
 }
 
-/// The identity and version of an observed object. Writes carry them as preconditions, so a late
-/// write of a former leader changes nothing.
+/// The identity and version of an observed object. Writes carry them as preconditions, so a delayed
+/// write from an operator instance that has lost its leadership changes nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AsSeen {
     /// Its name, in the cluster's namespace.
@@ -415,7 +420,7 @@ impl Action {
         }
     }
 
-    /// Whether it takes a node out of the ring.
+    /// Whether the action takes a node out of service.
     pub fn disrupts(&self) -> bool {
         match self {
             Self::Delete { kind, .. } => matches!(kind, ObjectKind::Pod | ObjectKind::StatefulSet),
@@ -426,17 +431,17 @@ impl Action {
     }
 }
 
-/// Which certificates to make. The Secrets are owned by the cluster.
+/// Which certificates to issue. The Secrets are owned by the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificates {
-    /// The Secret of the CA, the operator's client certificate in it.
+    /// The Secret that holds the CA and the operator's client certificate.
     pub ca_secret: String,
-    /// Whether to make a new CA; else the one in the Secret signs.
+    /// Whether to create a new CA. Otherwise the CA in the Secret signs.
     pub new_ca: bool,
     pub node_secret: String,
     pub new_node: bool,
     pub dns_names: Vec<String>,
-    /// The Secret of the certificate with which people speak to nodes.
+    /// The Secret with the client certificate that administrators use to call nodes.
     pub admin_secret: String,
     pub new_admin: bool,
 }
@@ -462,7 +467,7 @@ pub enum Object {
     ConfigMap(ConfigMap),
     /// How many nodes may be evicted.
     PodDisruptionBudget(PodDisruptionBudget),
-    /// Marks and size of a volume claim that exists.
+    /// The annotations and the size of an existing volume claim.
     PersistentVolumeClaim(PersistentVolumeClaim),
 }
 
@@ -492,11 +497,11 @@ impl Object {
     }
 }
 
-/// A write to one object. It fails if the object is not as it was seen.
+/// A write to one object. It fails if the object has changed since it was observed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AccessWrite {
     pub name: SourceName,
-    /// Its version; `None` if it did not exist.
+    /// The observed version; `None` if the object did not exist.
     pub seen: Option<AsSeen>,
     pub metadata: ObjectMeta,
     pub content: Content,
@@ -509,7 +514,7 @@ pub enum Content {
         kind: &'static str,
         entries: BTreeMap<String, Hidden>,
     },
-    /// A Secret with a new certificate by the ring's CA, for these host names and addresses.
+    /// A Secret with a new certificate signed by the ring's CA, for these host names and addresses.
     Certificate(Vec<String>),
     Spec(Value),
     Nothing,

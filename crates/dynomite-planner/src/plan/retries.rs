@@ -1,4 +1,4 @@
-//! The rule by which backups and restores repeat a token's transfer: how often, when, and on which node.
+//! How backups and restores retry a token's transfer: how often, when, and on which node.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use dynomite_snapshot::future_times::is_ahead;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-/// How many attempts of a token may fail before the backup or the restore does.
+/// How many attempts for one token may fail before the whole backup or restore fails.
 pub(crate) const FAILURES_MAX: u32 = 6;
 
-/// The pause after a failure: 5 s, doubled for each earlier failure, at most 5 min.
+/// The backoff after a failure: 5 s, doubled for each earlier failure, at most 5 min.
 pub(crate) fn pause(earlier_failures: u32) -> SignedDuration {
     let (first, longest) = (Duration::from_secs(5), Duration::from_mins(5));
     let pause = doubled(first, earlier_failures, longest);
@@ -21,12 +21,14 @@ pub(crate) fn end_of_pause(earlier_failures: u32, now: Timestamp) -> Time {
     Time(now.checked_add(pause(earlier_failures)).unwrap_or(now))
 }
 
-/// The end of a pause that still lasts. A time that a wrong clock has written does not count.
+/// The end of the current backoff, if it is not over yet. A time so far in the future that a wrong
+/// clock must have written it is ignored.
 pub(crate) fn paused_until(not_before: Option<&Time>, now: Timestamp) -> Option<Timestamp> {
     Some(not_before?.0).filter(|at| *at > now && !is_ahead(*at, now))
 }
 
-/// Each failure moves on to the next candidate: a volume may be full, or the way to the bucket cut.
+/// Picks the next candidate node after each failure, because one node may have a full volume or be
+/// unable to reach the bucket.
 pub(crate) fn candidate<T>(candidates: &[T], failures: u32) -> Option<&T> {
     candidates.get(failures as usize % candidates.len().max(1))
 }

@@ -29,14 +29,16 @@ pub(crate) struct Pass<'a> {
     pub(crate) now: Timestamp,
     /// The decisions of the earlier steps of this pass.
     pub(crate) earlier: &'a Plan,
-    /// The current comparison. It is costly to compute, and the same for every node.
+    /// The current comparison of replicas. It is computed once per pass, because it is costly and
+    /// the same for every node.
     pub(crate) compared: &'a NextComparison,
-    /// The last backup and restore, which are the same for every node too.
+    /// The last backup and restore, also computed once per pass.
     pub(crate) history: RingHistory,
 }
 
 impl Pass<'_> {
-    /// Whether an earlier step takes a node out, or tries or changes a pod template.
+    /// Whether an earlier step of this pass takes a node down, changes a `StatefulSet`, or dry-runs
+    /// a changed pod template.
     pub(crate) fn is_moving(&self) -> bool {
         self.earlier.actions.iter().any(|planned| {
             planned.action.disrupts()
@@ -46,7 +48,7 @@ impl Pass<'_> {
         })
     }
 
-    /// Whether a pod is being given other resources.
+    /// Whether a pod is being resized in place.
     pub(crate) fn is_resizing(&self) -> bool {
         let acts = |planned: &Planned| matches!(planned.action, Action::Resize { .. });
         let waits = |waiting: &Waiting| matches!(waiting.wait, Wait::Resizing { .. });
@@ -60,7 +62,7 @@ pub(crate) struct Step {
     pub(crate) waits: Vec<Wait>,
     pub(crate) wake_at: Option<Timestamp>,
     pub(crate) held_racks: Vec<String>,
-    /// The ids of the tasks that the step orders.
+    /// The IDs of the object storage tasks that the step requests.
     pub(crate) bucket_tasks: std::collections::BTreeSet<String>,
     pub(crate) losses: Vec<LossStatus>,
     pub(crate) stop: bool,
@@ -78,7 +80,8 @@ impl Step {
         }
     }
 
-    /// Records that the step gives up writes. The state of `node` tells this loss from a later one.
+    /// Records that the step loses writes. The record's ID is derived from the state of `node`,
+    /// which distinguishes this loss from a later one.
     pub(crate) fn lose(
         &mut self,
         pass: &Pass<'_>,
@@ -100,7 +103,7 @@ impl Step {
         });
     }
 
-    /// Records the writes that a verdict of `safety` gives up.
+    /// Records the writes that `safety` has allowed the step to lose.
     pub(crate) fn give_up(&mut self, pass: &Pass<'_>, given_up: Vec<GivenUp>) {
         for it in given_up {
             let mut nodes = pass
@@ -114,8 +117,10 @@ impl Step {
         }
     }
 
-    /// As [`Self::give_up`], for an order that may be withdrawn. The node then takes more writes, and no number
-    /// would show that the next order loses more. So each order has its own record of an unknown number.
+    /// Like [`Self::give_up`], for an instruction to a node that the operator may later withdraw.
+    /// The node then accepts more writes, so a second instruction loses more. If the number of lost
+    /// writes is unknown, the record would not show that increase. So in that case each instruction
+    /// gets its own record.
     pub(crate) fn give_up_by_order(
         &mut self,
         pass: &Pass<'_>,
@@ -133,7 +138,9 @@ impl Step {
         }
     }
 
-    /// As [`Self::give_up`], for a comparison. The reference keeps its proof, and may lose other writes later.
+    /// Like [`Self::give_up`], for a comparison of replicas. The reference replica keeps its proof,
+    /// so its state would not distinguish this loss from a later one. The record's ID therefore
+    /// includes the missed writes.
     pub(crate) fn give_up_by_comparison(
         &mut self,
         pass: &Pass<'_>,
@@ -147,7 +154,8 @@ impl Step {
         }
     }
 
-    /// Takes a person's annotation off the cluster, and answers it by an Event.
+    /// Removes an administrator's request annotation from the cluster, and reports the result in an
+    /// Event.
     pub(crate) fn answer(&mut self, annotation: &'static str, value: &str, event: Action) {
         let value = value.to_owned();
         let take = Action::TakeAnnotation { annotation, value };
@@ -155,7 +163,8 @@ impl Step {
         self.act(event, format!("a person asked by {annotation}"));
     }
 
-    /// Takes back the order of a task. The operator then forgets the result, so the next order runs it again.
+    /// Withdraws the request for a task. The operator then forgets the result, so the next request
+    /// runs the task again.
     pub(crate) fn withdraw(&mut self, place: &BackupPlace, task: &BucketTask) {
         self.bucket_tasks
             .remove(&super::bucket_tasks::id(place, task));
@@ -190,7 +199,8 @@ impl Step {
         self.wake_all(now.checked_add(POLL).ok());
     }
 
-    /// Plans the deletion of the object that was seen. `exact` also demands its version.
+    /// Plans the deletion of the observed object. With `exact`, its resource version is a
+    /// precondition too.
     pub(crate) fn delete(&mut self, kind: ObjectKind, seen: &ObjectMeta, exact: bool, why: &str) {
         if let Some(action) = delete_seen(kind, seen, exact) {
             self.act(action, why);
@@ -225,13 +235,15 @@ impl Step {
     }
 }
 
-/// The start of a wait that a status records. The wait starts now unless it has a credible start.
+/// Returns the start time of a wait, as recorded in a status. If no time is recorded, or it lies
+/// too far in the future, the wait starts now.
 pub(crate) fn wait_start(recorded: &mut Option<Time>, now: Timestamp) -> Timestamp {
     recorded.take_if(|at| is_ahead(at.0, now));
     recorded.get_or_insert(Time(now)).0
 }
 
-/// Writes a warning about a lasting fact once, and again only after the operator has forgotten it.
+/// Writes a warning Event about a lasting problem only once, for as long as the operator remembers
+/// having written it.
 pub(crate) fn warn_once(pass: &Pass<'_>, step: &mut Step, reason: &'static str, message: String) {
     if !pass
         .observed
@@ -251,7 +263,8 @@ pub fn event_digest(reason: &str, message: &str) -> String {
     digest(&(reason, message))
 }
 
-/// A deletion of exactly the object that was seen.
+/// A deletion with the observed UID as a precondition. With `exact`, the resource version is a
+/// precondition too.
 pub(crate) fn delete_seen(kind: ObjectKind, metadata: &ObjectMeta, exact: bool) -> Option<Action> {
     Some(Action::Delete {
         kind,
@@ -261,11 +274,11 @@ pub(crate) fn delete_seen(kind: ObjectKind, metadata: &ObjectMeta, exact: bool) 
     })
 }
 
-/// The current comparison, or the time of the next comparison.
+/// The current comparison of replicas, or the time of the next comparison.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NextComparison {
     pub(crate) round: Option<Round>,
-    /// When the next comparison is due, where none is under way.
+    /// When the next comparison is due, if no comparison is running.
     pub(crate) due: Option<Timestamp>,
 }
 
@@ -281,6 +294,7 @@ pub(crate) struct Round {
     pub(crate) token: Token,
     pub(crate) number: u64,
     pub(crate) basis: String,
-    /// Identifies the missed writes that it makes up for, if any. Then only the ready voters take part.
+    /// Identifies the missed writes that this comparison is to repair, if any. In that case only
+    /// the ready voting replicas take part.
     pub(crate) gaps: Option<String>,
 }

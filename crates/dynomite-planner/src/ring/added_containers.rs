@@ -1,5 +1,5 @@
-//! Containers that a person or a mesh has added to a node's pod. One that fails takes the pod out of
-//! the Services, but the node still replicates and votes.
+//! Containers that an administrator or a mesh has added to a node's pod. If such a container fails,
+//! the pod leaves the Services, but the node still replicates and votes.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::ContainerStatus;
@@ -7,7 +7,8 @@ use k8s_openapi::api::core::v1::ContainerStatus;
 use super::Node;
 use crate::spec::pod_names::OWN_CONTAINERS;
 
-/// A container in a crash loop is ready for moments. After a restart it must run this long.
+/// How long a restarted container must run to count as stable. A container in a crash loop is
+/// briefly ready after each restart.
 const STEADY_AFTER: SignedDuration = SignedDuration::from_mins(1);
 
 impl Node<'_> {
@@ -46,7 +47,8 @@ impl Node<'_> {
             .or(awaited)
     }
 
-    /// Whether the pod would be ready without its added containers. It is known without a report.
+    /// Whether the pod would be ready without its added containers. This needs no report from the
+    /// sidecar.
     pub(crate) fn passes_own_probes(&self) -> bool {
         let is_own = |it: &&ContainerStatus| OWN_CONTAINERS.contains(&it.name.as_str());
         let ready = self.containers().filter(is_own).filter(|it| it.ready);
@@ -55,7 +57,7 @@ impl Node<'_> {
         self.pod_ready() || is_kept_out && !self.terminating() && !self.host_is_down
     }
 
-    /// Whether an added container has restarted a moment ago, and may end again.
+    /// Whether an added container has restarted recently, and so may crash again.
     pub(crate) fn has_unsteady_container(&self, now: Timestamp) -> bool {
         self.added_containers()
             .filter(|it| it.restart_count > 0)

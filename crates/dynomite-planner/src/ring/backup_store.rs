@@ -1,4 +1,5 @@
-//! The store that a backup or a restore uses: which it is, where it lies, and whether it has credentials.
+//! The backup store that a backup or a restore uses: its name, its location (a *place*), and its
+//! credentials.
 
 use dynomite_api::contract::{
     BackupPlace, DIR_IDENTITY, Provider, RestorePart, RestoredDatabases, ServiceUrl, TokenRange,
@@ -33,7 +34,7 @@ pub(crate) fn rings_prefix(place: &BackupPlace, namespace: &str, name: &str) -> 
     }
 }
 
-/// The place of a store, with the id of its credentials.
+/// The location of a backup store, with the ID of its credentials.
 pub(crate) fn place(
     cluster: &Cluster,
     observed: &Observed,
@@ -79,7 +80,8 @@ pub(crate) fn opens(cluster: &Cluster, node: &Node<'_>, store: &str) -> bool {
     let backup = cluster.spec.backup.as_ref();
     let found = backup.and_then(|backup| backup.store(Some(store)));
     let (Some(found), Some(pod)) = (found, node.pod_spec()) else {
-        // A missing store has its own error, and a new pod follows the spec.
+        // A missing store is reported elsewhere. A node without a pod will get a pod that matches
+        // the spec.
         return true;
     };
     let volumes = || pod.volumes.iter().flatten();
@@ -105,7 +107,8 @@ pub(crate) fn opens(cluster: &Cluster, node: &Node<'_>, store: &str) -> bool {
         && account.is_none_or(|name| pod.service_account_name.as_ref() == Some(name))
 }
 
-/// The message for work that must wait, because a running pod is older than its store.
+/// The message for work that must wait for a roll, because a running pod was created before the
+/// backup store was configured and cannot access it.
 pub(crate) fn awaited_roll(cluster: &Cluster, ring: &Ring<'_>, store: &str) -> Option<String> {
     let mut running = ring
         .nodes
@@ -118,13 +121,13 @@ pub(crate) fn awaited_roll(cluster: &Cluster, ring: &Ring<'_>, store: &str) -> O
     ))
 }
 
-/// A node with a sidecar that lacks an optional part of the contract.
+/// The name of a node whose sidecar does not support `feature`.
 pub(crate) fn sidecar_without<'a>(observed: &'a Observed, feature: &str) -> Option<&'a str> {
     let mut reports = observed.reports.values().filter_map(Seen::known);
     Some(&reports.find(|report| !report.has_feature(feature))?.node)
 }
 
-/// The place of a store, with credentials that are known already.
+/// The location of a backup store, with a credentials ID that the caller already knows.
 pub(crate) fn place_with(
     cluster: &Cluster,
     store: &str,
@@ -212,7 +215,7 @@ pub(crate) fn provider(store: &BackupStore) -> Provider {
     }
 }
 
-/// The URL of a key, for people.
+/// The URL of an object key, for messages.
 pub(crate) fn url(place: &BackupPlace, key: &str) -> String {
     match &place.provider {
         Provider::S3 { bucket, .. } => format!("s3://{bucket}/{key}"),
@@ -224,7 +227,8 @@ pub(crate) fn url(place: &BackupPlace, key: &str) -> String {
     }
 }
 
-/// The place in which a backup began. It is recorded until the backup has ended and is cleaned up.
+/// The location in which a backup began. The status records it until the backup has ended and is
+/// cleaned up.
 pub(crate) fn begun_in(cluster: &Cluster, status: &DynomiteBackupStatus) -> Option<BackupPlace> {
     Some(completed(
         cluster,
@@ -232,8 +236,8 @@ pub(crate) fn begun_in(cluster: &Cluster, status: &DynomiteBackupStatus) -> Opti
     ))
 }
 
-/// A place from a status, for the nodes. A status has no secret, so the queries of its URLs come
-/// from the spec, unless the store has moved.
+/// Completes a location from a status so that nodes can use it. The status omits the query strings
+/// of URLs, which may hold secrets. They are taken from the spec, unless the store has moved.
 pub(crate) fn completed(cluster: &Cluster, recorded: &BackupPlace) -> BackupPlace {
     let recorded = recorded.public();
     match place_with(cluster, &recorded.store, String::new()) {
@@ -245,8 +249,8 @@ pub(crate) fn completed(cluster: &Cluster, recorded: &BackupPlace) -> BackupPlac
     }
 }
 
-/// The place of a backup. Until the cleanup has ended it is the place where the backup began.
-/// Afterwards it follows the spec, because people move their backups.
+/// The location of a backup. Until the cleanup has ended, this is where the backup began.
+/// Afterwards it is the location in the spec, because administrators may move their backups.
 pub(crate) fn place_of(
     cluster: &Cluster,
     observed: &Observed,
@@ -263,12 +267,12 @@ pub(crate) fn place_of(
     })
 }
 
-/// The error for a backup that began in another place than its store has now. It would be split over
-/// both.
+/// The error for a backup whose store has changed its location since the backup began. Continuing
+/// would split the backup over both locations.
 pub(crate) fn moved(cluster: &Cluster, status: &DynomiteBackupStatus) -> Option<String> {
     let begun = begun_in(cluster, status)?;
     let now = place_with(cluster, &status.store, String::new()).ok()?;
-    // Another proxy is another way to the same place.
+    // A changed proxy does not change the location.
     ((now.provider, now.prefix) != (begun.provider, begun.prefix)).then(|| {
         format!(
             "store {} of spec.backup.stores was changed since the backup began in {}: create \
@@ -299,7 +303,8 @@ pub(crate) fn source_prefix(
     }
 }
 
-/// The store in which a restore looks: the store that it names, else that of its backup or log, else the first.
+/// The backup store that a restore reads: the store that it names, else the store of its backup or
+/// of the archive, else the first store.
 pub(crate) fn store_of(
     cluster: &Cluster,
     observed: &Observed,
@@ -322,11 +327,11 @@ pub(crate) fn store_of(
     Ok(first.ok_or(NoPlace::NoStores)?.name.clone())
 }
 
-/// The load of a token, as the status keeps it.
+/// What one token is to load in a restore, as recorded in the restore's status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Pinned {
-    /// The fallback if the current place of the store is unknown.
+    /// The recorded location, used if the store's current location is unknown.
     pub(crate) place: BackupPlace,
     pub(crate) parts: Vec<RestorePart>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

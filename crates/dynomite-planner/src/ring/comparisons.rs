@@ -1,7 +1,10 @@
-//! How far the comparison of keys has come that precedes a loss of a majority's writes.
+//! The progress of the key comparison that repairs replicas before a step could lose writes that a
+//! majority acknowledged.
 //!
-//! A comparison repairs keys, but not the numbers of received writes. So its basis names the gaps that it has
-//! made up for, and counts the attempts. The comparing node reports both, so they survive a restart of the operator.
+//! A comparison repairs keys, but does not update the sequence numbers of received writes, so the
+//! gaps in those numbers remain. Each round therefore has a *basis*: a text with a digest of the
+//! gaps that the round repairs, and the number of the attempt. The comparing node reports the
+//! basis, so it survives a restart of the operator.
 
 use dynomite_api::Token;
 use dynomite_api::contract::CompareRound;
@@ -12,20 +15,22 @@ use crate::spec::Cluster;
 /// How many comparisons may fail. After that, nodes copy an incomplete replica rather than stay behind for ever.
 const ATTEMPTS: u32 = 6;
 
-/// The reason with which a round ends if the operator takes its order back.
+/// The reason with which a round ends if the operator withdraws its request.
 pub(crate) const WITHDRAWN: &str = "Withdrawn";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Comparison {
-    /// The voters' keys are equal, and the reference has missed no write since.
+    /// The voting replicas have equal keys, and the reference replica has missed no write since the
+    /// comparison.
     Done,
     Due,
-    /// It is turned off, a node cannot compare, or too many attempts have failed.
+    /// Comparisons are turned off, a node cannot compare, or too many attempts have failed.
     Impossible,
 }
 
 impl<'a> Ring<'a> {
-    /// The replicas whose keys are compared. Racks that acknowledge no write must not outvote a quorum.
+    /// The replicas whose keys are compared. Non-voting racks are left out: they acknowledge no
+    /// writes, so their values must not outvote those of a quorum.
     pub(crate) fn ready_voters(&self, token: Token) -> impl Iterator<Item = &Node<'a>> {
         let votes = |it: &&Node<'a>| it.ready() && self.sync.votes(it);
         self.holders(token).filter(votes)
@@ -63,7 +68,8 @@ pub(crate) fn next_basis(gaps: &str, last: Option<&CompareRound>) -> String {
     format!("{gaps} {}", attempt(last))
 }
 
-/// The gaps and the attempt of such a round; `None` for a regular comparison.
+/// Parses a round's basis into the digest of the gaps and the attempt number; `None` for a regular
+/// comparison.
 pub(crate) fn basis(round: &CompareRound) -> Option<(&str, u32)> {
     let (gaps, attempt) = round.basis.split_once(' ')?;
     Some((gaps, attempt.parse().ok()?))
@@ -75,7 +81,8 @@ pub(crate) fn attempt(last: Option<&CompareRound>) -> u32 {
     let Some((last, (_, count))) = failed.and_then(|last| Some((last, basis(last)?))) else {
         return 1;
     };
-    // Neither a round that reached its repair limit has failed, nor a round that one lost report has withdrawn.
+    // Two cases do not count as a failed attempt: the round reached its limit of repairs, or the
+    // operator withdrew it, which a single lost report can cause.
     let goes_on = match &last.broken {
         Some(broken) => broken.reason == WITHDRAWN,
         None => last.found.more && last.found.repaired > 0,

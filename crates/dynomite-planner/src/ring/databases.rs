@@ -1,10 +1,12 @@
-//! Decides when clients get the databases 1 to 15, and which group holds them.
+//! Decides when clients get the databases 1 to 15, and which group (the replicas of one token)
+//! holds them.
 //!
 //! ```text
-//! all nodes here and in linked rings are able -> the home names its ordinal 0 -> following rings name that group
+//! all nodes here and in linked rings support them -> the home picks its ordinal 0 -> following rings use that group
 //! ```
 //!
-//! The token record and the nodes' documents then remember the group, whatever the nodes report.
+//! Once chosen, the group is kept in the token record and the desired documents, and later reports
+//! do not change it.
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_FIRST_GROUP;
@@ -30,7 +32,8 @@ pub(crate) struct Databases {
 }
 
 impl Databases {
-    /// The group that the ring has named before. A new ring decides afresh until it serves.
+    /// The group that the ring has chosen before. A new ring chooses again in each pass until it
+    /// serves.
     pub(super) fn remembered(cluster: &Cluster, observed: &Observed, ring: &Ring<'_>) -> Self {
         let record = observed.token_record(cluster);
         let recorded = record.and_then(|it| it.annotations().get(ANNOTATION_FIRST_GROUP));
@@ -43,7 +46,8 @@ impl Databases {
         }
     }
 
-    /// Needs the ring's home, and the [remembered](Self::remembered) group.
+    /// Decides the group. `ring` must already have its home and the [remembered](Self::remembered)
+    /// group.
     pub(super) fn resolve(cluster: &Cluster, ring: &Ring<'_>) -> Self {
         let home = ring.home.followed();
         let of_home = home.and_then(|it| named_in(ring, it));
@@ -61,7 +65,8 @@ impl Databases {
             None => unable_node(ring).or_else(|| awaited(cluster, ring)),
         });
         let chosen = || {
-            // An earlier home may have chosen just before a switchover.
+            // Prefer another datacenter's choice: it may have been the home, and have chosen just
+            // before a switchover.
             let mut others = cluster.remote_names().map(DatacenterId::of);
             let of_other = others.find_map(|it| named_in(ring, it));
             of_other.or(ring.tokens.by_ordinal.first().copied())
@@ -96,7 +101,7 @@ fn own_group(ring: &Ring<'_>, id: Option<dynomite_protocol::token::Token>) -> Op
     Some(Token(id?.0)).filter(|it| ring.tokens.by_ordinal.contains(it))
 }
 
-/// What these nodes have last heard from another datacenter.
+/// The latest facts that these nodes have received from another datacenter.
 fn news_of<'n, 'a: 'n>(
     nodes: impl Iterator<Item = &'n Node<'a>>,
     datacenter: DatacenterId,
@@ -111,14 +116,15 @@ fn named_in(ring: &Ring<'_>, datacenter: DatacenterId) -> Option<Token> {
     news_of(ring.all(), datacenter).find_map(|it| own_group(ring, it.first_group))
 }
 
-/// Why a ring of this form has one database, even if it has had more.
+/// Why this ring's configuration allows only database 0, even if the ring had more databases
+/// before.
 fn unsupported(cluster: &Cluster, ring: &Ring<'_>) -> Option<Obstacle> {
     let spec = &cluster.spec;
     if let Err(missing) = spec.store.kind.require(Ability::Databases) {
         return Some((reason::ONE_DATABASE, missing.to_string()));
     }
     let mut remotes = spec.remote_datacenters.iter();
-    // A classical ring has one order for the time of a change of size.
+    // Check the spec, because a classical ring temporarily has leaders during a rescale.
     let is_classical =
         spec.consistency.order == Some(WriteOrder::Classical) && ring.home.desired().is_none();
     let need =
@@ -135,7 +141,8 @@ fn unsupported(cluster: &Cluster, ring: &Ring<'_>) -> Option<Obstacle> {
     Some((reason::ONE_DATABASE, message))
 }
 
-/// Whether a node may be unable to read the users' rules for databases, and no node needs those rules.
+/// Whether a node may be too old to parse ACL rules for databases, while the ring does not use
+/// databases 1 to 15 and so needs no such rules.
 pub(crate) fn awaits_upgrade(ring: &Ring<'_>) -> bool {
     ring.databases.group.is_none() && unaware_node(ring).is_some()
 }
@@ -149,8 +156,9 @@ fn unaware_node(ring: &Ring<'_>) -> Option<Obstacle> {
     Some((reason::ENGINE_UNAWARE, message))
 }
 
-/// The silent nodes of a new ring do not count. It has the group in its first documents, and has no
-/// clients before its engines have answered.
+/// An obstacle if a node does not support databases, or is unreachable. The unreachable nodes of a
+/// new ring are ignored: the group should be in its first documents, and it has no clients before
+/// its engines answer.
 fn unable_node(ring: &Ring<'_>) -> Option<Obstacle> {
     unaware_node(ring).or_else(|| {
         let silent = ring.all().find(|node| node.engine().is_none());
@@ -159,7 +167,8 @@ fn unable_node(ring: &Ring<'_>) -> Option<Obstacle> {
     })
 }
 
-/// After a time as a classical ring, `SELECT` must not succeed before the requests after it do.
+/// An obstacle while a classical ring changes to one order. Otherwise `SELECT` could succeed while
+/// the requests after it still fail.
 fn awaited_order(ring: &Ring<'_>) -> Option<Obstacle> {
     let is_classical = |node: &Node<'_>| {
         node.proven() && facts(node).is_some_and(|it| it.role == OrderRole::Classical)
@@ -168,19 +177,20 @@ fn awaited_order(ring: &Ring<'_>) -> Option<Obstacle> {
     (is_off && ring.all().any(is_classical)).then(|| until("one order has begun"))
 }
 
-/// What a ring of able nodes still waits for.
+/// What a ring still waits for when all its nodes support databases.
 fn awaited(cluster: &Cluster, ring: &Ring<'_>) -> Option<Obstacle> {
     if let Some(home) = ring.home.followed() {
         let event = "this ring hears that its home has them: see the home's condition Databases";
         return named_in(ring, home).is_none().then(|| until(event));
     }
-    // A ring of one rack has a log only for the time of the change.
+    // A ring of one rack has a replication log only during the rescale.
     if ring.rescale.is_changing() {
         return Some(until("the change of size has ended"));
     }
     let is_able = |name: &str, id: Token| {
         let mut news = news_of(ring.holders(id), DatacenterId::of(name)).peekable();
-        // A new home does not serve before it has heard the other datacenters.
+        // A new home need not wait here: it does not serve until it has reached the other
+        // datacenters anyway.
         let will_hear = news.peek().is_none() && is_new(ring);
         will_hear || news.any(|it| it.knows_databases && it.silent_seconds.is_none())
     };
@@ -197,7 +207,8 @@ fn until(event: &str) -> Obstacle {
     (reason::DATABASES_PENDING, message)
 }
 
-/// Says how many keys the spec puts out of reach, and how they return.
+/// A message that says how many keys of databases 1 to 15 the spec makes inaccessible, and how to
+/// make them accessible again.
 pub(crate) fn hidden_keys(ring: &Ring<'_>) -> Option<String> {
     let (why, need) = ring.databases.obstacle.as_ref()?;
     let holders = ring.holders(ring.databases.group?);
@@ -224,7 +235,8 @@ pub(crate) fn condition(ring: &Ring<'_>) -> Option<(Option<bool>, &'static str, 
         }
         return Some((Some(false), why, message));
     }
-    // The engines refuse the other databases by themselves, so the nodes' documents keep the group.
+    // With the Search module, the engines themselves refuse databases 1 to 15, so the desired
+    // documents can keep the group.
     let mut modules = ring.all().filter_map(Node::modules);
     if modules.any(|it| it.has(Module::Search)) {
         let message = "databases 1 to 15 need a ring without the module Search".to_owned();

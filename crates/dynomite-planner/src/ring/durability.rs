@@ -1,5 +1,5 @@
-//! `spec.consistency.durability: Disk`: when it goes into the documents, when its promise holds, and
-//! which replicas are sure to have every acknowledged write.
+//! `spec.consistency.durability: Disk`: when the setting goes into the desired documents, when its
+//! guarantee holds, and which replicas are sure to have every acknowledged write.
 
 use dynomite_api::Token;
 
@@ -8,15 +8,17 @@ use super::{Feature, Node, Ring};
 use crate::reason;
 use crate::spec::Cluster;
 
-/// Durability waits for earlier nodes to be upgraded. It then stays, whatever the nodes report.
+/// Whether durability goes into the desired documents. It waits until nodes of older releases are
+/// upgraded. Once enabled, it stays enabled whatever the nodes report.
 pub(super) fn is_wanted(cluster: &Cluster, ring: &Ring<'_>) -> bool {
     let mut logs = ring.all().filter_map(|node| node.document()?.log);
     cluster.is_durable()
         && (logs.any(|it| it.is_durable) || ring.node_without(Feature::Durability).is_none())
 }
 
-/// Status, reason and message of the condition `Durable`, if the ring asks for it. A promise that
-/// `has_held` outlasts a replica that is down or not admitted, because that replica confirms nothing.
+/// Status, reason and message of the condition `Durable`, if the spec asks for durability. If the
+/// condition was already true (`has_held`), it stays true while a replica is down or may not vote,
+/// because that replica acknowledges no writes.
 pub(crate) fn condition(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -37,7 +39,8 @@ pub(crate) fn condition(
             "this ring follows a home, so the home's condition Durable says what a write survives";
         return Some((None, reason::FOLLOWS_HOME, message.to_owned()));
     }
-    // An engine that has just started has not begun the order either.
+    // A restarted engine also reports `Beginning` for a moment, which must not make the condition
+    // false again.
     if let Some((false, why, message)) = write_order::condition(cluster, ring)
         && !(has_held && why == reason::BEGINNING)
     {
@@ -68,7 +71,7 @@ fn syncs(node: &Node<'_>) -> bool {
     node.order().is_some_and(|it| it.counts_on_disk)
 }
 
-/// Why a replica may lose a write that it confirms now.
+/// Why a replica might lose a write that it acknowledges now.
 fn breach(node: &Node<'_>) -> Option<&'static str> {
     let votes = node.ready() && node.order().is_some_and(|it| it.admitted);
     let pending = &node.heard().filter(|_| votes)?.restart_required;
@@ -94,9 +97,9 @@ fn breach(node: &Node<'_>) -> Option<&'static str> {
     }
 }
 
-/// For a durable ring with so many voting `racks`: if the replicas that stay may lack an acknowledged
-/// write, how many of them are admitted, and how many must be. They must overlap with every majority,
-/// and a single disk is never enough.
+/// Checks that enough replicas of a durable ring with `racks` voting racks would remain. They must
+/// overlap with every majority, so that they have every acknowledged write, and a single disk is
+/// never enough. If too few remain, returns how many of them may vote, and how many are required.
 pub(crate) fn shortfall(
     cluster: &Cluster,
     ring: &Ring<'_>,

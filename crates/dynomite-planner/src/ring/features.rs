@@ -1,4 +1,5 @@
-//! Whether the programs of a node know a feature. Nodes run earlier releases until their pods are renewed.
+//! Whether a node's sidecar and engine support a feature. A node runs an older release until its
+//! pod is replaced.
 
 use dynomite_api::contract::{ArchiveOrder, DesiredLog, NodeDesired, OrderFacts};
 
@@ -19,7 +20,7 @@ pub(crate) enum Feature {
 impl Feature {
     fn is_in_sidecar(self, node: &Node<'_>) -> Option<bool> {
         let name = match self {
-            // An earlier sidecar drops this part of its document.
+            // A sidecar of an older release drops this field from its desired document.
             Self::OneOrder => return Some(node.document()?.order.is_some()),
             Self::Home => DesiredLog::FEATURE_HOME,
             Self::LocalWrites => DesiredLog::FEATURE_LOCAL_WRITES,
@@ -47,7 +48,8 @@ impl Feature {
 }
 
 impl Node<'_> {
-    /// `None` while its sidecar or its engine is silent, and the other has the feature or is silent too.
+    /// Whether both the sidecar and the engine support the feature. `None` if one of them is
+    /// unreachable, unless the other is known not to support it.
     pub(crate) fn supports(&self, feature: Feature) -> Option<bool> {
         let in_engine = |facts: &OrderFacts| feature.is_in_engine(facts);
         let engine = self.engine().map(|it| it.order.iter().any(in_engine));
@@ -59,8 +61,8 @@ impl Node<'_> {
 }
 
 impl<'a> Ring<'a> {
-    /// A node that is known to lack the feature. A silent node does not count, so a new ring has the
-    /// feature in its first documents, and a restart does not end it.
+    /// A node that is known not to support the feature. Unreachable nodes are ignored, so that a
+    /// new ring has the feature in its first documents, and a restarting node does not turn it off.
     pub(crate) fn node_without(&self, feature: Feature) -> Option<&Node<'a>> {
         self.all().find(|it| it.supports(feature) == Some(false))
     }

@@ -1,5 +1,5 @@
-//! Whether the declared racks are sound enough to carry the ring alone. The gate asks what other racks would take
-//! with them.
+//! Whether the racks in the spec are healthy enough to serve the ring without the racks that are
+//! being removed. Which writes would be lost with the removed racks is a separate check, in `gate`.
 
 use super::{Node, Ring};
 use crate::spec::Cluster;

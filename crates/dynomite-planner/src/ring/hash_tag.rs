@@ -18,14 +18,14 @@ use crate::wait::Wait;
 
 /// The key of [`RecordedPlacement`] in the token record. Records of format 1 lack it.
 pub(crate) const PLACEMENT_KEY: &str = "placement.json";
-/// The format of the token record that brought this entry.
+/// The format version of the token record that introduced this entry.
 const FORMAT: u32 = 2;
-/// The engine's setting.
+/// The name of the engine's setting for the hash tag.
 pub(crate) const SETTING: &str = "hash_tag";
 /// The tag of Redis Cluster, which applications already put into their keys.
 const DEFAULT_TAG: &str = "{}";
 
-/// How a ring places its keys.
+/// The hash function and the hash tag by which a ring assigns keys to tokens.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct RecordedPlacement {
@@ -62,7 +62,8 @@ pub(crate) fn engine_settings(cluster: &Cluster, ring: &Ring<'_>) -> EngineSetti
     engine
 }
 
-/// The ring's tag, and a wait if the spec would hide keys that the ring has.
+/// The ring's hash tag. Also returns a wait if the spec's hash or tag would make existing keys
+/// unreachable.
 pub(crate) fn resolve(
     cluster: &Cluster,
     observed: &Observed,
@@ -89,8 +90,8 @@ pub(crate) fn resolve(
     }
 }
 
-/// The tag of a ring that begins empty: that of a linked ring, or the default. Netflix's engine gets
-/// no tag: it dies on a write to a key with an empty tag.
+/// The tag of a ring that begins empty: the tag of a linked ring, or the default. Netflix's engine
+/// gets no tag, because it crashes on a write to a key with an empty tag.
 fn by_default(cluster: &Cluster, observed: &Observed) -> Option<String> {
     let is_ours = runs_our_engine(&cluster.spec, &cluster.defaults);
     let tag = sources::offered_hash_tag(cluster, observed).unwrap_or(DEFAULT_TAG);
@@ -122,7 +123,8 @@ pub(crate) fn on_claim(claim: &PersistentVolumeClaim) -> Option<&String> {
     claim.annotations().get(ANNOTATION_HASH_TAG)
 }
 
-/// Whether no data can exist yet, here or in a datacenter that this ring joins without a link.
+/// Whether no data can exist yet, either here or in a remote datacenter that is configured without
+/// `spec.home`.
 fn begins_empty(cluster: &Cluster, observed: &Observed) -> bool {
     !tokens::has_record(cluster, observed)
         && observed.claims.is_empty()
@@ -153,7 +155,7 @@ mod tests {
         tags.map(|tag| tag.map(String::as_str)).collect()
     }
 
-    /// The cluster is made again on what the old cluster has left.
+    /// Recreates the cluster with the objects that the old cluster has left behind.
     fn again(old: &FakeCluster, nodes: u32, settings: serde_json::Value) -> FakeCluster {
         let mut fresh = resource(3, nodes);
         fresh.metadata.uid = Some("cluster-uid-2".to_owned());
@@ -171,7 +173,7 @@ mod tests {
         tag
     }
 
-    /// A settled ring as a release without recorded tags has left it.
+    /// A settled ring in the state left by a release that did not record hash tags.
     fn of_format_1() -> FakeCluster {
         let mut world = FakeCluster::settled(3, 2);
         for map in world.observed.config_maps.values_mut() {

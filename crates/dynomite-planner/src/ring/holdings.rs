@@ -1,11 +1,13 @@
-//! Which replica of a classical token has which writes, by the numbers that coordinators give their writes.
+//! Works out which replica of a token has which writes, in classical (leaderless) replication. Each
+//! coordinator numbers its writes, and each replica reports the numbers that it has received. An
+//! *incarnation* is one run of a coordinator's engine.
 //!
 //! ```text
-//! a node lacks writes in the middle of a coordinator's numbers -> missed
-//! it lacks the last writes of a coordinator that has ended     -> missed
-//! it lacks the last writes of a coordinator that it hears      -> coming
-//! it lacks the last writes of any other coordinator            -> in doubt; cut off if that lasts
-//! it lacks writes that no replica has                          -> ignored
+//! a node has a gap in a coordinator's sequence numbers  -> missed
+//! it lacks the last writes of a stopped coordinator     -> missed
+//! it lacks the last writes of a connected coordinator   -> coming (in flight)
+//! it lacks the last writes of any other coordinator     -> in doubt; cut off if that lasts
+//! it lacks writes that no replica has                   -> ignored
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,26 +23,28 @@ use crate::helpers::digest;
 use crate::observed::pod_status::may_run;
 use crate::spec::Cluster;
 
-/// How long a coordinator must have been silent before what it sent last counts
-/// as all it ever sent: an engine that restarts connects again in that time.
+/// How long a coordinator must be disconnected before its last received write counts as its final
+/// write. An engine that restarts reconnects within this time.
 const SILENT_SECONDS: u64 = 5;
 /// How far the reported ages of a proof and of a connection may differ.
 const SLACK_SECONDS: u64 = 2;
 
-/// The replicas of one token, as the gate sees them.
+/// The replicas of one token, as input for the data-loss check in `gate`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Holdings {
     pub(crate) names: Vec<String>,
     pub(crate) replicas: Vec<Replica>,
     /// The writes that one replica has and another lacks. Empty for a token with one order.
     pub(crate) writes: Vec<Writes>,
-    /// The replica that the others copy; `None` if no replica shows numbers.
+    /// The index of the reference replica, which the other replicas copy; `None` if no replica
+    /// reports sequence numbers.
     pub(crate) reference: Option<usize>,
-    /// A digest of what the reference lacks. Another missed write changes it, and a renewal does not.
+    /// A digest of the writes that the reference replica has missed. It changes when another write
+    /// is missed, but not when a node warms up again.
     pub(crate) gaps: String,
-    /// Pairs of a replica and a running coordinator that it does not hear.
+    /// Pairs of a replica's index and a running coordinator that is not connected to that replica.
     pub(super) cut_off: Vec<(usize, String)>,
-    /// Whether every replica hears an engine that the operator does not hear.
+    /// Whether every replica is connected to an engine that the operator cannot reach.
     pub(crate) hear_silent_engine: bool,
 }
 
@@ -52,15 +56,17 @@ struct Numbered<'a> {
 }
 
 impl<'a> Numbered<'a> {
-    /// A node under renewal keeps its proof until it has left the endpoints, and must count as behind until then.
+    /// Includes a node that was told to warm up again. It keeps its proof until it has left the
+    /// Services, and must count as behind until then.
     fn of(node: &Node<'a>) -> Option<Self> {
         let report = node.heard().filter(|_| node.has_proof())?;
         let received = node.engine()?.received.as_ref()?;
         (!node.terminating()).then_some(Self { report, received })
     }
 
-    /// Whether this node's data is older than the end of a coordinator that engines still remember. A later copy may
-    /// have that coordinator's writes without knowing of it.
+    /// Whether this node's proof dates from before the coordinator disconnected, and engines still
+    /// remember that coordinator. A node that warmed up later may have the coordinator's writes in
+    /// its copy without having their sequence numbers.
     fn has_outlived(&self, source: &Source) -> bool {
         let Some(closed) = source.closed_seconds else {
             return true;
@@ -73,9 +79,10 @@ impl<'a> Numbered<'a> {
 }
 
 impl Holdings {
-    /// The replicas without their writes.
+    /// Describes the replicas. [`Self::count`] adds their writes.
     pub(super) fn of(cluster: &Cluster, nodes: &[&Node<'_>]) -> Self {
-        // The list on the volume of an unproven node may be old. Without a list, every rack counts.
+        // Only proven nodes are asked which racks vote, because an unproven node may have an
+        // outdated list on its volume. An empty list means that every rack votes.
         let proven = nodes.iter().filter(|it| it.has_proof());
         let lists: Vec<_> = proven
             .map(|it| it.document().and_then(|it| it.quorum_racks.as_deref()))
@@ -97,7 +104,9 @@ impl Holdings {
 
     /// Adds the writes of a classical token.
     pub(super) fn count<'a>(&mut self, nodes: &[&Node<'a>], coordinators: &Coordinators) {
-        // Approximate numbers count only for want of others. A rack without a vote may lack writes of a quorum.
+        // Use approximate sequence numbers only if no voting replica has exact ones. Exact numbers
+        // of a non-voting rack are not enough, because it may have missed writes that a quorum
+        // acknowledged.
         let exact = |node: &&Node<'a>| Numbered::of(node).filter(|_| !node.is_approximate());
         let mut all: Vec<Option<Numbered<'_>>> = nodes.iter().map(exact).collect();
         let mut voters = all.iter().zip(&self.replicas).filter(|(_, it)| it.votes);
@@ -148,7 +157,8 @@ impl Holdings {
                 candidates.retain(|x| is_good(*x));
             }
         };
-        // A comparison adds no key to a partial copy.
+        // Avoid a partial copy as the reference, because a comparison does not add the missing keys
+        // to it.
         prefer(&|x| !nodes[x].is_partial());
         prefer(&|x| !self.lacks_repairs(nodes, x));
         // One replica may be the only one that knows of a commit, although a quorum has acknowledged it.
@@ -158,7 +168,8 @@ impl Holdings {
             };
             !all[x].is_some_and(lacks)
         });
-        // Of two replicas with equal numbers, only the voter has the repairs of a comparison.
+        // Prefer voting replicas: of two replicas with equal sequence numbers, only the voting one
+        // has the repairs of a comparison.
         candidates.sort_by_key(|x| (!self.replicas[*x].votes, &nodes[*x].rack.name));
         self.reference = gate::reference(&self.replicas, &self.writes, candidates.into_iter());
         if let Some((x, reference)) = self.reference.and_then(|x| Some((x, all[x]?))) {
@@ -176,7 +187,8 @@ impl Holdings {
         });
     }
 
-    /// Whether a comparison has repaired the voters without this replica. No number shows those repairs.
+    /// Whether a comparison has repaired the voting replicas without including this replica.
+    /// Sequence numbers do not show such repairs.
     pub(super) fn lacks_repairs(&self, nodes: &[&Node<'_>], x: usize) -> bool {
         if self.replicas[x].votes || !nodes[x].has_proof() {
             return false;
@@ -187,14 +199,16 @@ impl Holdings {
         };
         let proven = age(nodes[x], nodes[x].heard().and_then(|it| it.proof.since));
         let mut repaired = nodes.iter().filter_map(|node| {
-            // A round repairs keys from its start. Otherwise each new round would change the reference again.
+            // A running round counts too, because it repairs keys from its start. Otherwise each
+            // new round would change the reference again.
             let round = last_round(node).filter(|it| basis(it).is_some())?;
             round.finished_at.map_or(Some(0), |it| age(node, Some(it)))
         });
         repaired.any(|repaired| proven.is_none_or(|it| it + SLACK_SECONDS > repaired))
     }
 
-    /// The proofs of the approximate replicas, if they alone may have writes of a quorum.
+    /// The proof times of the replicas with approximate sequence numbers, if those replicas alone
+    /// could have formed the quorum for a write.
     fn approximate_quorum(&self, nodes: &[&Node<'_>]) -> Option<Vec<Option<Timestamp>>> {
         let since = |it: &&Node<'_>| it.heard().filter(|_| it.is_approximate())?.proof.since;
         let proofs: Vec<_> = nodes.iter().map(since).collect();
@@ -203,7 +217,7 @@ impl Holdings {
         gate::may_be_of_quorum(&self.replicas, &holds).then_some(proofs)
     }
 
-    /// The number of the writes with such holds.
+    /// Counts the writes for which `matters` accepts the list of each replica's [`Hold`].
     pub(crate) fn sum(&self, matters: impl Fn(&[Hold]) -> bool) -> u64 {
         let writes = self.writes.iter().filter(|it| matters(&it.holds));
         writes.fold(0, |sum, it| sum.saturating_add(it.count))
@@ -220,8 +234,8 @@ impl Holdings {
             })
     }
 
-    /// Whether a copy of this replica is as good as a copy of the reference. The last comparison may have
-    /// passed over a leaving rack that no longer counts.
+    /// Whether copying this replica is as good as copying the reference. It is not for a non-voting
+    /// rack that is being removed, because the last comparison may have skipped that rack.
     pub(crate) fn is_like_reference(&self, name: &str) -> bool {
         let x = self.names.iter().position(|it| it == name);
         x.zip(self.reference).is_none_or(|(x, reference)| {
@@ -231,14 +245,15 @@ impl Holdings {
         })
     }
 
-    /// Whether even the reference has missed such writes.
+    /// Whether even the reference replica has missed writes that a quorum may have acknowledged.
     pub(super) fn is_scattered(&self) -> bool {
         self.reference
             .is_some_and(|x| self.has_missed_quorum(&self.names[x]))
     }
 }
 
-/// The first number and the length of each stretch in which every source has all numbers or none.
+/// Splits the sequence numbers into ranges that each replica has either completely or not at all.
+/// Returns the first number and the length of each range.
 fn stretches<'s>(sources: impl Iterator<Item = &'s Source>) -> Vec<(u64, u64)> {
     let mut edges = BTreeSet::from([1]);
     for source in sources {
@@ -261,15 +276,17 @@ fn is_silent(source: &Source, seconds: u64) -> bool {
 
 /// The engines that coordinate writes now.
 pub(super) struct Coordinators {
-    /// The node and the engine's age in seconds, by incarnation.
+    /// The node's name and the engine's uptime in seconds, by incarnation.
     live: BTreeMap<String, (String, u64)>,
-    /// After so many seconds of silence, any other incarnation has ended.
+    /// An incarnation that is not in `live` counts as terminated once it has been disconnected for
+    /// this many seconds.
     ended_after: u64,
 }
 
 impl Coordinators {
-    /// The engines of declared and leaving racks. Other pods, such as a hanging pod of a deleted
-    /// rack, do not delay the verdict: the nodes that they still write to hear them.
+    /// Collects the engines of the racks in the spec and of racks that are being removed. Other
+    /// pods, such as a stuck pod of a deleted rack, need not be waited for: if such a pod still
+    /// writes to a node, that node reports the connection.
     pub(super) fn new(cluster: &Cluster, nodes: &[Node<'_>]) -> Self {
         let live = nodes.iter().filter_map(|node| {
             let engine = node.engine()?;
@@ -291,7 +308,8 @@ impl Coordinators {
         }
     }
 
-    /// Whether a replica has a write of these holders.
+    /// Whether `replica` has the coordinator's write `number`, which the replicas in `holders`
+    /// have.
     fn hold(
         &self,
         incarnation: &str,
@@ -319,7 +337,8 @@ impl Coordinators {
         }
     }
 
-    /// The node of a running coordinator, if it has had the time to connect to the replica with the source `own`.
+    /// The node of a running coordinator that is not connected to a replica, although it has had
+    /// time to connect. `own` is the replica's record of that coordinator.
     fn unheard(&self, incarnation: &str, own: Option<&Source>) -> Option<&str> {
         let (node, age) = self.live.get(incarnation)?;
         let lasts = *age >= SILENT_SECONDS && own.is_none_or(|it| is_silent(it, SILENT_SECONDS));

@@ -1,4 +1,4 @@
-//! Decides whether a pod's machine is down, also without the right to read Kubernetes nodes.
+//! Decides whether a pod's machine is down, even without permission to read Kubernetes nodes.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 
@@ -14,15 +14,15 @@ pub(super) fn host_is_down(pod: &Pod, observed: &Observed) -> bool {
                 .get(name)
                 .is_none_or(|host| host.not_ready || host.out_of_service)
         }),
-        // An operator for one namespace cannot read nodes. For a silent kubelet, Kubernetes sets
-        // `Ready` to false and leaves `ContainersReady` as it was.
+        // A namespaced operator cannot read Kubernetes nodes. But when a kubelet is unreachable,
+        // Kubernetes sets its pods' `Ready` to false and leaves `ContainersReady` as it was.
         None => pod_status::is(pod, "ContainersReady"),
     };
     is_down && !pod_status::is(pod, "Ready")
 }
 
-/// The known cause of a pod's silence. A machine that is down comes first, because the status and
-/// the Events of its pods are outdated.
+/// Why a pod is unreachable, if Kubernetes knows. A machine that is down is checked first, because
+/// the status and the Events of its pods are outdated.
 pub(super) fn silence(
     pod: &Pod,
     claim: Option<&PersistentVolumeClaim>,

@@ -1,11 +1,12 @@
-//! Finds the nodes that are behind, cut off or in doubt: by `holdings` in a classical token, and by `standing`
-//! in a token with one order.
+//! Finds the nodes that are behind (they have missed writes), cut off (by a partition) or in doubt
+//! (they may have missed writes). `holdings` decides this for a classical token, and `standing` for
+//! a token with a leader.
 //!
 //! Only proven nodes are compared. A missing fact never makes a node count as behind, because the
-//! remedy takes the node out of the ring.
+//! repair, a *renewal*, takes the node out of service to copy a replica.
 //!
-//! After a partition, one replica is chosen for the others to copy, also if no replica has all
-//! writes.
+//! After a partition, one replica is chosen as the *reference* that the others copy, even if no
+//! replica has all writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +18,15 @@ use super::{Node, rejection};
 use crate::gate::Hold;
 use crate::spec::Cluster;
 
-/// Marks the order to copy for a node that lacks no write. The node repeats the order in its finding.
+/// The phrase that marks a copy instruction for a node that has missed no write. The node repeats
+/// the instruction's text in its finding.
 const NO_WRITE_MISSING: &str = "no write is missing";
-/// The same for a node whose data is from before a join, or before a restore of the home.
+/// The phrase that marks a copy instruction for a node whose data predates joining the home, or a
+/// restore of the home.
 const JOINS_HOME: &str = "has joined a home";
 
-/// Whether a node's message speaks of a copy that a switch to leaders or a join always needs. Its Event is no warning.
+/// Whether a node's message is about a routine copy, which a switch to leaders or joining a home
+/// always needs. Its Event is then not a warning.
 pub fn is_planned_copy(message: &str) -> bool {
     message.contains(NO_WRITE_MISSING) || message.contains(JOINS_HOME)
 }
@@ -33,37 +37,40 @@ pub struct SyncState {
     behind: BTreeMap<String, Behind>,
     cut_off: BTreeMap<String, String>,
     holdings: BTreeMap<Token, Holdings>,
-    /// Pairs of a node and a replica that may have more writes: the node has just lost a
-    /// coordinator.
+    /// Pairs of a node and a replica that may have more writes, for example because the node has
+    /// just lost its connection to a coordinator.
     unsure: BTreeSet<(String, String)>,
     /// Nodes with an engine that does not number its writes.
     unnumbered: BTreeSet<String>,
-    /// The proven nodes of tokens with one order, and whether each is a poor donor.
+    /// The proven nodes of tokens with one order, and whether each should be avoided as a donor.
     ordered: BTreeMap<String, bool>,
 }
 
-/// A node that lacks writes which a replica has, for good.
+/// A node that has missed writes which a replica has, and that will not receive them without a
+/// copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Behind {
-    /// The replica it is to be made equal to; empty for the home in another datacenter.
+    /// The replica that the node must copy; empty if it must copy the home datacenter.
     pub reference: String,
-    /// How many writes of the others it lacks, at least; 0 if its proof is older than the data that
-    /// a recovery accepted.
+    /// A lower bound on the number of writes that the node has missed; 0 if it is behind only
+    /// because its proof is older than the data that a recovery accepted.
     pub lacks: u64,
-    /// How many writes it has that its reference lacks; they are lost when it is renewed.
+    /// How many writes the node has that its reference does not have. They are lost when the node
+    /// copies the reference.
     pub drops: u64,
-    /// Whether it lacks no write, but began the order of its token with other data.
+    /// Whether the node has missed no write, but had different data from its leader when the token
+    /// switched to one order.
     pub other_base: bool,
-    /// Whether its data is from before a join, or before a restore of the home.
+    /// Whether the node's data predates joining the home, or a restore of the home.
     pub joins: bool,
-    /// Whether a comparison found keys in which it differs from the majority.
+    /// Whether a comparison found keys in which the node differs from the majority.
     pub outvoted: bool,
-    /// What its store has rejected, if that is why it needs a copy.
+    /// Describes the write that the node's store has rejected, if that is why it needs a copy.
     pub rejection: Option<String>,
 }
 
 impl Behind {
-    /// A node that cannot continue the log of the home.
+    /// A node that cannot resume from the home's log.
     pub(super) fn home(joins: bool) -> Self {
         Self {
             lacks: 1,
@@ -76,12 +83,13 @@ impl Behind {
         self.reference.is_empty()
     }
 
-    /// Whether sound rings pass through this, as when their order begins or they get a home.
+    /// Whether this is a normal state for a healthy ring, for example when it switches to one order
+    /// or joins a home.
     pub(crate) fn is_routine(&self) -> bool {
         self.rejection.is_none() && (self.other_base || self.is_behind_home())
     }
 
-    /// How the node differs from its reference, in words.
+    /// A message that says how the node differs from its reference.
     pub(crate) fn describe(&self, node: &str) -> String {
         let reference = &self.reference;
         if let Some(rejection) = &self.rejection {
@@ -132,7 +140,7 @@ impl SyncState {
         sync
     }
 
-    /// Takes in the verdicts on a token with one order.
+    /// Records the results of `standing` for a token with one order.
     fn adopt(&mut self, judged: &[Judged<'_>]) {
         for own in judged {
             let name = || own.node.to_owned();
@@ -152,9 +160,10 @@ impl SyncState {
         }
     }
 
-    /// Finds replicas that were cut off while other data was accepted for their token. Numbered
-    /// writes do not show every such case: an engine may number nothing, or the data is older than
-    /// the numbers. The numbers decide first, because they may show that the older proof has all.
+    /// Finds replicas that were cut off while a recovery accepted other data for their token.
+    /// Sequence numbers do not reveal every such case: an engine may not number its writes, or the
+    /// data may predate the numbers. If the numbers have found a problem, they take priority,
+    /// because they may show that the replica with the older proof has all writes.
     fn find_superseded(&mut self, nodes: &[Node<'_>], token: Token) {
         let proven = nodes
             .iter()
@@ -173,7 +182,7 @@ impl SyncState {
         };
         let accepted = newest.proof.accepted;
         for (name, report) in reports {
-            // A sidecar without features is too old to report `accepted`.
+            // A sidecar that reports no features is too old to report `accepted`.
             let is_older = report.proof.accepted < accepted && report.proof.since < accepted;
             if is_older && !report.features.is_empty() {
                 let behind = Behind {
@@ -198,7 +207,7 @@ impl SyncState {
         self.holdings.get(&token)
     }
 
-    /// The tokens of the declared and the leaving nodes.
+    /// The tokens of the nodes in the spec and of the nodes that are being removed.
     pub(crate) fn tokens(&self) -> impl Iterator<Item = Token> {
         self.holdings.keys().copied()
     }
@@ -221,7 +230,7 @@ impl SyncState {
         self.cut_off.iter()
     }
 
-    /// Whether a node may lack writes that another has, for good or not.
+    /// Whether a node may be missing writes that `other` has, permanently or not.
     pub fn may_lack(&self, node: &str, other: &str) -> bool {
         self.unsure.contains(&(node.to_owned(), other.to_owned()))
     }
@@ -237,18 +246,19 @@ impl SyncState {
         self.ordered.contains_key(node)
     }
 
-    /// Whether a node of a token with one order is not known to be in step with its leader.
+    /// Whether a node of a token with one order is not known to be in sync with its leader.
     pub(crate) fn trails(&self, node: &str) -> bool {
         self.is_ordered(node) && self.unsure.iter().any(|(unsure, _)| unsure == node)
     }
 
-    /// Whether a copy of this node may lack writes, or would have to be renewed again.
+    /// Whether to avoid this node as a donor: a copy of it may miss writes, or would have to be
+    /// replaced by another copy.
     pub(crate) fn is_poor_donor(&self, node: &str) -> bool {
         let in_order = self.ordered.get(node).copied();
         in_order.unwrap_or_else(|| self.cut_off.contains_key(node))
     }
 
-    /// A pair of [`all_cut_off`](Self::all_cut_off), in words.
+    /// The message for a pair from [`all_cut_off`](Self::all_cut_off).
     pub(crate) fn describe_cut_off(&self, node: &str, other: &str) -> String {
         if self.is_ordered(node) {
             format!("node {node} is not in step with node {other}, which leads its token")
@@ -257,7 +267,7 @@ impl SyncState {
         }
     }
 
-    /// The pair of [`in_doubt`](Self::in_doubt), in words.
+    /// The message for the pair from [`in_doubt`](Self::in_doubt).
     pub(crate) fn describe_doubt(&self, node: &str, other: &str) -> String {
         let why = if self.is_ordered(node) {
             "they do not follow one leader"

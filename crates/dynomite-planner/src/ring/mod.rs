@@ -1,11 +1,11 @@
 //! The observed ring: each declared node with its pod, claim and report.
 //!
-//! `holdings`, `standing` and `missed_writes` add which nodes are behind their replicas, and
-//! which replica they copy. `comparisons` adds whether their keys were repaired.
-//! `quorum_racks` adds which racks count, and
-//! `machine` which machines are down. `handover` looks at racks that leave.
-//! `votes` adds which replicas count for a majority in one order, and `features` which nodes
-//! run an earlier release. `modules` says which modules new pods get.
+//! `holdings`, `standing` and `missed_writes` work out which nodes are behind their replicas, and
+//! which replica they must copy. `comparisons` tracks whether their keys were repaired.
+//! `quorum_racks` decides which racks count for a quorum, and `machine` which machines are down.
+//! `handover` checks whether the ring can do without removed racks. `votes` decides which replicas
+//! count for a majority in one order, and `features` which nodes run an older release. `modules`
+//! decides which modules new pods get.
 //!
 //! `tokens`, `hash_tag`, `rescale`, `databases` and `access` read the ring's records. `write_order`,
 //! `durability`, `home` and `remotes` say how its writes are replicated. Nothing here plans an action.
@@ -73,10 +73,11 @@ pub(crate) use readiness::without_hasty_advice;
 /// A ring: all declared nodes, rack by rack, in order of their ordinals.
 pub struct Ring<'a> {
     pub nodes: Vec<Node<'a>>,
-    /// Nodes of racks that left the spec and still have pods. They serve, take writes and act as
-    /// donors until the other racks have their data.
+    /// The *leaving* nodes: those of racks that were removed from the spec and still have pods.
+    /// They serve, accept writes and act as donors until the other racks have their data.
     pub leaving: Vec<Node<'a>>,
-    /// Nodes of such racks whose next pod is being made. Their volumes may have writes that the others lack.
+    /// Nodes of removed racks whose pods are being recreated. Their volumes may have writes that
+    /// the other racks do not have.
     returning: Vec<Node<'a>>,
     /// The tokens, and any conflict between their records.
     pub tokens: Tokens,
@@ -106,9 +107,11 @@ pub struct Node<'a> {
     pub report: Result<&'a NodeReport, String>,
     /// The external cause that keeps its pod from running.
     pub blocker: Option<Blocker>,
-    /// Whether the pod is silent and not ready, on a Kubernetes node that is not Ready or gone.
+    /// Whether the pod is unreachable and not ready, on a Kubernetes node that is not Ready or was
+    /// deleted.
     pub host_is_down: bool,
-    /// Why the pod is silent, if Kubernetes knows. Unlike `blocker`, it never replaces a pod.
+    /// Why the pod is unreachable, if Kubernetes knows. Unlike `blocker`, this never causes a pod
+    /// to be replaced.
     pub(crate) silence: Option<Blocker>,
 }
 
@@ -124,7 +127,7 @@ impl<'a> Ring<'a> {
         }
         let declared = nodes.len();
         nodes.extend(leaving(cluster, observed, &tokens));
-        // A node that leaves may have what the others missed.
+        // Include the leaving nodes, which may have writes that the other nodes missed.
         let sync = SyncState::new(cluster, &nodes);
         let returning = nodes
             .extract_if(declared.., |it| it.pod.is_none())
@@ -154,7 +157,7 @@ impl<'a> Ring<'a> {
         ring
     }
 
-    /// The declared and the leaving nodes.
+    /// The nodes in the spec, and the nodes of racks that are being removed.
     pub(crate) fn all(&self) -> impl Iterator<Item = &Node<'a>> {
         self.nodes.iter().chain(&self.leaving)
     }
@@ -168,12 +171,13 @@ impl<'a> Ring<'a> {
         self.nodes.iter().filter(move |node| node.token == token)
     }
 
-    /// The declared and the leaving nodes of a token.
+    /// The nodes of a token, both in the spec and in racks that are being removed.
     pub fn holders(&self, token: Token) -> impl Iterator<Item = &Node<'a>> {
         self.all().filter(move |node| node.token == token)
     }
 
-    /// As [`Ring::holders`], and in the order of the token's [holdings](SyncState::holdings).
+    /// Like [`Ring::holders`], plus the nodes of removed racks whose pods are being recreated. The
+    /// order matches the token's [holdings](SyncState::holdings).
     pub(crate) fn replicas_with_returning(&self, token: Token) -> impl Iterator<Item = &Node<'a>> {
         let nodes = self.nodes.iter().chain(self.leaving_with_returning());
         nodes.filter(move |node| node.token == token)
@@ -183,7 +187,7 @@ impl<'a> Ring<'a> {
         self.leaving.iter().chain(&self.returning)
     }
 
-    /// The other holders of a node's token.
+    /// The other replicas of a node's token, including those in racks that are being removed.
     pub(crate) fn peers_of(&self, node: &Node<'_>) -> impl Iterator<Item = &Node<'a>> {
         self.holders(node.token).filter(|it| it.name != node.name)
     }
@@ -193,8 +197,8 @@ impl<'a> Ring<'a> {
         self.all().filter_map(|it| Some((it.token, it.engine()?)))
     }
 
-    /// Whether any node reports that it serves. Reports are newer than cached objects, so such a
-    /// ring has begun to serve.
+    /// Whether any node reports that it serves. Reports are newer than cached objects, so this
+    /// shows that the ring has begun to serve even if the objects do not show it yet.
     pub fn serves(&self) -> bool {
         self.all()
             .filter_map(Node::heard)
@@ -254,7 +258,7 @@ impl<'a> Node<'a> {
         self.report.as_ref().ok().copied()
     }
 
-    /// Whether its sidecar is heard and its pod stays.
+    /// Whether the node's sidecar is reachable and its pod is not terminating.
     pub(crate) fn answers(&self) -> bool {
         self.report.is_ok() && !self.terminating()
     }
@@ -263,24 +267,26 @@ impl<'a> Node<'a> {
         Some(self.heard()?.phase)
     }
 
-    /// Whether it reports a proof of its data, in any phase.
+    /// Whether the node reports a proof of its data, in any phase.
     pub(crate) fn has_proof(&self) -> bool {
         self.heard()
             .is_some_and(|it| it.proof.kind != ProofKind::Unproven)
     }
 
-    /// Whether its numbers do not name exactly the writes that it has acknowledged: after a crash, or a loss of data.
+    /// Whether the node's sequence numbers may not match exactly the writes that it has
+    /// acknowledged, as after a crash or a loss of data.
     pub(crate) fn is_approximate(&self) -> bool {
         let is_after_crash = self.heard().is_some_and(|it| it.proof.is_approximate);
         self.has_proof() && (is_after_crash || self.is_partial())
     }
 
-    /// Whether its copy may lack writes that it had acknowledged before it lost its data.
+    /// Whether the node lost its data, and its new copy may miss writes that it had acknowledged
+    /// before.
     pub(crate) fn is_partial(&self) -> bool {
         self.heard().is_some_and(|it| it.proof.is_partial)
     }
 
-    /// Whether it reports that the files on its volume hold proven data.
+    /// Whether the node reports that the files on its volume hold proven data.
     pub(crate) fn has_proven_files(&self) -> bool {
         self.heard().is_some_and(|it| it.proof.before)
     }
@@ -297,17 +303,18 @@ impl<'a> Node<'a> {
         self.heard()?.engine.as_ref()
     }
 
-    /// Its comparison report; `None` if the node is silent or too old to compare.
+    /// The node's report on replica comparisons; `None` if the node is unreachable or too old to
+    /// compare.
     pub(crate) fn comparison(&self) -> Option<&'a CompareReport> {
         self.heard()?.compare.as_ref()
     }
 
-    /// The mark of the desired document that the node holds.
+    /// The node's summary of its current desired document.
     pub(crate) fn document(&self) -> Option<&'a DesiredMark> {
         self.heard()?.desired.as_ref()
     }
 
-    /// The keys of the store; 0 if the store does not answer.
+    /// The number of keys in the store; 0 if the store does not answer.
     pub(crate) fn keys(&self) -> u64 {
         self.store().map_or(0, |store| store.keys)
     }
@@ -365,12 +372,13 @@ impl<'a> Node<'a> {
         self.address().filter(|_| !self.terminating())
     }
 
-    /// Whether no known cause keeps Kubernetes from starting the node's pod.
+    /// Whether Kubernetes can be expected to start the node's pod: nothing is known to prevent it.
     pub(crate) fn is_on_its_way(&self) -> bool {
         self.set.is_some() && self.blocker.is_none() && self.silence.is_none() && !self.host_is_down
     }
 
-    /// Whether the node was held when it fell silent. The hold outlasts a restart of its sidecar.
+    /// Whether the node was held (kept out of service) when it became unreachable. A hold survives
+    /// a restart of the sidecar.
     pub(crate) fn is_held_unheard(&self, cluster: &Cluster) -> bool {
         let was_held = cluster.status_held.iter().any(|uid| uid == self.pod_uid());
         was_held && self.report.is_err() && !self.pod_ready() && self.is_on_its_way()
@@ -398,25 +406,27 @@ impl<'a> Node<'a> {
         times.into_iter().flatten().map(|it| it.0).max()
     }
 
-    /// Whether the node itself says that it serves with proven data.
+    /// Whether the node itself reports that it serves with proven data.
     pub fn proven(&self) -> bool {
         self.has_proof() && self.phase() == Some(NodePhase::Serving)
     }
 
-    /// Whether both Kubernetes and the node's report call the node ready. Silent, terminating and
-    /// unproven nodes are not ready.
+    /// Whether both Kubernetes and the node's report say that the node is ready. Unreachable,
+    /// terminating and unproven nodes are not ready.
     pub fn ready(&self) -> bool {
         self.pod_ready() && self.proven() && self.heard().is_some_and(|report| report.ready)
     }
 
-    /// Whether the node is ready, or silent with a ready pod. Added containers do not count.
+    /// Whether the node is ready, or is unreachable but has a ready pod. The readiness of added
+    /// containers is ignored.
     pub fn may_serve(&self) -> bool {
         self.ready()
             || self.kept_out_by().is_some()
             || self.passes_own_probes() && self.report.is_err()
     }
 
-    /// Whether nothing but the serve gate keeps the node from serving.
+    /// Whether the node could serve, and only waits for the serve gate: the operator's permission
+    /// for a new ring to start serving.
     pub fn waits_for_gate(&self) -> bool {
         let is_normal = self
             .engine()
@@ -441,8 +451,8 @@ impl<'a> Node<'a> {
         )
     }
 
-    /// Whether the store may hold proven data. A silent pod that runs may hold it; a terminating
-    /// pod loses its proof.
+    /// Whether the store may hold proven data. An unreachable pod that is running may hold it. A
+    /// terminating pod is about to lose its proof.
     pub fn may_be_proven(&self) -> bool {
         match &self.report {
             Ok(report) => report.proof.kind != ProofKind::Unproven,
@@ -470,8 +480,8 @@ impl<'a> Node<'a> {
                 && (self.cannot_start("dynomite") || self.finds(&[FINDING_ENGINE_CRASHING]))
     }
 
-    /// Why the node's writes are unknown, if it may have writes that its replicas lack. A
-    /// terminating pod does not count.
+    /// Why the operator cannot tell which writes the node has, if it may have writes that its
+    /// replicas do not have. `None` for a terminating pod.
     pub fn in_doubt(&self) -> Option<&str> {
         if self.terminating() {
             return None;
@@ -487,13 +497,13 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Whether the node is about to give up its proof because it missed writes. It serves until it
-    /// finds a donor, and then leaves without further permission.
+    /// Whether the node is about to discard its proof and copy a replica, because it missed writes.
+    /// It serves until it finds a donor, and then leaves service without asking the operator again.
     pub fn is_to_renew(&self) -> bool {
         self.finds(&[FINDING_WRITES_MISSED])
     }
 
-    /// Whether the store has used its memory, and refuses writes.
+    /// Whether the store has reached its memory limit, and refuses writes.
     pub fn is_full(&self) -> bool {
         self.finds(&[FINDING_STORE_FULL])
     }
@@ -513,7 +523,7 @@ impl<'a> Node<'a> {
         self.report.iter().any(|it| it.has_unreliable_files())
     }
 
-    /// Whether the node has begun to replace its data by a copy, and cannot take that copy.
+    /// Whether the node has begun to replace its data with a copy, and fails to load that copy.
     pub(crate) fn cannot_take_copy(&self) -> bool {
         self.heard()
             .is_some_and(|it| it.reason == REASON_COPY_NOT_TAKEN)
@@ -527,7 +537,7 @@ impl<'a> Node<'a> {
             && self.finds(&[FINDING_STORE_CRASHING, FINDING_FILES_SPOILT])
     }
 
-    /// Whether its store is broken, or runs and answers nothing.
+    /// Whether the store is broken, or is running but unresponsive.
     pub fn store_is_stuck(&self) -> bool {
         self.store_is_broken() || self.finds(&[FINDING_STORE_HANGS])
     }
@@ -537,15 +547,17 @@ impl<'a> Node<'a> {
         findings.any(|finding| reasons.contains(&finding.reason.as_str()))
     }
 
-    /// Whether a hold keeps the node out of service, apart from the serve gate. Its pod must stay,
-    /// because a new pod would forget the hold.
+    /// Whether the node was told to stay out of service, for another reason than waiting for a new
+    /// ring to start serving. Its pod must not be replaced, because a new pod would forget the
+    /// hold.
     pub fn held(&self) -> bool {
         self.heard()
             .is_some_and(|report| report.phase == NodePhase::Held && report.awaiting.is_none())
     }
 }
 
-/// The nodes of undeclared racks that have pods, and then those whose pods are on their way.
+/// The nodes of racks that were removed from the spec: first those with pods, then those whose pods
+/// are being recreated.
 fn leaving<'a>(cluster: &'a Cluster, observed: &'a Observed, tokens: &Tokens) -> Vec<Node<'a>> {
     let mut nodes = Vec::new();
     for set in observed.stateful_sets.values() {
@@ -592,7 +604,7 @@ fn report<'a>(
         return Err("there is no pod".to_owned());
     };
     match observed.reports.get(name) {
-        // Only running pods are asked.
+        // The operator requests reports only from running pods.
         None => Err(pod_blockers::why_not_running(pod, claim)),
         Some(Seen::Unknown(why)) => Err(why.clone()),
         Some(Seen::Known(report)) => {

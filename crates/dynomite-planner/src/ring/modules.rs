@@ -1,13 +1,14 @@
-//! Which modules new pods get: those of the spec, and those that may not leave yet.
+//! Which modules new pods get: the modules in the spec, and removed modules that are still needed.
 //!
 //! ```text
 //! the spec drops a module -> every node reports it unused -> the templates drop it -> the pods roll
 //!                                        ^                                              |
-//!                                        +---------- a node finds a key of it ----------+
+//!                                        +------ a node finds a key of the module ------+
 //! ```
 //!
-//! The first new pod leads, because the store with the fewest modules does, and so ends the module's commands.
-//! A key that was written just before brings the module back into the templates.
+//! The first pod without the module becomes the leader, because the store with the fewest modules
+//! leads. From then on the module's commands fail. If a key of the module was written just before
+//! that, the module returns to the templates.
 
 use dynomite_protocol::store::{DATA_TYPES, Module, ModuleFile, Modules, log};
 
@@ -20,7 +21,7 @@ use crate::wait::Notice;
 #[derive(Debug, Default)]
 pub(crate) struct RingModules {
     files: Vec<ModuleFile>,
-    /// Why each module stays that the spec does not name.
+    /// For each module that is kept although the spec does not list it: the reason.
     kept: Vec<String>,
 }
 
@@ -84,11 +85,13 @@ fn why_kept(ring: &Ring<'_>, module: Module, wanted: Modules) -> Option<String> 
             indexes.unwrap_or_default()
         ));
     }
-    // Otherwise a store with a new module could rank below the others, and lead too early.
+    // Add new modules before removing old ones. Otherwise a store with a new module could have the
+    // fewest modules, and lead before its followers have that module.
     if ring.node_lacking(wanted).is_some() {
         return Some("until all nodes have the new modules".to_owned());
     }
-    // During the roll, some node is always silent.
+    // Once the roll has begun, do not wait for every node's confirmation, because some node is
+    // always restarting.
     let mut templates = ring.nodes.iter().filter_map(Node::template);
     if templates.any(|it| module_files(it).all(|it| it.module != module)) {
         return None;
@@ -101,7 +104,7 @@ fn why_kept(ring: &Ring<'_>, module: Module, wanted: Modules) -> Option<String> 
 }
 
 impl Node<'_> {
-    /// The modules that its pod asks for; `None` without a pod.
+    /// The modules that the node's pod loads; `None` without a pod.
     pub(crate) fn modules(&self) -> Option<Modules> {
         Some(module_files(self.pod_spec()?).map(|it| it.module).collect())
     }
@@ -110,7 +113,8 @@ impl Node<'_> {
         self.heard().is_some_and(|report| match &report.store {
             Some(store) if store.modules.has(module) => report.module_use.unused.has(module),
             Some(store) => !store.loading,
-            // A store that cannot load a module needs another pod first.
+            // If the store does not start because it cannot load a module, only a new pod helps, so
+            // do not wait for its confirmation.
             None => log::rejects_module(&report.store_process.last_exit, ""),
         })
     }

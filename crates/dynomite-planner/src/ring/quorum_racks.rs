@@ -6,13 +6,14 @@
 //! ```text
 //! spec.racks     a b c    a b c d        x y z                       x y z
 //! racks count    a b c -> a b c d ...    a b c -> +x +y +z -> -a -b -c
-//!                         ^ d is whole                        ^ x, y and z can do without them
+//!                         ^ d has all data                    ^ x, y and z can do without them
 //! ```
 //!
 //! Two majorities must always share a replica, although engines learn of a change at different
-//! times. This holds for two lists that differ by one rack. So the list changes by one rack, and
-//! only while every engine reports the present list. The operator reads the list from the reports.
-//! Only while no node that holds a list is heard does it go by the list in the status.
+//! times. This holds for two lists that differ by one rack, as in Raft's single-server membership
+//! changes. So the list changes by one rack at a time, and only while every engine reports the
+//! current list. The operator reads the list from the reports. It uses the list in the status only
+//! while no node with a list is reachable.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +32,8 @@ pub(crate) type Racks = Vec<String>;
 pub struct Counted {
     /// The lists that engines use or are about to use. Empty if the engines count every rack.
     pub in_use: Vec<Racks>,
-    /// The list that every node is to hold, until `safety` lets a leaving rack go; empty when every rack counts.
+    /// The list that every node should have. `safety` removes a leaving rack from it when that is
+    /// safe. Empty if every rack counts.
     pub wanted: Racks,
     /// Whether every engine uses `wanted`, and no other change is due.
     is_at_rest: bool,
@@ -42,7 +44,7 @@ pub struct Counted {
 enum ReportedList<'a> {
     /// No engine runs there, and none will start with an old list.
     Nothing,
-    /// An engine may run there, or come back, with a list that nobody knows.
+    /// An engine may be running there, or may come back, with an unknown list.
     Unknown,
     /// Its engine counts every rack.
     Unaware,
@@ -63,8 +65,8 @@ impl ReportedList<'_> {
         };
         let engine = report.engine.as_ref();
         let uses = engine.map(|engine| engine.quorum_racks.as_deref());
-        // The list goes on changing while a rack that does not count, or that leaves, is away. So the list on
-        // that rack's volumes may be many steps old, and the other nodes must not return to it.
+        // The list can keep changing while a non-voting or removed rack is down. So the list on
+        // that rack's volumes may be many changes old, and the other nodes must not go back to it.
         let is_outdated = |list: &[String]| {
             let is_from_volume = held.pod_uid != report.pod_uid;
             let is_awaited =
@@ -81,7 +83,8 @@ impl ReportedList<'_> {
     }
 }
 
-/// Whether all pods that have got a list since their start leave a rack out.
+/// Whether the rack is missing from the lists of all pods that have received a list since they
+/// started.
 fn is_dropped(ring: &Ring<'_>, rack: &String) -> bool {
     let mut lists = (ring.all().filter_map(Node::heard))
         .filter_map(|report| {
@@ -109,7 +112,8 @@ impl Counted {
                     };
                 }
                 ReportedList::Holds(document, engine) => {
-                    // An engine that has no list yet goes by the racks among its peers.
+                    // An engine that has no list yet counts the racks of its peers, so its
+                    // effective list is unknown.
                     unheard |= !document.is_empty() && engine.is_some_and(<[String]>::is_empty);
                     held.push(document);
                     in_use.extend([document].into_iter().chain(engine));
@@ -120,7 +124,8 @@ impl Counted {
         in_use.remove(&[][..]);
         let recorded = &cluster.status_quorum_racks;
         if ring.served_since.is_some() && is_new && unheard && !recorded.is_empty() {
-            // The silent nodes still use their list, so a new node must not get another list.
+            // The unreachable nodes still use the recorded list, so a new node must get the same
+            // list.
             return Self {
                 in_use: vec![recorded.clone()],
                 wanted: recorded.clone(),
@@ -158,7 +163,7 @@ impl Counted {
         (self.is_at_rest && keeps_writes(cluster, ring, &self.wanted, &next)).then_some(next)
     }
 
-    /// Warns if engines without such lists count racks that hold no data.
+    /// Warns if engines that do not support a list of quorum racks count racks that hold no data.
     pub(crate) fn notice(&self, cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
         let node = self.unaware.as_ref()?;
         let of_many = cluster.required_of(3) > 1;
@@ -192,16 +197,17 @@ impl Counted {
     }
 }
 
-/// Whether an absent node has an old document on its volume. The node may return while the operator
-/// is down, and use that list. So the list must not advance by more than one step.
+/// Whether a node that is down has an old desired document on its volume. The node may restart
+/// while the operator is down, and use that document's list. So the list must not get more than one
+/// change ahead of it.
 fn may_return(cluster: &Cluster, node: &Node<'_>, present: &[String]) -> bool {
     let is_declared = cluster.rack_spec(&node.rack.name).is_some();
     let is_away = node.report.is_err() && !node.pod.is_some_and(may_run);
     is_away && has_volume(node) && is_declared && present.contains(&node.rack.name)
 }
 
-/// The list that all nodes must hold before the next change. If the nodes hold two lists, the later
-/// list.
+/// The list that all nodes must have before the next change. If the nodes have two different lists,
+/// this is the later one.
 fn present(cluster: &Cluster, ring: &Ring<'_>, held: &[&[String]]) -> Racks {
     let lists: BTreeSet<&[String]> = held.iter().copied().filter(|l| !l.is_empty()).collect();
     let follows = |list: &&&[String]| {
@@ -223,7 +229,8 @@ fn without(list: &[String], rack: &str) -> Option<Racks> {
     Some(others.cloned().collect()).filter(|racks: &Racks| !racks.is_empty())
 }
 
-/// The list that follows `present`, if a rack is to count, or has no data to lose.
+/// The list after `present`: it adds a rack that has all data, or removes a rack that has no data
+/// to lose.
 fn next(cluster: &Cluster, ring: &Ring<'_>, present: &[String]) -> Option<Racks> {
     let with = |rack: &str| {
         let racks = present.iter().map(String::as_str).chain([rack]);
@@ -245,8 +252,10 @@ fn next(cluster: &Cluster, ring: &Ring<'_>, present: &[String]) -> Option<Racks>
     without(present, present.iter().find(gone)?)
 }
 
-/// Half of an even list meets every majority of that list, but may lack the writes of an earlier majority. So an odd
-/// list stays until its racks with data are in step, if they are enough for a majority.
+/// Whether an empty rack must stay in a list of odd length for now. In the shorter, even list, half
+/// of the racks overlap with every majority of that list, but may miss writes that a majority of
+/// the longer list committed. So the rack stays until the racks with data are in sync, provided
+/// that they are enough for a majority.
 fn awaits_majority(ring: &Ring<'_>, present: &[String]) -> bool {
     let others = || present.iter().filter(|it| !has_nothing(ring, it));
     let is_in_step = |node: &Node<'_>| {
@@ -258,7 +267,8 @@ fn awaits_majority(ring: &Ring<'_>, present: &[String]) -> bool {
         && !others().all(|rack| ring.of_rack(rack).all(is_in_step))
 }
 
-/// A durable ring counts a rack for as long as that rack may be the last holder of a write.
+/// Whether the change from `present` to `next` is safe for a durable ring, which counts a rack for
+/// as long as it may have the only remaining copy of a write.
 fn keeps_writes(cluster: &Cluster, ring: &Ring<'_>, present: &[String], next: &[String]) -> bool {
     let stays = |node: &Node<'_>| next.contains(&node.rack.name);
     let mut tokens = ring.tokens.by_ordinal.iter();
@@ -271,7 +281,8 @@ fn keeps_writes(cluster: &Cluster, ring: &Ring<'_>, present: &[String], next: &[
 fn holds_all_data(cluster: &Cluster, ring: &Ring<'_>, rack: &str) -> bool {
     let level = |node: &Node<'_>| {
         let is_behind = ring.sync.behind(&node.name).is_some();
-        // With its vote, the writes that it lacks could lose the comparison.
+        // The rack must not vote before a due comparison. Its vote could tip the comparison against
+        // the writes that it has missed.
         let holdings = ring.sync.holdings(node.token);
         let is_scattered = holdings.is_some_and(Holdings::is_scattered)
             && ring.comparison(cluster, node.token) == Comparison::Due;
@@ -292,7 +303,7 @@ fn has_volume(node: &Node<'_>) -> bool {
     spec.is_some_and(|spec| spec.volume_name.is_some())
 }
 
-/// Whether a rack that left the spec still has pods, or gets them again.
+/// Whether a rack that was removed from the spec still has pods, or its pods are being recreated.
 fn runs(ring: &Ring<'_>, rack: &str) -> bool {
     ring.leaving_with_returning()
         .any(|node| node.rack.name == rack)
@@ -316,8 +327,9 @@ impl Headroom {
 }
 
 impl Ring<'_> {
-    /// The headroom of a token without the node `without`, at the stricter of the read and write
-    /// levels. While two lists are in use, the smaller headroom counts.
+    /// The headroom of a token if the node `without` is left out, at the stricter of the read and
+    /// write consistency levels. While two lists of quorum racks are in use, the smaller headroom
+    /// counts.
     pub fn headroom(
         &self,
         cluster: &Cluster,
@@ -452,7 +464,7 @@ mod tests {
             safety::may_leave(&cluster, &ring, &ring.nodes[0], world.now),
             Ok(vec![])
         );
-        // Two of them come, and count once they hold the data.
+        // Two of the racks start, and count once they hold the data.
         world.blocked.truncate(1);
         for node in ["ring-e-0", "ring-f-0"] {
             world.kill(node);
@@ -542,7 +554,7 @@ mod tests {
         assert!(lists(&world).contains_key("ring-g-0"));
     }
 
-    /// One thing that happens between two looks of the operator.
+    /// An event between two reconcile passes.
     #[derive(Clone, Debug)]
     enum Turn {
         Declare(Vec<&'static str>),
@@ -598,8 +610,8 @@ mod tests {
                     }
                     Turn::Pass => drop(world.pass()),
                 }
-                // An engine answers clients only once its node has proven data; a pod that comes back
-                // to an old volume begins with an old list.
+                // Check only proven nodes, because only they answer clients. A pod that restarts on
+                // an old volume begins with an old list.
                 let mut now = lists(&world);
                 now.retain(|name, _| world.lives[name].proof.is_some());
                 prop_assert_eq!(split(&now), None, "{:?}", now);

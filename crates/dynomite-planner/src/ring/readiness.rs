@@ -1,4 +1,4 @@
-//! Says in words why a node is not ready.
+//! The messages that explain why a node is not ready.
 
 use dynomite_api::contract::{NodePhase, REASON_DONOR_UNAVAILABLE};
 use jiff::{SignedDuration, Timestamp};
@@ -10,10 +10,12 @@ use crate::observed::pod_blockers::Blocker;
 /// start one by one, and their names resolve only seconds later.
 const DONORS_START_WITHIN: SignedDuration = SignedDuration::from_mins(1);
 
-/// The message of a node that shuts down normally, as in a rolling restart. Its Event is no warning.
+/// The message of a node that shuts down normally, as in a rolling restart. Its Event is not a
+/// warning.
 pub const POD_TERMINATES: &str = "its pod is terminating";
 
-/// The endings with which sidecars up to e9e14e81 advise a loss, although waiting may be enough.
+/// The endings of messages in which sidecars up to commit e9e14e81 advise a step that loses data,
+/// although waiting may be enough. The operator strips them.
 const HASTY_ADVICE: [&str; 7] = [
     ", or accept the loss of what only they had",
     ", and a copy of a replica may be faster: delete the pod's volume",
@@ -24,7 +26,7 @@ const HASTY_ADVICE: [&str; 7] = [
     ", restore a backup, or remove them from the data volume to begin without them",
 ];
 
-/// A node's own message, as the status may show it.
+/// A sidecar's message without any ending from `HASTY_ADVICE`, for the status.
 pub(crate) fn without_hasty_advice(message: &str) -> &str {
     let shortened = HASTY_ADVICE.iter().find_map(|it| message.strip_suffix(it));
     shortened.unwrap_or(message)
@@ -36,7 +38,8 @@ impl Node<'_> {
         self.silence.as_ref().or(self.blocker.as_ref())
     }
 
-    /// Since when the node has needed a donor, if it finds no donor and that is still normal.
+    /// Since when the node has needed a donor, if it has found none yet but is still within the
+    /// grace period.
     pub(crate) fn awaits_donor_since(&self) -> Option<Timestamp> {
         let report = self.heard()?;
         let since = report.unproven.as_ref()?.since;
@@ -66,7 +69,7 @@ impl Node<'_> {
             return "it waits for a replica that it can copy".to_owned();
         }
         match &self.report {
-            // A pod without an address was not asked.
+            // The operator does not contact a pod without an address, so do not blame the sidecar.
             Err(why) if self.address().is_none() => why.clone(),
             Err(why) => format!("its sidecar does not answer the operator: {why}"),
             Ok(report) if !report.message.is_empty() => {

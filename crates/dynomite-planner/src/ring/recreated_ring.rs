@@ -1,4 +1,5 @@
-//! A ring that is created again: whether its old record and volumes count, and may be hashed otherwise.
+//! A ring that is deleted and created again: whether its old token record and volumes still apply,
+//! and whether its hash settings may change.
 
 use std::collections::BTreeSet;
 
@@ -15,10 +16,10 @@ use crate::spec::Cluster;
 use crate::wait::{Notice, Wait};
 
 /// Whether a new ring ignores the old token record: no volume or pod of an earlier ring is left,
-/// and the ring starts from a backup or keeps its data in memory. This ends with its first
-/// `StatefulSet`, so the record must be rewritten before.
+/// and the ring starts from a backup or keeps its data in memory. This becomes false as soon as the
+/// ring has a `StatefulSet`, so the record must be rewritten before then.
 pub(crate) fn ignores_old_record(cluster: &Cluster, observed: &Observed) -> bool {
-    // Objects of another owner are collected; objects without an owner are adopted.
+    // Objects of another owner will be garbage-collected. Objects without an owner will be adopted.
     let stays = |meta: &ObjectMeta| {
         let owner = ownership::controller_uid(meta);
         let ours = owner.is_none_or(|uid| uid == cluster.id.uid);
@@ -34,8 +35,8 @@ pub(crate) fn ignores_old_record(cluster: &Cluster, observed: &Observed) -> bool
 
 /// When the ring first served, by the record or by the status.
 ///
-/// A record that is lost while volumes of an earlier cluster are there leaves
-/// it unknown whether they hold data; that counts as having served.
+/// If the record is lost but volumes of an earlier cluster exist, they may hold data. The ring then
+/// counts as having served.
 pub fn served_since(cluster: &Cluster, observed: &Observed) -> Option<Timestamp> {
     if ignores_old_record(cluster, observed) {
         return None;
@@ -57,8 +58,9 @@ pub fn served_since(cluster: &Cluster, observed: &Observed) -> Option<Timestamp>
     }
 }
 
-/// Whether this resource has served, and not only an earlier resource of its name; `None` if the
-/// record is damaged. The status cannot tell: it takes `servedSince` from a copied record.
+/// Whether this `DynomiteCluster` has served, as opposed to an earlier one with the same name;
+/// `None` if the record is corrupt. The status cannot answer this, because it inherits
+/// `servedSince` from the old token record.
 pub(crate) fn has_served_itself(cluster: &Cluster, observed: &Observed) -> Option<bool> {
     Some(match tokens::last_served(cluster, observed).known()? {
         Some(last) => last.uid == cluster.id.uid,
@@ -66,8 +68,9 @@ pub(crate) fn has_served_itself(cluster: &Cluster, observed: &Observed) -> Optio
     })
 }
 
-/// The racks that may have served when an earlier resource was deleted. If the record does not name
-/// them, any rack with a volume may have served, and the text says what is wrong with the record.
+/// The racks that may have been serving when an earlier `DynomiteCluster` of this name was deleted.
+/// If the record does not list them, returns every rack with a volume, and a text that says what is
+/// wrong with the record.
 pub(crate) fn earlier_racks(
     cluster: &Cluster,
     observed: &Observed,
@@ -88,7 +91,8 @@ pub(crate) fn earlier_racks(
         .claims
         .values()
         .filter_map(|claim| claim.labels().get(LABEL_RACK));
-    // The nodes of a rack that is still leaving report their data themselves.
+    // Skip a rack that is still being removed: its nodes are running and report their data
+    // themselves.
     let racks = racks.filter(|rack| {
         let set = observed.rack_set(cluster, rack);
         !set.is_some_and(|set| ownership::owned_by(&set.metadata, &cluster.id.uid))
@@ -111,7 +115,7 @@ fn older_claim(cluster: &Cluster, observed: &Observed) -> Option<Timestamp> {
         .min()
 }
 
-/// The wait if a claim or the spec places keys otherwise than the record.
+/// Returns a wait if a claim or the spec has a different hash or hash tag from the token record.
 pub(crate) fn placement_conflict(
     cluster: &Cluster,
     observed: &Observed,

@@ -1,4 +1,4 @@
-//! Describes the effects that a node's store has rejected.
+//! Describes the replicated writes that a follower's store has rejected.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,11 @@ use dynomite_protocol::store::Release;
 use super::Node;
 use super::write_order::facts;
 
-/// Marks the order to copy after a rejection. The node repeats the order in its finding.
+/// The phrase that marks a copy instruction after a rejected write. The node repeats the
+/// instruction's text in its finding.
 pub(crate) const HAS_REJECTED: &str = "has rejected a write of its leader";
 
-/// The longest name of a command that a message repeats.
+/// The maximum length of a command name that a message includes.
 const NAME_LIMIT: usize = 32;
 
 impl Node<'_> {
@@ -20,7 +21,8 @@ impl Node<'_> {
         facts(self)?.rejections.as_deref()
     }
 
-    /// Earlier engines report only the rejections of a store that is older than its leader's.
+    /// Whether the node needs a copy because its store rejected a write. Engines of older releases
+    /// report this only if the store is older than the leader's.
     pub(crate) fn copies_after_rejection(&self) -> bool {
         self.rejections().is_some_and(|it| it.awaits_copy)
             || facts(self).is_some_and(|it| it.needs_copy && it.cannot_repeat)
@@ -33,7 +35,7 @@ pub(crate) fn leaders_release(nodes: &[Node<'_>], node: &Node<'_>) -> Option<Rel
         return node.release_in(home.epoch.home);
     }
     let mut replicas = nodes.iter().filter(|it| it.token == node.token);
-    // A node that awaits a copy has no leader, but its replicas have.
+    // A node that waits for a copy reports no leader, so ask its replicas.
     let mut leaders = replicas.clone().filter_map(facts).map(|it| &it.leader);
     let rack = Some(leader)
         .filter(|it| !it.is_empty())
@@ -41,7 +43,7 @@ pub(crate) fn leaders_release(nodes: &[Node<'_>], node: &Node<'_>) -> Option<Rel
     replicas.find(|it| it.rack.name == *rack)?.release()
 }
 
-/// Names the node, the releases and the commands.
+/// A message with the node's name, both store releases and the rejected commands.
 pub(crate) fn describe(nodes: &[Node<'_>], node: &Node<'_>) -> String {
     let leader = leaders_release(nodes, node).filter(|it| Some(*it) != node.release());
     let [own, leader] =

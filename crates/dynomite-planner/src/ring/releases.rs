@@ -11,17 +11,17 @@ use crate::reason;
 use crate::wait::Notice;
 
 impl Node<'_> {
-    /// The release of its store, if the store has named it.
+    /// The release of the node's store, if the store has reported it.
     pub(crate) fn release(&self) -> Option<Release> {
         Some(self.store().filter(|it| !it.version.is_empty())?.release())
     }
 
-    /// The oldest store that its engine has heard in another datacenter.
+    /// The oldest store release in another datacenter, as far as the node's engine knows.
     pub(crate) fn release_in(&self, datacenter: DatacenterId) -> Option<Release> {
         Some(self.store_in(datacenter)?.0)
     }
 
-    /// The same, with the modules of that store.
+    /// Like [`Self::release_in`], with the modules of that store.
     pub(crate) fn store_in(&self, datacenter: DatacenterId) -> Option<(Release, Modules)> {
         let mut remotes = facts(self)?.home.as_ref()?.remotes.iter();
         let remote = remotes.find(|it| DatacenterId::of(&it.datacenter) == datacenter)?;
@@ -38,12 +38,13 @@ impl Ring<'_> {
         self.releases().min_by_key(|it| it.rank())
     }
 
-    /// The store's image that new pods get, while some pod still has another.
+    /// The store image that new pods get, if some pod still runs a different image.
     pub(crate) fn pending_store_image(&self) -> Option<&str> {
         self.nodes.iter().find_map(|node| {
             let (set, pod) = (node.set?, node.pod?);
             let next = store_image(node.template()?)?;
-            // The image of a current pod differs too, if a policy rewrites images.
+            // Check the template too: an admission policy may rewrite images, so that even an
+            // up-to-date pod has a different image.
             (store_image(pod.spec.as_ref()?)? != next && !same_shape(set, pod)).then_some(next)
         })
     }

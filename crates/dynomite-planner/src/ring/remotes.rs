@@ -22,8 +22,8 @@ use crate::wait::{Notice, Wait};
 /// How many nodes a remote datacenter may have: the same limit as for seeds.
 pub const REMOTE_NODES_MAX: usize = 512;
 
-/// The nodes of all remote datacenters. `None` while a datacenter is not requested yet and has no
-/// known nodes: an incomplete list would stop the writes to it.
+/// The nodes of all remote datacenters. `None` while some datacenter has not been queried yet and
+/// has no known nodes, because an incomplete list would stop the replication to it.
 pub(crate) fn peers(cluster: &Cluster, observed: &Observed) -> Option<Vec<Peer>> {
     let mut peers = cluster.remote_peers.clone();
     for remote in &cluster.remotes {
@@ -47,7 +47,7 @@ fn nodes<'a>(remote: &'a Remote, observed: &'a Observed) -> Option<&'a [Peer]> {
     }
 }
 
-/// A wait for each datacenter that does not answer or is not requested yet.
+/// A wait for each datacenter that does not answer or has not been queried yet.
 pub(crate) fn waits<'a>(
     cluster: &'a Cluster,
     observed: &'a Observed,
@@ -95,7 +95,7 @@ pub(crate) fn unreached(cluster: &Cluster, observed: &Observed, ring: &Ring<'_>)
         let place = |peer: &&Peer| {
             (&*peer.datacenter, &*peer.rack, peer.token) == (*datacenter, *rack, *token)
         };
-        // The engines soon forget a rack that left the spec.
+        // Skip a rack that was removed from the spec. The engines will soon stop reporting it.
         if let Some(peer) = known.iter().find(place) {
             named.push(format!(
                 "{}:{} of datacenter {datacenter} ({why})",
@@ -132,7 +132,7 @@ pub(crate) fn statuses(cluster: &Cluster, observed: &Observed) -> Vec<RemoteData
             nodes: known.iter().map(node).collect(),
         }
     };
-    // A datacenter with a wrong URL is not asked, and only the status remembers its nodes.
+    // A datacenter with an invalid URL is not queried, so only the status still has its nodes.
     let unasked = cluster.spec.remote_datacenters.iter().filter(|spec| {
         spec.describe.is_some() && cluster.remotes.iter().all(|asked| asked.name != spec.name)
     });

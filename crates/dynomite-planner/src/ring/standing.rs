@@ -1,10 +1,12 @@
-//! Judges the replicas of a token that has one order, by their engines' reports on that order.
+//! Classifies the replicas of a token that has a leader as in sync, behind, cut off or in doubt, by
+//! their engines' reports. If several replicas claim to lead, the *best* leader has a majority, or
+//! else the newest data.
 //!
 //! ```text
-//! needs a copy, or is apart from the best leader      -> behind: it is renewed
-//! in sync, but began the order with other data        -> behind: a copy makes the stores equal
+//! needs a copy, or has diverged from the best leader  -> behind: it copies a replica
+//! in sync, but had other data when leaders began      -> behind: a copy makes the stores equal
 //! not in sync, or does not follow the best leader     -> cut off: nothing is taken down meanwhile
-//! no replica leads, or it leads with an older log     -> in doubt
+//! no leader, or the leader has an outdated log        -> in doubt
 //! the token follows a home                            -> behind if it needs a copy, else in sync
 //! ```
 
@@ -17,26 +19,28 @@ use dynomite_api::contract::{
 use super::Node;
 use super::missed_writes::Behind;
 
-/// How a replica stands to the best leader of its token.
+/// The state of a replica relative to the best leader of its token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
     InSync,
-    /// Only a copy helps.
+    /// The replica can only catch up by a full copy.
     Behind(Behind),
-    /// It serves, and is not in step with this leader.
+    /// The replica serves, but is not in sync with the named leader.
     CutOff(String),
-    /// It may lack entries, and must not keep another replica from being renewed.
+    /// The replica may miss entries. Unlike `CutOff`, this does not keep another replica from being
+    /// repaired by a copy.
     Unsure,
 }
 
 pub(super) struct Judged<'n> {
     pub(super) node: &'n str,
     pub(super) standing: Standing,
-    /// Whether a copy of this replica would have to be renewed again.
+    /// Whether to avoid this replica as a donor, because a copy of it would have to be replaced by
+    /// another copy.
     pub(super) is_poor_donor: bool,
 }
 
-/// A proven node with an engine that knows the order.
+/// A proven node whose engine supports one order.
 struct Member<'n> {
     name: &'n str,
     rack: &'n str,
@@ -70,7 +74,8 @@ impl<'n> Member<'n> {
         self.facts.role == OrderRole::Follower && self.facts.leader == leader.rack
     }
 
-    /// Whether this leader was cut off while the others had a leader, which has stepped down since.
+    /// Whether this leader was cut off while the other replicas had a newer leader, which has
+    /// stepped down since.
     fn is_overtaken(&self, members: &[Self]) -> bool {
         let is_ahead = |it: &Self| !it.follows(self) && it.position.elected > self.position.elected;
         !self.facts.majority && members.iter().any(is_ahead)
@@ -81,22 +86,25 @@ impl<'n> Member<'n> {
         bases.is_some_and(|(own, other)| own.base != other.base)
     }
 
-    /// Whether a majority is meant to include this replica, and cannot do so yet.
+    /// Whether this replica belongs to a voting rack, but may not vote yet.
     fn awaits_admission(&self) -> bool {
         let racks = self.engine.quorum_racks.as_deref().unwrap_or_default();
         !self.facts.admitted && (racks.is_empty() || racks.iter().any(|rack| rack == self.rack))
     }
 
-    /// A node that has just been copied may still report the facts from before its cut. A node
-    /// under renewal is not NORMAL either, and must count as behind until it has left.
+    /// Whether the engine's facts can be trusted. A node that has just finished a copy may still
+    /// report the facts from before it. A node that was told to copy is not in the state NORMAL
+    /// either, but must count as behind until it has left service.
     fn has_current_facts(&self) -> bool {
         self.engine.state == EngineState::Normal || self.is_to_renew
     }
 
-    /// The home has every write of a following replica, so its lag keeps no other replica from leaving.
+    /// Classifies a replica in a following datacenter. The home has all its writes, so its lag does
+    /// not keep another replica from being taken down.
     fn judge_as_follower_of_home(&self, is_home_reached: bool) -> Judged<'n> {
         let standing = if self.facts.needs_copy && self.has_current_facts() {
-            // Release 0.5 reports no base, and a log from before the first home mostly shows a join too.
+            // Release 0.5 does not report `has_other_base`. There, a log that predates the first
+            // home usually means that the ring has just joined.
             let has_other_base = self.facts.home.as_ref().is_some_and(|it| it.has_other_base);
             let term = self.facts.position.map(|it| it.elected.term);
             Standing::Behind(Behind::home(
@@ -117,7 +125,8 @@ impl<'n> Member<'n> {
             return None;
         }
         let reference = leader.name.to_owned();
-        // A follower is apart from another leader than its own, so a copy of its own leader would change nothing.
+        // If a follower reports `apart` (diverged), it has diverged from another leader than its
+        // own. Copying its own leader would not change that.
         if self.facts.needs_copy || self.facts.apart && !self.follows(leader) {
             return Some(Behind {
                 reference,
@@ -149,7 +158,8 @@ impl<'n> Member<'n> {
         if self.follows(leader) && self.position.in_sync && !has_no_vote {
             return Standing::InSync;
         }
-        // Only a renewal joins leaders that are apart, and a node that is cut off would block it.
+        // Diverged leaders are reconciled only by a copy, and reporting a node as cut off would
+        // block that copy.
         if self.serves && (leader.facts.majority || !leader.facts.apart) {
             Standing::CutOff(leader.name.to_owned())
         } else {
@@ -158,8 +168,7 @@ impl<'n> Member<'n> {
     }
 }
 
-/// Judges the proven nodes among the replicas of one token; `None` if no such node has a role in an
-/// order.
+/// Classifies the proven replicas of one token; `None` if all of them use classical replication.
 pub(super) fn judge<'n, 'a: 'n>(
     replicas: impl Iterator<Item = &'n Node<'a>>,
 ) -> Option<Vec<Judged<'n>>> {
@@ -185,7 +194,7 @@ pub(super) fn judge<'n, 'a: 'n>(
         .iter()
         .filter(|it| it.facts.role == OrderRole::Leader);
     let best = leaders.max_by_key(|it| {
-        // A leader may not know yet that its entries have committed.
+        // Compare `last` too, because a leader may not know yet that its entries have committed.
         let entries = (it.position.elected, it.position.committed, it.position.last);
         (
             it.facts.majority,
@@ -199,7 +208,8 @@ pub(super) fn judge<'n, 'a: 'n>(
         let differs = best.is_some_and(|best| own.has_other_base(best));
         let reference = best.filter(|best| !(is_best && best.is_overtaken(&members)));
         let standing = reference.map_or(Standing::Unsure, |best| own.standing(best));
-        // A follower lags under every burst of writes. That must not change the nodes' documents.
+        // A follower lags under every burst of writes. That must not make it a poor donor, which
+        // would change the desired documents.
         let follows = best.is_some_and(|best| own.follows(best));
         let is_cut_off = matches!(standing, Standing::CutOff(_)) && !follows;
         Judged {
@@ -212,8 +222,9 @@ pub(super) fn judge<'n, 'a: 'n>(
     Some(with_outvoted(&members, judged.collect()))
 }
 
-/// A replica that a comparison has outvoted copies a sound replica, even if it leads. Two releases
-/// of a store may describe equal data differently, and no copy would change that.
+/// Marks as behind each replica whose keys a comparison found to differ from the majority, even a
+/// leader. It must copy a healthy replica. This applies only to stores of the same version:
+/// different versions may describe equal data differently, and no copy would change that.
 fn with_outvoted<'n>(members: &[Member<'n>], mut judged: Vec<Judged<'n>>) -> Vec<Judged<'n>> {
     let is_outvoted = |it: &Member<'_>| it.report.compare.as_ref().is_some_and(|it| it.outvoted);
     let version = |it: &Member<'n>| it.report.store.as_ref().map(|store| &store.version);
@@ -255,8 +266,8 @@ mod tests {
     const B: &str = "ring-b-0";
     const C: &str = "ring-c-0";
 
-    /// A ring of one token that rack a leads, after a change of the facts of each node. By the
-    /// coordinators' numbers, the node of rack c would be behind.
+    /// A ring of one token that rack a leads, after `change` has edited each node's facts. If the
+    /// token were classical, its sequence numbers would make the node of rack c count as behind.
     fn world(change: impl Fn(&str, &mut OrderFacts, &mut OrderPosition)) -> FakeCluster {
         let mut world = FakeCluster::settled(3, 1);
         for (name, life) in &mut world.lives {
@@ -295,7 +306,7 @@ mod tests {
         Ring::new(&cluster, &world.observed).sync
     }
 
-    /// The reasons in the documents that end a proof, by node.
+    /// Each node that the next plan tells to discard its proof, with the reason.
     fn distrusted(world: &FakeCluster) -> Vec<(String, String)> {
         let actions = world.plan().actions.into_iter();
         let told = actions.filter_map(|planned| match planned.action {

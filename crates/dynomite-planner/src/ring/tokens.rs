@@ -20,8 +20,8 @@ pub const RECORD_KEY: &str = "tokens.json";
 /// The key of [`LastServed`] in the token record.
 pub(crate) const LAST_SERVED_KEY: &str = "last-served.json";
 
-/// The resource and the racks that served last. Retired racks keep their volumes too, so the claims
-/// alone do not show which volumes hold current data.
+/// The `DynomiteCluster` and the racks that served last. Removed racks keep their volumes too, so
+/// the claims alone do not show which volumes hold current data.
 #[derive(serde::Serialize, serde::Deserialize)]
 pub(crate) struct LastServed {
     pub(crate) uid: String,
@@ -47,8 +47,8 @@ pub(crate) fn unreadable(cluster: &Cluster, why: &str) -> Wait {
     Notice::asks_person(reason::TOKEN_RECORD_UNREADABLE, message).into()
 }
 
-/// `Known(None)` if the ring has never served, if its record was lost, or if the first release wrote
-/// the record.
+/// Reads the record of who served last. `Known(None)` if the ring has never served, if its token
+/// record was lost, or if the first release wrote the token record.
 pub(crate) fn last_served(cluster: &Cluster, observed: &Observed) -> Seen<Option<LastServed>> {
     let read = entry(cluster, observed, LAST_SERVED_KEY).map(serde_json::from_str::<LastServed>);
     match read.transpose() {
@@ -69,13 +69,13 @@ pub struct Tokens {
     pub by_ordinal: Vec<Token>,
     /// Every token that is or was assigned, those of removed racks too.
     pub record: TokenRecord,
-    /// The two characters around the part of a key that is hashed, if the ring has them.
+    /// The two characters around the part of a key that is hashed, if the ring has a hash tag.
     pub hash_tag: Option<String>,
-    /// Why tokens must not be handed out as they are.
+    /// A conflict or error that keeps the tokens from being assigned to nodes.
     pub problem: Option<Wait>,
     /// The record of a rescaled ring.
     pub(crate) rescaled: Option<Record>,
-    /// The groups of a rescaled ring, also if its record is lost.
+    /// The groups of a rescaled ring, even if its record is lost.
     pub(crate) groups: Option<Groups>,
 }
 
@@ -88,9 +88,9 @@ struct Recorded {
 
 /// Decides the tokens of a ring.
 ///
-/// The record outlives the cluster, and the volumes carry their token: they win
-/// over the formula and must agree with the spec. The status is asked last, for
-/// backups of resources leave it out.
+/// The token record outlives the cluster, and each volume claim is annotated with its token. Both
+/// take priority over the default formula, and must agree with any tokens in the spec. The status
+/// is the last resort, because backups of Kubernetes resources omit it.
 pub fn resolve(cluster: &Cluster, observed: &Observed) -> Tokens {
     let mut tokens = Tokens {
         by_ordinal: cluster.tokens.clone(),
@@ -99,7 +99,8 @@ pub fn resolve(cluster: &Cluster, observed: &Observed) -> Tokens {
     let mut racks: BTreeSet<&String> = cluster.racks.iter().map(|rack| &rack.name).collect();
     if !ignores_old_record(cluster, observed) {
         tokens.problem = read_into(&mut tokens, cluster, observed).err();
-        // A lost record must come back with the racks that have left the spec: they may still serve.
+        // When a lost record is rebuilt, include the racks that were removed from the spec, because
+        // they may still serve.
         let claims = observed.claims.values().map(ResourceExt::labels);
         let pods = observed.pods.values().map(ResourceExt::labels);
         racks.extend(
@@ -120,7 +121,7 @@ pub fn resolve(cluster: &Cluster, observed: &Observed) -> Tokens {
     tokens
 }
 
-/// Takes over as much as the records say, even if they have a problem.
+/// Fills `tokens` from the records as far as possible, even if it then returns an error.
 fn read_into(tokens: &mut Tokens, cluster: &Cluster, observed: &Observed) -> Result<(), Wait> {
     let rescaled = entry(cluster, observed, RECORD_KEY).map_or(Ok(None), Record::read);
     tokens.rescaled = rescaled.clone().unwrap_or_default();
@@ -164,8 +165,8 @@ pub(crate) fn node_of_claim(claim: &str) -> Option<&str> {
     claim.strip_prefix(CLAIM)?.strip_prefix('-')
 }
 
-/// Whether this resource has run with so many nodes per rack. Only then does another size in the spec
-/// ask for a change. A ring that is created again must name the size of its volumes.
+/// Whether this `DynomiteCluster` has run with `nodes` nodes per rack. Only then does a different
+/// size in the spec mean a rescale. A recreated ring must declare the size that its volumes have.
 fn has_run_with(cluster: &Cluster, observed: &Observed, nodes: usize, has_record: bool) -> bool {
     let sets = observed
         .stateful_sets
@@ -334,7 +335,7 @@ mod tests {
         );
     }
 
-    /// The cluster is made again under its name, with another UID and without a status.
+    /// Recreates the cluster with the same name, another UID and no status.
     fn again(world: &FakeCluster, nodes: u32) -> FakeCluster {
         let mut fresh = resource(3, nodes);
         fresh.metadata.uid = Some("cluster-uid-2".to_owned());
@@ -374,19 +375,19 @@ mod tests {
     #[test]
     fn tokens_that_contradict_stop_everything() {
         let world = FakeCluster::settled(3, 2);
-        // Another size: the record is of rings of two nodes.
+        // The spec has another size, but the record is for racks of two nodes.
         let mut next = again(&world, 3);
         assert_eq!(next.reasons(), ["TokenMismatch"]);
         assert!(next.plan().actions.is_empty());
         next = again(&world, 1);
         assert_eq!(next.reasons(), ["TokenMismatch"]);
-        // The spec names others.
+        // The spec lists other tokens.
         let mut next = again(&world, 2);
         for rack in &mut next.resource.spec.racks {
             rack.tokens = Some(vec![Token(7), Token(9)]);
         }
         assert_eq!(next.reasons(), ["TokenMismatch"]);
-        // A volume says otherwise than the record.
+        // A volume's token contradicts the record.
         let mut next = again(&world, 2);
         let claim = next
             .observed
@@ -400,7 +401,7 @@ mod tests {
             .get_or_insert_default()
             .extend([mark]);
         assert_eq!(next.reasons(), ["TokenMismatch"]);
-        // Nobody can read the record.
+        // The record is corrupt.
         let mut next = again(&world, 2);
         let record = next
             .observed

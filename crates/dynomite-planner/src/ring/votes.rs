@@ -7,18 +7,19 @@ use super::{Node, Ring};
 use crate::spec::Cluster;
 
 impl Node<'_> {
-    /// The engine's facts, while the node has a role in one order.
+    /// The engine's replication facts; `None` if it is unreachable or uses classical replication.
     pub(crate) fn order(&self) -> Option<&OrderFacts> {
         facts(self).filter(|it| it.role != OrderRole::Classical)
     }
 
-    /// Whether the replica would not count for the ring's consistency even under a sound leader.
+    /// Whether the replica would not count towards the ring's consistency level even with a healthy
+    /// leader: it needs a copy, or may not vote yet.
     pub(crate) fn lacks_vote(&self, cluster: &Cluster) -> bool {
         self.order()
             .is_some_and(|it| it.needs_copy || self.needs_majority(cluster) && !it.admitted)
     }
 
-    /// Whether nothing in the order keeps the replica from serving at the ring's consistency.
+    /// Whether the replica's replication state lets it serve at the ring's consistency level.
     pub(crate) fn takes_part(&self, cluster: &Cluster) -> bool {
         let has_majority = self.order().is_none_or(|it| it.majority);
         !self.lacks_vote(cluster) && (has_majority || !self.needs_majority(cluster))
@@ -28,7 +29,8 @@ impl Node<'_> {
         facts(self).is_some_and(|it| it.refuses_quorum)
     }
 
-    /// A following ring has no majority of its own to lose, so it can roll while its home is away.
+    /// Whether the node needs a local majority. A following ring does not, so it can roll while its
+    /// home is unreachable.
     fn needs_majority(&self, cluster: &Cluster) -> bool {
         cluster.needs_majority() && !self.follows_home()
     }
@@ -54,7 +56,8 @@ impl Ring<'_> {
         let leads_majority = |other: &Node<'_>| {
             other.ready() && leads(other) && facts(other).is_some_and(|it| it.majority)
         };
-        // A replica that is not ready would block the copies of the others.
+        // Return false for a node that waits for a copy: if it became unready, it would block its
+        // replicas' copies.
         let awaits_copy = facts(node).is_some_and(|it| it.needs_copy);
         let reaches_home = |other: &Node<'_>| !awaits_copy && other.ready() && other.reaches_home();
         let reaches_quorum = |other: &Node<'_>| {

@@ -1,7 +1,7 @@
 //! Decides whether the writes of each token are to go through one leader, and reports on that order.
 //!
-//! The operator only names the desired order in the documents. The engines begin and end the order
-//! among themselves.
+//! The operator only puts the desired mode into the desired documents. The engines coordinate the
+//! switch among themselves.
 
 use dynomite_api::contract::{DesiredLog, DesiredWriteOrder, OrderFacts, OrderRole, Received};
 use dynomite_api::crd::WriteOrder;
@@ -15,18 +15,20 @@ use crate::observed::pod_status::may_run;
 use crate::reason;
 use crate::spec::Cluster;
 
-/// The default backlog takes one part in so many of the volume, up to a limit.
+/// The default backlog is the volume's size divided by this number, up to `BACKLOG_LIMIT`.
 const BACKLOG_SHARE: u64 = 20;
 const BACKLOG_LIMIT: u64 = 1 << 30;
 
 enum Unwanted<'a> {
     Classical,
     SingleRack,
-    /// The engine or the sidecar of this node does not know the order.
+    /// The engine or the sidecar of this node does not support one order.
     Unaware(&'a str),
-    /// This node lacks distributed writes. As the first leader, it would overwrite them everywhere.
+    /// This node has missed writes in classical replication. If it became the first leader, its
+    /// data would overwrite them on all replicas.
     Behind(&'a str),
-    /// This node may still be in an earlier order, and would win the first election with old data.
+    /// This node may still have the log of an earlier period with leaders, and would win the first
+    /// election with old data.
     MayRemember(&'a str),
 }
 
@@ -34,7 +36,7 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
     if ring.home.desired().is_some() || !cluster.store.kind.has(Ability::ClassicalRing) {
         return None;
     }
-    // Moves and sweeps go through the log.
+    // A rescale needs leaders, because it moves and deletes keys through the log.
     let needs_log = ring.rescale.is_changing();
     if cluster.spec.consistency.order == Some(WriteOrder::Classical) && !needs_log {
         return Some(Unwanted::Classical);
@@ -61,12 +63,13 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
     Some(Unwanted::Behind(node))
 }
 
-/// A node that may lack distributed writes.
+/// A node that may have missed writes in classical replication.
 fn lacking_node<'r>(ring: &'r Ring<'_>) -> Option<&'r str> {
     let sync = &ring.sync;
     let lacking = sync.all_behind().map(|(node, _)| node.as_str());
     let lacking = lacking.chain(sync.all_cut_off().map(|(node, _)| node.as_str()));
-    // No engine knows that it lacks the last writes of a coordinator that has ended.
+    // Include nodes in doubt: an engine cannot detect that it missed the last writes of a
+    // coordinator that has stopped.
     let lacking = lacking.chain(sync.in_doubt().map(|(node, _)| node));
     let early = ring.nodes.iter().filter(|it| has_left_early(ring, it));
     let unnoticed = early.chain(ring.all().filter(|it| lacks_files(ring, it)));
@@ -79,15 +82,16 @@ fn received<'n>(node: &'n Node<'_>) -> Option<&'n Received> {
     received.filter(|_| node.has_proof())
 }
 
-/// Whether a node lacks distributed writes that a restarted replica has in its files. Only in a classical ring does
-/// that replica keep them.
+/// Whether a node has missed classical writes that a restarted replica has in its files. That
+/// replica keeps those writes only while the ring stays classical.
 fn lacks_files(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let accounts = (ring.peers_of(node)).filter_map(|it| it.heard()?.received_in_files());
     let mut classical = accounts.filter(|it| it.position.is_none());
     received(node).is_some_and(|own| classical.any(|it| own.lacks(it) > 0))
 }
 
-/// Whether a node has left the last order without some of its entries. It counts as behind only seconds later.
+/// Whether a node switched back to classical replication without the last entries of the log. It is
+/// reported as behind only seconds later.
 fn has_left_early(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let mut others = ring.peers_of(node).filter(|it| !ring.is_leaving(it));
     let lacks = |own: &Received| {
@@ -97,7 +101,7 @@ fn has_left_early(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     received(node).is_some_and(lacks)
 }
 
-/// Whether each token has one replica, and nothing else asks for a log.
+/// Whether each token has one replica, and no feature needs a replication log.
 pub(super) fn needs_no_leader(cluster: &Cluster, ring: &Ring<'_>) -> bool {
     cluster.racks.len() < 2
         && cluster.spec.consistency.order.is_none()
@@ -151,8 +155,8 @@ pub(crate) fn facts<'n>(node: &'n Node<'_>) -> Option<&'n OrderFacts> {
     node.engine()?.order.as_ref()
 }
 
-/// Status, reason and message of the condition `OneOrder`. `None` keeps the condition while no
-/// engine of a ring that has served says anything about it.
+/// Status, reason and message of the condition `OneOrder`. `None` leaves the condition unchanged,
+/// when the ring has served but no serving engine reports now.
 pub(crate) fn condition(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -186,7 +190,8 @@ pub(crate) fn condition(
     Some((false, reason, message))
 }
 
-/// The condition of a ring that is asked for one order. It names no leaders, because they change.
+/// The condition of a ring that should have one order. It does not name the leaders, because they
+/// change.
 fn progress(ring: &Ring<'_>) -> Option<(bool, &'static str, String)> {
     let serving: Vec<(&String, &OrderFacts)> = ring
         .all()

@@ -1,5 +1,6 @@
-//! Decides whether the ring stays available if a node leaves now, also to copy writes that it missed. A
-//! datacenter has one disruption at a time. `writes` then decides about the node's data.
+//! Decides whether the ring stays available if a node is taken down now, for a restart or to copy
+//! writes that it missed. A datacenter has one disruption at a time. `writes` then checks whether
+//! data would be lost.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -13,15 +14,17 @@ use crate::ring::{Node, Ring};
 use crate::spec::Cluster;
 use crate::wait::LeaveRefusal;
 
-/// How long a token without a majority waits for a pod that ends or starts.
+/// How long a token without a majority waits for a terminating or starting pod before another
+/// replica may copy.
 const RESTART: SignedDuration = SignedDuration::from_mins(1);
-/// How long such a token waits for a silent pod that has left the endpoints, or for a node that finds no donor.
+/// How long a token without a majority waits for an unreachable pod that has left the Services, or
+/// for a node that finds no donor.
 const LEAVING: SignedDuration = SignedDuration::from_secs(10);
 
-/// Whether a node may leave now.
+/// Whether a node may be taken down now.
 ///
-/// Every other node of the datacenter must be ready, and enough replicas of the token must stay.
-/// Silent, terminating and unproven nodes count as down. In a ring of one rack every roll is a
+/// Every other node of the datacenter must be ready, and enough replicas of the token must remain.
+/// Unreachable, terminating and unproven nodes count as down. In a ring of one rack every roll is a
 /// partial outage. It is allowed if the volume keeps the data, because there is no other way to
 /// apply a change.
 pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>, now: Timestamp) -> Verdict {
@@ -49,7 +52,7 @@ pub(super) fn can_spare(
         let other = other.clone();
         return Err(LeaveRefusal::OtherBehind { other });
     }
-    // The node itself copies a replica when it returns, if it has one.
+    // The node's own files do not matter if it has a replica to copy when it returns.
     let is_relied_on = |it: &&Node<'_>| it.name != node.name || cluster.racks.len() == 1;
     let mut holders = ring.holders(node.token).filter(is_relied_on);
     if let Some(other) = holders.find(|it| it.ready() && it.has_unreliable_files()) {
@@ -62,13 +65,14 @@ pub(super) fn can_spare(
     has_headroom(cluster, ring, node)
 }
 
-/// Whether `other` is ready, as far as the leave of `node` is concerned. If an added container keeps
-/// both out of the Services, no endpoint is lost, and only a roll can bring a corrected container.
+/// Whether `other` counts as ready when `node` is to be taken down. It does if a failing added
+/// container keeps both out of the Services. Then no endpoint is lost, and only a roll can deploy a
+/// corrected container.
 fn counts_for(node: &Node<'_>, other: &Node<'_>) -> bool {
     other.ready() || node.kept_out_by().is_some() && other.kept_out_by().is_some()
 }
 
-/// Whether enough replicas of a node's token stay that count for a quorum.
+/// Whether enough voting replicas of a node's token would remain for a quorum.
 pub(super) fn has_headroom(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -93,7 +97,7 @@ pub(super) fn no_peer_copies(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), Lea
     peer.map_or(Ok(()), |peer| Err(LeaveRefusal::PeerWarmingUp { peer }))
 }
 
-/// During a partition, a replica on the other side is of no use.
+/// Refuses during a partition, because a ready replica on the other side is of no use.
 fn no_partition(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     let mut cut_off = ring.sync.all_cut_off();
     match cut_off.find(|(other, _)| **other != node.name) {
@@ -104,15 +108,17 @@ fn no_partition(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     }
 }
 
-/// Whether a node that missed writes may leave the endpoints now to copy them.
+/// Whether a node that missed writes may leave the Services now to copy a replica. This is called a
+/// *renewal*.
 ///
-/// The node serves stale data, so the rule is weaker than `may_leave`. A stopped node of another
-/// token does not block it; a node of another rack that copies or terminates does. Nodes of one
-/// rack are renewed together, because each token loses only one replica.
+/// The node serves stale data, so the rule is less strict than `may_leave`. A stopped node of
+/// another token does not block the renewal. A node of another rack that is copying or terminating
+/// does. Nodes of one rack are renewed together, because each token loses only one replica.
 ///
-/// Every running replica must be ready. Between two attempts to copy, a renewed node looks like any
-/// other node that is down, and a silent node may be under renewal. A replica whose pod is on its
-/// way is awaited too, because a roll may just have deleted it.
+/// Every running replica must be ready, because it may be in a renewal itself. Between two attempts
+/// to copy, such a node looks like any other node that is down, and an unreachable node cannot be
+/// asked. The renewal also waits for a replica whose pod is being created, because a roll may just
+/// have deleted it.
 pub fn may_renew(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>, now: Timestamp) -> Verdict {
     can_spare_for_copy(cluster, ring, node, now)?;
     may_give_up(cluster, ring, node.token, Change::Renewal(&node.name), now)
@@ -128,13 +134,15 @@ fn can_spare_for_copy(
     let peers = || others().filter(|other| other.token == node.token);
     copy_helps(cluster, ring, node)?;
     no_peer_copies(ring, node)?;
-    // That peer leaves once it has a donor, even if its order was withdrawn: documents may be late.
+    // That peer will leave service once it has a donor, even if its instruction was withdrawn,
+    // because the withdrawal may arrive too late.
     if let Some(peer) = peers().find(|peer| peer.is_to_renew()) {
         let other = peer.name.clone();
         return Err(LeaveRefusal::OtherBehind { other });
     }
     if is_needed_for_majority(ring, node) {
-        // That replica copies the leader by itself, and two copies at once would leave the writes on one volume.
+        // Wait for a restarting replica. It copies the leader on its own, and two copies at once
+        // would leave the writes on only one volume.
         let is_opening = |peer: &Node<'_>| !peer.ready() && peer.heard().is_some_and(|it| it.ready);
         let may_copy = |peer: &&Node<'_>| {
             is_restarting(peer, now) || is_opening(peer) || may_have_order(peer, now)
@@ -155,12 +163,14 @@ fn can_spare_for_copy(
     if let Some(other) = elsewhere.find(moves) {
         return Err(refusal::node_down(other));
     }
-    // Such a node answers no request, and its donor may be in another datacenter.
+    // A following node that needs a copy answers no requests anyway, and its donor may be in
+    // another datacenter.
     if node.follows_home() && node.lacks_vote(cluster) {
         return Ok(());
     }
-    // Leaving racks serve until this node has their data, even if the engines have no list of
-    // quorum racks. That holds too when only this rack counts, or each would wait for the other.
+    // Racks that are being removed serve until this node has their data, even if the engines have
+    // no list of quorum racks. Count them even if this node's rack is the only voting rack.
+    // Otherwise the renewal and the removal would wait for each other.
     let serves = |holder: &&Node<'_>| holder.name != node.name && holder.ready();
     let ready = ring.holders(node.token).filter(serves).count();
     let counts_alone = |list: &Vec<String>| *list == [node.rack.name.as_str()];
@@ -170,17 +180,20 @@ fn can_spare_for_copy(
     if node.takes_part(cluster) {
         return has_headroom(cluster, ring, node);
     }
-    // The majority loses nothing with this node, and may come back only through the copy.
+    // This node is not part of a majority, so taking it down costs no vote. The copy may even be
+    // the only way to regain a majority.
     let is_ready = |other: &Node<'_>| Some(other.ready());
     is_enough(ring.headroom_where(cluster, node.token, Some(&node.name), &is_ready))
 }
 
-/// Whether a copy to this node gives its token a majority again. For example, a leader is elected with a log that
-/// this node cannot join, and the third replica is cut off for good. That leader has every committed write.
+/// Whether a copy to this node restores its token's majority. For example, this node cannot catch
+/// up from the new leader's log, and the third replica is permanently cut off. The copy is safe,
+/// because that leader has every committed write.
 fn is_needed_for_majority(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let position = |it: &Node<'_>| it.order()?.position;
     let is_ahead = |it: &Node<'_>| {
-        // A node that has missed the first election has no history yet, and one that has lost its store no position.
+        // Accept history 0, which means that the node missed the first election. Also accept a
+        // missing position, which means that the node lost its store.
         position(it).is_some_and(|its| {
             position(node).is_none_or(|own| {
                 [its.history, 0].contains(&own.history) && its.elected > own.elected
@@ -211,14 +224,15 @@ fn is_restarting(node: &Node<'_>, now: Timestamp) -> bool {
     is_recent && node.is_on_its_way() && (node.terminating() && !is_frozen || starts)
 }
 
-/// Whether a silent node may just have been told to renew its data. Such a node leaves the endpoints at once.
+/// Whether an unreachable node may just have been told to copy a replica. Such a node leaves the
+/// Services at once.
 fn may_have_order(node: &Node<'_>, now: Timestamp) -> bool {
     let has_just_left = |since| now.duration_since(since) < LEAVING;
     node.report.is_err() && (node.pod_ready() || node.unready_since().is_some_and(has_just_left))
 }
 
-/// Refuses if the node or its reference is full. Replicas fill up together, so a full store misses
-/// writes again after each copy.
+/// Refuses if the store of the node, or of the replica that it would copy, is full. Replicas fill
+/// up together, so the node would miss writes again after each copy.
 fn has_room(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     let behind = ring.sync.behind(&node.name);
     let copied = |other: &Node<'_>| behind.is_some_and(|b| b.reference == other.name);

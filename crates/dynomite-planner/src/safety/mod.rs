@@ -1,15 +1,16 @@
-//! Whether a node or a rack may go now. No other module permits it. Each verdict has two parts:
+//! Whether a node or a rack may be taken down now. No other module makes this decision. Each
+//! verdict has two parts:
 //!
 //! - `disruption`: does the ring stay available?
 //! - `writes`: does the [gate](crate::gate) find acknowledged writes that no replica would have afterwards?
 //!
-//! `roll`, `replacement` and `removal` apply them.
-//! `roll` has the rules for a node without replicas, and `refusal` builds the refusals.
-//! `older_store` has the rules for a store that is too old to follow its leader.
+//! `roll`, `replacement` and `removal` apply both parts. `roll` has the rules for a node without
+//! replicas, and `refusal` builds the refusals. `older_store` has the rules for a store that is too
+//! old to follow its leader.
 //!
-//! Two checks in `capabilities/roll` can delay a deletion that is allowed here: the next pod
-//! must pass its trial, and the disruption budgets must allow the eviction. A repair can delay a
-//! renewal until it is that node's turn.
+//! Two checks in `capabilities/roll` can delay a deletion that is allowed here: the replacement pod
+//! must pass its dry run, and the disruption budgets must allow the eviction. Likewise, a node that
+//! may copy a replica can still have to wait in the queue for copies.
 
 mod disruption;
 mod older_store;
@@ -65,7 +66,7 @@ mod tests {
                 "{racks} racks at {level:?}"
             );
         }
-        // The schema refuses a quorum of two racks, but such a ring is still judged.
+        // The schema refuses a quorum with two racks, but the check must still handle such a ring.
         let world = FakeCluster::settled(2, 1);
         let mut cluster = world.cluster();
         cluster.consistency.write = ConsistencyLevel::DcQuorum;

@@ -1,4 +1,4 @@
-//! A store that is too old to follow its leader gets the new image next, in place of a copy.
+//! A store that is too old to follow its leader is upgraded next, because a copy would not help it.
 
 use super::disruption::{has_headroom, no_peer_copies};
 use super::refusal;
@@ -7,7 +7,8 @@ use crate::ring::{Node, Ring};
 use crate::spec::Cluster;
 use crate::wait::LeaveRefusal;
 
-/// Whether a node is behind because its store is too old, and its next pod has another store.
+/// Whether a node is behind because its store is too old, and its replacement pod would have a
+/// different store.
 pub(crate) fn awaits_upgrade(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let is_too_old = || {
         node.order()
@@ -22,7 +23,8 @@ fn gets_other_store(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool
         .into_iter()
         .flat_map(|spec| &spec.containers);
     let store = containers.find(|it| it.name == "store");
-    // The image of a current pod differs too, if a policy rewrites images.
+    // Check the template too: an admission policy may rewrite images, so that even an up-to-date
+    // pod has a different image.
     let is_outdated = node
         .set
         .zip(node.pod)
@@ -45,7 +47,7 @@ fn unreadable(ring: &Ring<'_>, node: &Node<'_>) -> Option<String> {
     why
 }
 
-/// Refuses a copy that would fail, or after which the store would reject the next effect.
+/// Refuses a copy that would fail, or after which the store would reject replicated writes again.
 pub(super) fn copy_helps(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -60,10 +62,10 @@ pub(super) fn copy_helps(
     }
 }
 
-/// Whether the pod of a node that awaits its upgrade may go now.
+/// Whether the pod of a node that waits for its store's upgrade may be replaced now.
 ///
 /// The usual rule would wait for ever: other old stores may be behind too, and then only upgrades
-/// bring the majority back. So it is enough that the leader has every write.
+/// restore the majority. So it is enough that the leader has every write.
 pub(super) fn may_upgrade(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -71,7 +73,8 @@ pub(super) fn may_upgrade(
 ) -> Result<(), LeaveRefusal> {
     no_peer_copies(ring, node)?;
     if node.follows_home() {
-        // The home has every write, and the gate knows of pending local writes.
+        // The home has every write, except pending local writes, which the data-loss check in
+        // `writes` covers.
         return Ok(());
     }
     let peers = || ring.holders(node.token).filter(|it| it.name != node.name);
@@ -80,7 +83,9 @@ pub(super) fn may_upgrade(
     let leader = leader.ok_or(LeaveRefusal::OnlyCopy)?;
     let has_majority = leader.order().is_some_and(|it| it.majority);
     let elected = |it: &Node<'_>| Some(it.order()?.position?.elected);
-    // Otherwise a missing replica may have led meanwhile, and share its last writes with this node.
+    // Ignore a replica that is down only if the leader has a majority or this node's position is
+    // known. Otherwise that replica may have led meanwhile, and this node may have the only other
+    // copy of its last writes.
     let is_covered = has_majority || elected(node).is_some();
     let matters = |peer: &&Node<'_>| {
         let stays_away = peer.host_is_down || peer.blocker.is_some();

@@ -1,4 +1,4 @@
-//! Turns the state of another node into the reason why a node may not leave.
+//! Turns the state of another node into the reason why a node may not be taken down.
 
 use crate::ring::Node;
 use crate::ring::handover::Gap;
@@ -32,8 +32,8 @@ pub(super) fn of_gap(gap: &Gap<'_>) -> LeaveRefusal {
     }
 }
 
-/// The command that deletes a leaving rack and gives up the writes that only it has. The volumes
-/// stay.
+/// The command that deletes a rack that is being removed, and so discards the writes that only this
+/// rack has. The volumes are kept.
 pub(crate) fn do_without(cluster: &Cluster, node: &Node<'_>) -> String {
     let (set, namespace) = (cluster.rack_name(&node.rack.name), &cluster.id.namespace);
     format!("kubectl delete statefulset {set} --namespace {namespace}")

@@ -1,4 +1,5 @@
-//! Decides which rack that has left the spec goes next, and when: it stops counting, and is then deleted.
+//! Decides which of the racks removed from the spec is retired next, and when. A rack first stops
+//! counting for quorums, and is then deleted.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,8 +14,8 @@ use crate::ring::quorum_racks::Racks;
 use crate::spec::Cluster;
 use crate::wait::LeaveRefusal;
 
-/// Racks that have missed writes of a quorum go first, and then other racks that are behind. The rest then still
-/// show which writes a majority had.
+/// The next rack to retire. Racks that have missed quorum writes go first, then other racks that
+/// are behind. That way the remaining racks still show which writes a majority had.
 pub(crate) fn next_to_leave<'r>(ring: &'r Ring<'_>) -> Option<&'r str> {
     let mut racks = BTreeMap::<&str, (usize, usize)>::new();
     for node in ring.leaving_with_returning() {

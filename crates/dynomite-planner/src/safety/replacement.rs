@@ -12,11 +12,11 @@ use crate::wait::LeaveRefusal;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// A person asked for it; `forced` accepts any loss.
+    /// An administrator asked for the replacement; `forced` accepts any loss.
     Asked {
         forced: bool,
     },
-    /// Its pod was on a Kubernetes node that is gone; the volume may be anywhere.
+    /// The pod was on a Kubernetes node that is gone. Its volume may still be usable elsewhere.
     HostGone {
         host: String,
     },
@@ -55,10 +55,10 @@ pub(crate) fn may_replace(
     )
 }
 
-/// A serving node leaves by the rule of a roll. Any other node takes
-/// nothing from the ring, but its data may be missed later. So every replica
-/// must be ready, except replicas that are lost for good themselves. A durable ring
-/// must also be sure that the others have every acknowledged write.
+/// Whether the ring can do without a node's data. For a serving node, the rule of a roll applies.
+/// Replacing any other node does not reduce availability, but its data may be needed later. So
+/// every replica must be ready, except replicas that are permanently lost themselves. A durable
+/// ring must also be sure that the other replicas have every acknowledged write.
 fn can_do_without(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -67,7 +67,9 @@ fn can_do_without(
     cause_of: impl Fn(&Node<'_>) -> Option<Cause>,
 ) -> Result<(), LeaveRefusal> {
     let peers = || ring.replicas(node.token).filter(|o| o.name != node.name);
-    // The pod of such a claim may go at any moment. If a person has deleted all claims, one node must begin.
+    // A replica with a terminating claim may lose its volume at any moment, so it does not count.
+    // The exception is that this node's claim is terminating too: if all claims were deleted, one
+    // node must go first.
     let loses_volume =
         |it: &Node<'_>| (it.claim).is_some_and(|it| it.metadata.deletion_timestamp.is_some());
     let whole = |peer: &Node<'_>| {
@@ -82,11 +84,13 @@ fn can_do_without(
         let comes = peers().find(|peer| node.may_serve() && is_coming(peer));
         return Err(comes.map_or(LeaveRefusal::OnlyCopy, refusal::node_down));
     }
-    // That copy would have replaced its data, whatever the other replicas have.
+    // The failed copy would have replaced this node's data anyway, whatever the other replicas
+    // have.
     if node.cannot_take_copy() {
         return Ok(());
     }
-    // No wait brings that data back, and the token may need this replica for its majority.
+    // Waiting does not bring a lost volume back, and the token may need this replica for its
+    // majority.
     if matches!(cause, Cause::VolumeLost { .. }) && !node.ready() && !cluster.is_durable() {
         return Ok(());
     }
@@ -103,11 +107,12 @@ fn can_do_without(
     if node.ready() {
         return can_spare(cluster, ring, node);
     }
-    // A deleted claim records a decision that was already made.
+    // If the claim is already deleted, the decision to discard the data has been made.
     if *cause == Cause::ClaimGone || !ring.counts(node) {
         return Ok(());
     }
-    // The engines do not wait for a replica that returns empty.
+    // The operator must check durability here, because the engines do not wait for a replica that
+    // returns empty.
     let racks = ring.counted.racks(cluster);
     match durability::shortfall(cluster, ring, node.token, racks, |it| ring.counts(it)) {
         None => Ok(()),
@@ -116,13 +121,14 @@ fn can_do_without(
     }
 }
 
-/// Whether a node that is not ready is on its way: its pod is being made, or it is heard.
+/// Whether a node that is not ready can be expected to become ready: its pod is being created, or
+/// it is reachable.
 pub(crate) fn is_coming(node: &Node<'_>) -> bool {
     let moves = node.terminating() || node.address().is_none() || node.report.is_ok();
     node.blocker.is_none() && moves
 }
 
-/// Why a new pod would be harmful, if it would.
+/// Why replacing the pod of a dead container would be harmful; `None` if it is safe.
 pub(crate) fn risk_of_reviving(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -135,7 +141,7 @@ pub(crate) fn risk_of_reviving(
     let safe = if cluster.persistent() {
         cluster.racks.len() > 1 || survives_restart(cluster, node).is_ok()
     } else {
-        // A dead store has nothing in memory any more.
+        // If the store's container is dead, its in-memory data is already gone.
         let mut others = ring
             .holders(node.token)
             .filter(|other| other.name != node.name)

@@ -1,4 +1,4 @@
-//! Decides whether a roll may replace an outdated pod, deletes it at once, or passes over it.
+//! Decides whether a roll may replace an outdated pod, deletes it at once, or skips it.
 //!
 //! A ring of one rack keeps its pods if a new pod would lose the data, or ignore its files.
 
@@ -29,7 +29,8 @@ pub(crate) fn may_roll(
         may_upgrade(cluster, ring, node)?;
         return may_give_up(cluster, ring, node.token, Change::Upgrade(&node.name), now);
     }
-    // Otherwise a container that crashes could reach all pods while it is ready for a moment.
+    // Wait for restarted containers to become stable. A crashing container is briefly ready, and
+    // the roll could otherwise spread it to all pods.
     let is_unsteady =
         |other: &&Node<'_>| other.name != node.name && other.has_unsteady_container(now);
     if let Some(other) = ring.nodes.iter().find(is_unsteady).filter(|_| node.ready()) {
@@ -63,8 +64,9 @@ pub(crate) fn may_delete_at_once(cluster: &Cluster, ring: &Ring<'_>, node: &Node
     node.blocker.is_some() || ring.served_since.is_none() || has_failed
 }
 
-/// Whether deleting the pod could lose data. Proven data always counts. In a memory-only ring any
-/// data counts, because it may be the best that is left; a silent store may hold some.
+/// Whether deleting the pod could lose data. Proven data always counts. In a memory-only ring even
+/// unproven data counts, because it may be the best that is left. A running store that is
+/// unreachable is assumed to have data.
 fn would_lose(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let volatile = !cluster.persistent() && ring.served_since.is_some();
     match &node.report {
@@ -82,13 +84,13 @@ fn store_runs(pod: &Pod) -> bool {
     pod_status::state(pod, "store").is_some_and(|state| state.running.is_some())
 }
 
-/// Whether a roll passes over a node. A held node must stay out of service, and a new pod would
-/// serve.
+/// Whether a roll skips a node. A held node must stay out of service, but a new pod would serve.
 pub(crate) fn is_exempt_from_roll(cluster: &Cluster, node: &Node<'_>) -> bool {
     node.held() || node.is_held_unheard(cluster)
 }
 
-/// Whether the data of a node without replicas outlasts its pod, on its volume or in the home.
+/// Whether the data of a node without replicas survives the deletion of its pod, on its volume or
+/// in the home datacenter.
 pub(crate) fn survives_restart(cluster: &Cluster, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     if cluster.persistent() && !changes_persistence(cluster, node) || node.reaches_home() {
         Ok(())
@@ -97,7 +99,8 @@ pub(crate) fn survives_restart(cluster: &Cluster, node: &Node<'_>) -> Result<(),
     }
 }
 
-/// Whether the store would restart with another persistence, and so ignore its present files.
+/// Whether the store would restart with a different persistence mode, and so ignore its current
+/// files.
 fn changes_persistence(cluster: &Cluster, node: &Node<'_>) -> bool {
     let made_with = node.pod_annotation(ANNOTATION_PERSISTENCE);
     if made_with.is_some_and(|made_with| made_with != cluster.store.persistence.name()) {
@@ -106,17 +109,20 @@ fn changes_persistence(cluster: &Cluster, node: &Node<'_>) -> bool {
     node.heard().is_some_and(needs_other_persistence)
 }
 
-/// Whether the node's last store had another persistence than its document names.
+/// Whether the node's store last ran with a different persistence mode from the one in its desired
+/// document.
 fn needs_other_persistence(report: &NodeReport) -> bool {
     let mut waiting = report.restart_required.iter();
     waiting.any(|name| name == "store.persistence")
 }
 
-/// With one rack, a store of another persistence would ignore the only files.
+/// Whether a ring of one rack would lose its only copy, because a store with a different
+/// persistence mode ignores the existing files.
 fn would_ignore_only_files(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let made_with = node.pod_annotation(ANNOTATION_PERSISTENCE);
     let has_files = made_with.is_none_or(|it| it != Persistence::None.name());
-    // If the store never ran in this pod, the files are those of the node's last store.
+    // If the store never ran in this pod, the pod's annotation says nothing about the files. They
+    // were written by the store of an earlier pod.
     let is_current = node
         .document()
         .is_some_and(|it| it.cluster_generation == cluster.generation);

@@ -1,16 +1,18 @@
-//! Asks the [gate](crate::gate) about each change that gives up data, and decides what a risk leads to.
+//! Runs the data-loss check ([gate](crate::gate)) for each change that discards data, and decides
+//! whether the change waits or accepts the loss.
 //!
-//! | writes at risk | the change waits for | it goes on, with a record |
+//! | writes at risk | the change waits for | it proceeds and records the loss |
 //! |---|---|---|
 //! | numbered writes that may still arrive | their arrival, or their coordinator's end | |
 //! | numbered writes of a quorum | absent voters, then a comparison | after `waitSeconds`, if no comparison works |
 //! | any writes of a quorum whose numbers are approximate | the same | the same |
 //! | other numbered writes | | at once |
-//! | unseen writes of a node that cannot be asked | that node | after `waitSeconds`, unless it runs in a leaving rack |
-//! | lone writes at `DC_ONE` | their merge | after `waitSeconds` |
+//! | unknown writes of an unreachable node | that node | after `waitSeconds`, unless it runs in a rack that is being removed |
+//! | unreplicated writes at `DC_ONE` | their merge | after `waitSeconds` |
 //! | pending local writes | the home | |
 //!
-//! With `afterwards: Ask` or `durability: Disk`, no wait ends in a loss.
+//! With `afterwards: Ask` or `durability: Disk`, the waits have no timeout, so none of them ends in
+//! a loss.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{ConsistencyLevel, OrderFacts, Received};
@@ -30,20 +32,21 @@ use crate::wait::LeaveRefusal;
 pub(crate) enum Change<'n> {
     /// This node gets a new pod, and keeps its volume.
     Restart(&'n str),
-    /// As a restart, for a node that needs a copy and a newer store.
+    /// Like `Restart`, for a node that needs a copy and a newer store.
     Upgrade(&'n str),
     /// This node gets a new pod and an empty volume.
     Replacement(&'n str),
     /// This node copies a replica.
     Renewal(&'n str),
-    /// This leaving rack stops counting for quorums. Its numbers then no longer show what a quorum had.
+    /// This rack, which is being removed, stops counting for quorums. Its sequence numbers then no
+    /// longer show which writes a quorum had.
     Dismissal(&'n str),
-    /// This leaving rack is deleted.
+    /// This rack, which was removed from the spec, is deleted.
     Removal(&'n str),
     Hibernation,
 }
 
-/// Writes that a change gives up. The step that makes the change must record them.
+/// Writes that a change loses. The step that makes the change must record them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GivenUp {
     pub(crate) node: String,
@@ -53,10 +56,10 @@ pub struct GivenUp {
     pub(crate) message: String,
 }
 
-/// Whether a change may be made now, and what it costs.
+/// Whether a change may be made now, and which writes it loses.
 pub type Verdict = Result<Vec<GivenUp>, LeaveRefusal>;
 
-/// Whether a change may give up data of a token.
+/// Whether a change may discard data of a token.
 pub(crate) fn may_give_up(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -93,7 +96,8 @@ pub(crate) fn may_give_up_any(
     Ok(given_up)
 }
 
-/// The writes at `DC_ONE` that the comparison of a token undoes, because most replicas lack them.
+/// The writes at `DC_ONE` that a comparison of the token's replicas undoes, because most replicas
+/// do not have them.
 pub(crate) fn outvoted(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> Vec<GivenUp> {
     let Some(holdings) = ring.sync.holdings(token).filter(|_| writes_at_one(cluster)) else {
         return Vec::new();
@@ -116,7 +120,8 @@ pub(crate) fn outvoted(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> Vec<
     names.filter_map(of_node).collect()
 }
 
-/// The writes that the comparison of a token may undo, because a voter has lost its data, or its last second.
+/// The writes that a comparison may undo, because a voting replica has lost its data, or may have
+/// lost its last second of writes in a crash.
 pub(crate) fn undecided(ring: &Ring<'_>, token: Token) -> Vec<GivenUp> {
     let of_node = |node: &Node<'_>| GivenUp {
         node: node.name.clone(),
@@ -142,15 +147,17 @@ pub(crate) fn undecided(ring: &Ring<'_>, token: Token) -> Vec<GivenUp> {
     named.into_iter().map(of_node).collect()
 }
 
-/// The writes at `DC_ONE` that end with a terminating pod of a classical ring without persistence. A drain or a
-/// person does not ask the gate, and no report shows these writes afterwards.
+/// The writes at `DC_ONE` that are lost with a terminating pod of a classical ring without
+/// persistence. They must be counted now: a drain or a manual deletion bypasses the data-loss
+/// check, and no report shows these writes afterwards.
 pub(crate) fn ending(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Option<GivenUp> {
     let is_classical = ring.holders(node.token).all(|it| it.order().is_none());
     let ends =
         node.terminating() && !cluster.persistent() && writes_at_one(cluster) && is_classical;
     let own = node.engine().filter(|_| ends)?.received.as_ref()?;
     let peers = ring.peers_of(node).filter(|it| it.has_proof());
-    // The node notices a partition before its replicas do, which take its last writes for writes in flight.
+    // The node notices a partition before its replicas do, so they still treat its last writes as
+    // in flight. In that case count those writes too.
     let count = if node.refuses_quorum() {
         Received::awaits
     } else {
@@ -168,8 +175,9 @@ pub(crate) fn ending(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Opt
     })
 }
 
-/// The commits that only racks without volumes had, if those racks stop counting. The engines would not record that,
-/// because the remaining replicas are then a majority.
+/// The committed writes that may be lost when racks that have lost their volumes stop counting for
+/// quorums. The engines would not record this loss, because the remaining replicas then form a
+/// majority.
 pub(crate) fn outnumbered(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> Option<GivenUp> {
     let (present, wanted) = (ring.counted.in_use.first()?, &ring.counted.wanted);
     let is_dropped = |rack: &String| !wanted.contains(rack) && cluster.rack_spec(rack).is_some();
@@ -201,7 +209,7 @@ struct Question<'q, 'a> {
     ring: &'q Ring<'a>,
     token: Token,
     holdings: &'q Holdings,
-    /// In the order of `holdings`.
+    /// The token's replicas, in the same order as in `holdings`.
     nodes: Vec<&'q Node<'a>>,
     change: Change<'q>,
     now: Timestamp,
@@ -244,7 +252,7 @@ impl Question<'_, '_> {
         gate::risk(&self.holdings.replicas, holds, fates)
     }
 
-    /// Whether this change itself ends the data of a node.
+    /// Whether this change directly affects the node, and so may discard its data.
     fn takes(&self, node: &Node<'_>) -> bool {
         match self.change {
             Change::Restart(name)
@@ -256,8 +264,8 @@ impl Question<'_, '_> {
         }
     }
 
-    /// The fates of the replicas, for each way in which the change may go. Nodes that are behind are about to copy
-    /// the reference.
+    /// What happens to each replica's data, for each possible course of the change. Nodes that are
+    /// behind are assumed to copy the reference replica.
     fn outcomes(&self) -> Vec<Vec<Fate>> {
         let is_behind = |node: &Node<'_>| self.ring.sync.behind(&node.name).is_some();
         let renewed = |node: &Node<'_>| match self.holdings.reference {
@@ -268,7 +276,7 @@ impl Question<'_, '_> {
         let is_declared = |node: &Node<'_>| self.cluster.rack_spec(&node.rack.name).is_some();
         match self.change {
             Change::Renewal(_) => vec![fates(&renewed)],
-            // The node chooses its donor.
+            // The node chooses its own donor, so check every possible donor.
             Change::Restart(_) | Change::Upgrade(_) | Change::Replacement(_) => {
                 let is_donor = |it: &Node<'_>| it.ready() && !is_behind(it) && !self.takes(it);
                 let donors = (0..self.nodes.len()).filter(|x| is_donor(self.nodes[*x]));
@@ -283,7 +291,8 @@ impl Question<'_, '_> {
                 };
                 donors.map(with).collect()
             }
-            // Leaving racks are not renewed, and go one by one.
+            // Racks that are being removed are not repaired, and are deleted one by one. Check both
+            // the final state and this step alone.
             Change::Dismissal(_) | Change::Removal(_) => {
                 let with = |all_leave: bool| {
                     fates(&|it| match (is_declared(it), all_leave || self.takes(it)) {
@@ -294,7 +303,7 @@ impl Question<'_, '_> {
                 };
                 vec![with(true), with(false)]
             }
-            // The replicas of a classical ring keep their files, and merge them when they wake.
+            // The replicas of a classical ring keep their files, and merge them after hibernation.
             Change::Hibernation => vec![fates(&|it| {
                 if self.is_ordered() && may_take_writes(it) {
                     Fate::Leaves
@@ -319,13 +328,17 @@ impl Question<'_, '_> {
         if !risk.of_quorum || comparison == Comparison::Done {
             return Ok(());
         }
-        // Without a voter, a key's older value may win. Without the reference, no copy has the repairs.
+        // The comparison must wait for two kinds of replica. Without a voting replica, a key's
+        // older value may win. Without the reference replica, the repairs would not reach the nodes
+        // that copy it.
         let is_needed = |x: &usize| {
             let (node, is_reference) = (self.nodes[*x], self.holdings.reference == Some(*x));
-            // After a long partition, a node shows its writes before its pod is ready again.
+            // After a long partition, a node reports its writes before its pod is ready again, so
+            // wait for it.
             let is_back = node.has_proof() && !node.terminating();
             let is_awaited = self.holdings.replicas[*x].votes && (is_back || self.is_awaited(node));
-            // A node leaves the endpoints for its own renewal, which must not withdraw that order.
+            // A node that has left the Services for its own copy must not block that copy, or the
+            // instruction would be withdrawn.
             let is_leaving = self.change == Change::Renewal(&node.name) && node.is_to_renew();
             !node.ready() && !is_leaving && (is_reference || is_awaited)
         };
@@ -337,7 +350,7 @@ impl Question<'_, '_> {
         }
     }
 
-    /// Whether a node may have writes of which no report tells.
+    /// Whether a node may have writes that appear in no report.
     fn unseen_hold(&self, node: &Node<'_>) -> Hold {
         let may_have = match self.change {
             Change::Dismissal(_) | Change::Removal(_) => {
@@ -345,7 +358,8 @@ impl Question<'_, '_> {
                     node.has_proven_files() && (!node.has_proof() || node.terminating());
                 node.report.is_err() || node.in_doubt().is_some() || has_files
             }
-            // The files of a node that takes no writes stay as they are.
+            // These changes keep the files of other nodes, so only a node that may still accept
+            // writes is a risk.
             _ => may_take_writes(node) && !self.replicas_get_its_writes(),
         };
         if may_have || node.is_approximate() && !self.is_ordered() {
@@ -355,8 +369,9 @@ impl Question<'_, '_> {
         }
     }
 
-    /// Whether the replicas show that they get the writes of a node that the operator does not hear. Engines without
-    /// numbers show nothing, so no wait would end.
+    /// Whether the replicas report that they receive the writes of a node that the operator cannot
+    /// reach. Also true if an engine does not number its writes: it could never report that, so a
+    /// wait would never end.
     fn replicas_get_its_writes(&self) -> bool {
         if !self.is_ordered() {
             return self.holdings.hear_silent_engine || self.ring.sync.unnumbered().is_some();
@@ -367,7 +382,8 @@ impl Question<'_, '_> {
         })
     }
 
-    /// Returns whether acknowledged writes may be lost with the node.
+    /// Decides about a node that may have unreported writes. Fails if the change must wait.
+    /// Otherwise returns whether acknowledged writes may be lost.
     fn settle_unseen(&self, node: &Node<'_>, risk: Risk) -> Result<bool, LeaveRefusal> {
         if node.is_approximate() && node.in_doubt().is_none() {
             self.settle_numbered(risk)?;
@@ -383,26 +399,28 @@ impl Question<'_, '_> {
             .nodes
             .iter()
             .filter_map(|it| it.order()?.unheard_seconds);
-        // A person who has a silent node replaced does not expect it back.
+        // An administrator who asks to replace an unreachable node does not expect it to return.
         let may_return = self.change != Change::Replacement(&node.name) && may_take_writes(node);
         let may_merge = at_one && may_return && self.may_wait_after(unheard.min());
         if self.runs_in_leaving_rack(node) || (of_quorum || may_merge) && self.is_awaited(node) {
             return Err(refusal::node_unknown(node));
         }
-        // A classical node that restarts has passed nothing on, and shows no numbers yet.
+        // A restarting classical node has not passed its writes on, and reports no sequence numbers
+        // yet.
         let is_restarting = !self.is_ordered() && !node.has_proof() && self.ring.is_leaving(node);
         let is_unknown = node.report.is_err() || node.in_doubt().is_some() || is_restarting;
         Ok(of_quorum || at_one && is_unknown)
     }
 
-    /// A person decides about such a node: its clients may still write.
+    /// Whether the node is in a removed rack and may still be running with unknown writes. An
+    /// administrator must decide about it, because its clients may still be writing.
     fn runs_in_leaving_rack(&self, node: &Node<'_>) -> bool {
         self.change != Change::Hibernation
             && self.ring.is_leaving(node)
             && node.in_doubt().is_some()
     }
 
-    /// Whether the wait for a node that is not ready goes on.
+    /// Whether to keep waiting for a node that is not ready.
     fn is_awaited(&self, node: &Node<'_>) -> bool {
         if self.runs_in_leaving_rack(node) || !self.cluster.gives_up_by_timer() {
             return true;
@@ -414,13 +432,15 @@ impl Question<'_, '_> {
         }
     }
 
-    /// Whether a wait goes on after the replicas have not heard each other for so many seconds.
+    /// Whether to keep waiting when the replicas have been disconnected from each other for
+    /// `unheard` seconds.
     fn may_wait_after(&self, unheard: Option<u64>) -> bool {
         let limit = u64::from(self.cluster.spec.recovery.wait_seconds);
         !self.cluster.gives_up_by_timer() || unheard.is_none_or(|it| it < limit)
     }
 
-    /// Asks about writes that only one replica has.
+    /// Whether writes that only the replica `holder` has are at risk. `gives_up` says whether the
+    /// change discards them.
     fn loses_alone(&self, holder: usize, gives_up: bool) -> bool {
         let mut holds = vec![Hold::Missed; self.nodes.len()];
         let mut fates = vec![Fate::Stays; self.nodes.len()];
@@ -431,7 +451,9 @@ impl Question<'_, '_> {
         self.risk(&holds, &fates).is_some()
     }
 
-    /// The reports count pending writes, and do not show whether another replica has the same writes.
+    /// Whether the change discards a node's journal of pending local writes. Replicas are not
+    /// considered: the reports only count pending writes, and do not show whether a replica has the
+    /// same ones.
     fn ends_journal(&self, node: &Node<'_>) -> bool {
         match self.change {
             Change::Restart(_) | Change::Upgrade(_) => {
@@ -443,25 +465,30 @@ impl Question<'_, '_> {
         }
     }
 
-    /// A restart of any replica ends the log that can merge a node's lone writes, and that node must then copy.
+    /// Whether the change prevents the merge of a node's unreplicated writes. A restart of any
+    /// replica does: it ends the log that the merge needs, and the node must then take a full copy.
     fn ends_merge(&self, node: &Node<'_>) -> bool {
         match self.change {
-            // The writes may be lone only because another replica needs its copy, or still counts.
+            // Do not block another replica's copy: the writes may be unreplicated only because that
+            // replica needs its copy, or still counts for the quorum.
             Change::Renewal(_) | Change::Upgrade(_) => self.takes(node),
-            // A replica that stops counting cannot lead for a merge. But a majority may return only without it.
+            // A replica that stops counting cannot become the leader that merges the writes. But if
+            // there is no majority, dropping that replica may be the only way to regain one.
             Change::Dismissal(_) => {
                 let has_majority = |it: &&Node<'_>| it.order().is_some_and(|it| it.majority);
                 !self.takes(node) && self.nodes.iter().any(has_majority)
             }
-            // A node that is not ready merges nothing, and its replicas may need it back for their majority.
+            // A node that is not ready cannot help with a merge, and its replicas may need its
+            // replacement to regain their majority.
             Change::Replacement(_) => self.nodes.iter().any(|it| self.takes(it) && it.ready()),
             _ => true,
         }
     }
 
-    /// Whether a merge may still save the lone writes of a node.
+    /// Whether a merge may still save the unreplicated writes of a node.
     fn awaits_merge(&self, node: &Node<'_>) -> bool {
-        // A removed node gets no merge later, so the writes that it takes until its pod ends count too.
+        // A removed node gets no later chance to merge, so also count the writes that it may accept
+        // until its pod stops.
         let takes_more = matches!(self.change, Change::Removal(_))
             && self.takes(node)
             && writes_at_one(self.cluster)
@@ -472,7 +499,8 @@ impl Question<'_, '_> {
         else {
             return false;
         };
-        // The engine may not have heard yet that a replica serves again.
+        // Also check the replicas' readiness, because the engine may not have noticed yet that a
+        // replica serves again.
         let has_taker = facts.lone_writes.is_some_and(|it| it.has_taker)
             || !facts.needs_copy && self.ring.peers_of(node).any(Node::ready);
         has_taker && !facts.apart && self.may_wait_after(facts.unheard_seconds)
@@ -481,7 +509,8 @@ impl Question<'_, '_> {
     fn given_up(&self, node: &Node<'_>, is_unseen: bool) -> Option<GivenUp> {
         let name = &node.name;
         let is_removed = matches!(self.change, Change::Removal(_));
-        // An engine that records its losses does so when it gives its data up, and knows the last number.
+        // Do not count a loss twice. An engine that records its own losses does so when it discards
+        // its data, and knows the final number.
         let records = self.is_ordered() && facts(node).is_some_and(|it| it.losses.is_some());
         let is_dropped = self.change != Change::Hibernation
             && (is_removed || !records)
@@ -517,13 +546,14 @@ impl Question<'_, '_> {
     }
 }
 
-/// The number of a node's lone writes at `DC_ONE`, unless they are on their way to a majority.
+/// The number of a node's unreplicated writes at `DC_ONE`. `None` if the node is in sync, because
+/// its writes are then about to reach a majority.
 fn stranded_writes(node: &Node<'_>) -> Option<u64> {
     let facts = facts(node).filter(|it| !it.is_in_step())?;
     Some(facts.lone_writes?.count).filter(|it| *it > 0)
 }
 
-/// Whether a node's engine may acknowledge writes while the operator cannot ask it.
+/// Whether a node's engine may be acknowledging writes while the operator cannot query it.
 fn may_take_writes(node: &Node<'_>) -> bool {
     let may_run = node.heard().is_none_or(|it| it.engine_process.running);
     node.in_doubt().is_some() && may_run && !node.is_waiting("dynomite")

@@ -107,7 +107,8 @@ fn is_service_name(text: &str) -> bool {
         && !text.ends_with('-')
 }
 
-/// The schema knows no namespace, so it cannot see every ring that names itself.
+/// Checks `spec.refresh`. The schema cannot see the resource's namespace, so it does not catch
+/// every ring that names itself as the source.
 pub(crate) fn check_refresh(
     id: &ClusterRef,
     spec: &DynomiteClusterSpec,

@@ -53,38 +53,42 @@ pub struct Cluster {
     pub has_finalizer: bool,
     /// The value of `kubectl.kubernetes.io/restartedAt`, if set.
     pub restarted_at: Option<String>,
-    /// The image a person approved for running rings, by annotation.
+    /// The operator image that an administrator has approved for this ring's pods, by annotation.
     pub approved_image: Option<String>,
-    /// The generation that a person has exempted from the checks of a change, by annotation.
+    /// The generation of the spec that an administrator has exempted from the checks of a change,
+    /// by annotation.
     pub unchecked_generation: Option<i64>,
-    /// The number of missed writes that a person has acknowledged, by annotation.
+    /// The number of missed writes that an administrator has acknowledged, by annotation.
     pub accepted_missed_writes: Option<u64>,
-    /// The size to which a person may want to grow, by annotation.
+    /// A number of nodes per rack to check for feasibility, by annotation.
     pub size_to_check: Option<u8>,
     /// The value of the annotation that accepts the risk of `DC_ONE`.
     pub dc_one_acceptance: Option<String>,
-    /// The end of a maintenance window that a person has opened, by annotation.
+    /// The end of a maintenance window that an administrator has opened, by annotation.
     pub(crate) maintenance_until: Option<String>,
-    /// The name of a backup that a person asked for, by annotation.
+    /// The name of a backup that an administrator has requested, by annotation.
     pub backup_asked: Option<String>,
-    /// The backup that a person asks to restore, by annotation.
+    /// The backup that an administrator has asked to restore, by annotation.
     pub restore_asked: Option<String>,
-    /// The ring for which a person asks to rebuild the backup objects, by annotation.
+    /// The ring whose `DynomiteBackup` objects an administrator has asked to rebuild, by
+    /// annotation.
     pub catalog_asked: Option<String>,
-    /// The racks that a person keeps free of leaders.
+    /// The racks that should have no leaders, by annotation.
     pub no_leaders_in: Vec<String>,
-    /// The ring's UID or the home's CA for which a person has accepted a loss of data, by annotation.
+    /// The value of the annotation that accepts a loss of data. It identifies the loss, for example
+    /// by the ring's UID or a digest of the home's CA.
     pub(crate) loss_accepted_for: Option<String>,
-    /// The kind of autoscaler that reads the selector, by annotation.
+    /// The kind of autoscaler that reads `status.selector`, by annotation.
     pub(crate) autoscaler: Option<String>,
     pub annotation_keys: Vec<String>,
-    /// A digest of all its annotations. A change makes the operator read the Secrets of access.
+    /// A digest of all annotations. When it changes, the operator reads the Secrets with passwords
+    /// and certificates again.
     pub annotations_digest: String,
     /// The last handled time of each schedule, from the status.
     pub schedules_heeded: BTreeMap<String, Timestamp>,
-    /// The refresh, from the status.
+    /// The state of `spec.refresh`, from the status.
     pub refreshed: Option<RefreshStatus>,
-    /// Since when the status says that the ring has served.
+    /// Since when the ring has served, from the status.
     pub served_since: Option<Timestamp>,
     /// The racks that count for a quorum, from the status.
     pub status_quorum_racks: Vec<String>,
@@ -96,10 +100,10 @@ pub struct Cluster {
     /// When a replay of the archive has last succeeded, by the status.
     pub(crate) last_replay: Option<Timestamp>,
     pub status_hash_tag: Option<String>,
-    /// The last address of each node, from the status. An absent node keeps its place on the ring
-    /// with it.
+    /// The last address of each node, from the status. While a node has no pod, its peers keep it
+    /// in the ring under this address.
     pub status_addresses: BTreeMap<String, String>,
-    /// The UIDs of the pods that the status shows as held.
+    /// The UIDs of the pods that the status shows as held (kept out of service).
     pub(crate) status_held: Vec<String>,
     /// Its racks, in the order of the spec.
     pub racks: Vec<DeclaredRack>,
@@ -115,7 +119,7 @@ pub struct Cluster {
     pub store: StoreSettings,
     /// Engine and store settings that are dropped, because no process would start with them.
     pub faults: Vec<InvalidSetting>,
-    /// Wrong fields that the ring runs without.
+    /// Invalid fields that the ring ignores.
     pub left_out: Vec<Violation>,
     pub(crate) extension: PodExtension,
     pub health: HealthSettings,
@@ -130,7 +134,7 @@ pub struct Cluster {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct DeclaredRack {
     pub name: String,
-    /// The zone it lies in, if it is bound to one.
+    /// The rack's zone, if it is bound to one.
     pub zone: Option<String>,
 }
 
@@ -138,7 +142,7 @@ pub struct DeclaredRack {
 pub struct Violation {
     /// The field, such as `spec.racks[1].name`.
     pub field: String,
-    /// The problem and its remedy.
+    /// The problem and how to fix it.
     pub message: String,
 }
 
@@ -163,8 +167,8 @@ impl std::error::Error for Violations {}
 impl Cluster {
     /// Validates a resource, and finds everything that is wrong at once.
     ///
-    /// The schema refuses most of this at admission; a resource may still have
-    /// come by an older schema.
+    /// The schema rejects most of these errors at admission, but a resource may have been admitted
+    /// under an older schema.
     pub fn new(resource: &DynomiteCluster, defaults: &Defaults) -> Result<Self, Violations> {
         let mut found = Vec::new();
         let cluster = Self::resolve(resource, defaults, &mut found);
@@ -187,7 +191,8 @@ impl Cluster {
         self.spec.is_durable()
     }
 
-    /// Whether the ring goes on without a missing replica's writes after `spec.recovery.waitSeconds`.
+    /// Whether the ring stops waiting for a missing replica after `spec.recovery.waitSeconds`, and
+    /// accepts the loss of its writes.
     pub(crate) fn gives_up_by_timer(&self) -> bool {
         self.spec.recovery.afterwards == Afterwards::Serve && !self.is_durable()
     }
@@ -230,7 +235,7 @@ impl Cluster {
         }
         let status = resource.status.as_ref();
         let remotes = datacenters::remotes(spec, status, |i, why| {
-            // Writes keep going to the nodes that the last good URL described.
+            // Keep replicating to the nodes that the last valid URL returned.
             remote_peers.extend(datacenters::last_known(
                 status,
                 &spec.remote_datacenters[i].name,
@@ -243,7 +248,8 @@ impl Cluster {
         });
         let served_since = status.and_then(|s| s.served_since.as_ref()).map(|t| t.0);
         if served_since.is_none() {
-            // Without its other datacenters, a new ring would begin empty instead of copying them.
+            // For a new ring these errors are fatal: without its other datacenters, it would begin
+            // empty instead of copying them.
             found.append(&mut left_out);
         }
         let backup = || status.iter().flat_map(|s| &s.backup);
@@ -363,7 +369,7 @@ impl Cluster {
         self.spec.racks.iter().find(|r| r.name == rack)
     }
 
-    /// Whether a person has exempted the current spec from the checks of a change.
+    /// Whether an administrator has exempted the current spec from the checks of a change.
     pub(crate) fn skips_checks(&self) -> bool {
         self.unchecked_generation == Some(self.generation)
     }
@@ -398,7 +404,8 @@ impl Cluster {
             .find(|name| DatacenterId::of(name) == id)
     }
 
-    /// The annotation names the UID, so that a manifest cannot accept a loss for a ring that is made again.
+    /// Whether an administrator has accepted a loss of data. The annotation must contain the ring's
+    /// UID, so that a stored manifest cannot accept a loss for a recreated ring.
     pub(crate) fn accepts_loss(&self) -> bool {
         self.loss_accepted_for.as_ref() == Some(&self.id.uid)
     }
@@ -412,12 +419,13 @@ impl Cluster {
         [self.consistency.read, self.consistency.write] != [ConsistencyLevel::DcOne; 2]
     }
 
-    /// Whether a person has approved that this operator replaces the pods of an earlier operator.
+    /// Whether an administrator has approved that this operator replaces the pods of an older
+    /// release.
     pub(crate) fn approves_upgrade(&self) -> bool {
         self.approved_image.as_deref() == Some(self.defaults.sidecar_image.as_str())
     }
 
-    /// How much of a store's memory limit the data may fill, bytes.
+    /// How many bytes of a store's memory limit the data may fill.
     pub(crate) fn share_of(&self, limit: u64) -> u64 {
         share(&self.spec, limit)
     }

@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Due {
-    /// A backup now, for this time.
+    /// A backup is due now, for this scheduled time.
     Now(Timestamp),
     /// Nothing before this time.
     Later(Timestamp),
@@ -89,7 +89,8 @@ fn read(text: &str) -> Result<Cron, String> {
     Ok(cron)
 }
 
-/// Whether a leap year has this day. A search for the next occurrence would go through every year.
+/// Whether this day exists in this month of a leap year. Checked separately, because searching for
+/// the next occurrence of an impossible date would scan every year.
 fn has_day(day: &str, month: &str) -> bool {
     let Ok(cron) = Cron::from_str(&format!("* * {day} {month} *")) else {
         return false;
@@ -199,7 +200,7 @@ mod tests {
             let last = at("2026-01-01T00:00:00Z");
             assert_eq!(due(&nightly, last, at(now)), Ok(Due::Now(at(want))));
         }
-        // An hour that the clock leaves out, and one that it has twice.
+        // Daylight saving time: an hour that the clock skips, and an hour that it repeats.
         let skipped = schedule("30 2 * * *", "Europe/Berlin");
         let mut last = at("2026-03-28T00:00:00Z");
         let mut taken = 0;

@@ -18,7 +18,8 @@ pub struct Remote {
     pub last: Vec<Peer>,
 }
 
-/// An address at which a datacenter describes itself: plain HTTP, and the one path.
+/// The URL at which a datacenter lists its nodes. It must be plain HTTP, and its path must end in
+/// `/admin/cluster_describe`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribeUrl {
     /// A name, or an address without brackets.
@@ -131,7 +132,8 @@ pub(crate) fn is_host(text: &str) -> bool {
     !text.is_empty() && text.len() <= 253 && text.bytes().all(|b| is_plain(b) && b != b'_')
 }
 
-/// The nodes in the seeds. A malformed seed is `left_out`: it stops only a ring that has never served.
+/// The nodes in the seeds. A malformed seed is added to `left_out`, so it stops only a ring that
+/// has never served.
 pub(crate) fn seeds(
     spec: &DynomiteClusterSpec,
     found: &mut Vec<Violation>,
@@ -161,7 +163,7 @@ pub(crate) fn seeds(
                 None => push(
                     left_out,
                     format!("spec.remoteDatacenters[{i}].seeds[{j}]"),
-                    // The seed is not repeated: its host may have a login.
+                    // Do not quote the seed, because its host may contain credentials.
                     format!(
                         "is not host:port:rack:{}:token with a plain host, and a port and a token in range",
                         remote.name

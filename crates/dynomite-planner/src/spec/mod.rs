@@ -1,4 +1,4 @@
-//! What a person has asked for: the checked resource, its settings, and the names of its objects.
+//! The desired state: the validated resource, its settings, and the names of its objects.
 //!
 //! Begin with [`Cluster`]. Nothing here depends on the observed state.
 

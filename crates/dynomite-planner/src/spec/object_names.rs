@@ -70,7 +70,7 @@ impl Cluster {
         format!("{}-link-record", self.id.name)
     }
 
-    /// The `ConfigMap` that records the tokens beyond the cluster's life.
+    /// The `ConfigMap` that records the tokens. It outlives the cluster.
     pub fn token_record(&self) -> String {
         format!("{}-tokens", self.id.name)
     }
@@ -83,12 +83,13 @@ impl Cluster {
         format!("{}-node-tls", self.id.name)
     }
 
-    /// The Secret of the certificate with which people speak to nodes.
+    /// The Secret with the client certificate that administrators use to call nodes.
     pub fn admin_secret(&self) -> String {
         format!("{}-admin-tls", self.id.name)
     }
 
-    /// The `ConfigMap` by which the operator notices that one of these three Secrets is deleted.
+    /// The `ConfigMap` through which the operator notices that the CA, node or admin Secret is
+    /// deleted.
     pub fn certificates_guard(&self) -> String {
         format!("{}-certificates", self.id.name)
     }
@@ -112,12 +113,14 @@ impl Cluster {
         format!("{}-server-tls", self.id.name)
     }
 
-    /// The same if cert-manager issues it, and the name of its Certificate.
+    /// The Secret of the certificate that clients see, if cert-manager issues it. Its `Certificate`
+    /// has the same name.
     pub(crate) fn issued_secret(&self) -> String {
         format!("{}-issued-tls", self.id.name)
     }
 
-    /// The name of the `NetworkPolicy`. People's own policies often have the ring's name.
+    /// The name of the `NetworkPolicy`. It has a suffix, because users often give their own
+    /// policies the ring's name.
     pub(crate) fn policy_name(&self) -> String {
         format!("{}-nodes", self.id.name)
     }
@@ -127,23 +130,24 @@ impl Cluster {
         format!("{}.{}.svc.{domain}", self.client_service(), id.namespace)
     }
 
-    /// The pod that loads backups to prove them. There is one at a time.
+    /// The temporary pod that verifies backups by loading them. Only one exists at a time.
     pub fn scratch_pod(&self) -> String {
         format!("{}-scratch", self.id.name)
     }
 
-    /// The derived backup of a restore, by the digest of the restore's UID.
+    /// The name of the backup that a point-in-time restore derives from the archive, by the digest
+    /// of the restore's UID.
     pub(crate) fn derived_backup(&self, digest: &str) -> String {
         format!("{}.replay-{digest:.12}", self.id.name)
     }
 
-    /// The backup that a REST call asks for without a name.
+    /// The default name of a backup that is requested by a REST call.
     pub(crate) fn rest_backup(&self, at: Timestamp) -> String {
         format!("{}-rest-{}", self.id.name, at.strftime("%Y%m%d-%H%M%S"))
     }
 
-    /// The backup of a schedule, or the restore of the refresh, for one time. Names of clusters and
-    /// schedules have no `.`, so the names of two clusters never collide.
+    /// The name of a scheduled backup, or of a restore for `spec.refresh`, at one scheduled time.
+    /// Names of clusters and schedules have no `.`, so the names for two clusters never collide.
     pub(crate) fn scheduled_name(&self, schedule: &str, at: Timestamp) -> String {
         format!("{}.{schedule}-{}", self.id.name, at.strftime("%Y%m%d-%H%M"))
     }
@@ -154,8 +158,8 @@ impl Cluster {
         self.begins_with_backup().then(name)
     }
 
-    /// The name of the restores for a value of the annotation, before their number. Names of
-    /// clusters have no `.`, so the names of two clusters never collide.
+    /// The name prefix of the restores that one value of the restore annotation creates. A number
+    /// is appended. Names of clusters have no `.`, so the names for two clusters never collide.
     pub(crate) fn annotation_restore_stem(&self, value: &str) -> String {
         format!("{}.{value}", self.id.name)
     }

@@ -1,4 +1,5 @@
-//! What `spec.pod` adds to the pods, without the entries that are unreadable or clash with ours.
+//! What `spec.pod` adds to the pods, without the entries that are invalid or clash with the
+//! operator's own.
 //!
 //! The dry run of the next pod finds all other mistakes.
 
@@ -37,7 +38,7 @@ const VARIABLES: [&str; 6] = [
     env::POD_IPS,
     env::NODE_NAME,
 ];
-/// Our programs take their options from such variables.
+/// The sidecar and the engine read their options from environment variables with this prefix.
 const VARIABLE_PREFIX: &str = "DYNOMITE_";
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -109,7 +110,8 @@ impl PodExtension {
         }
     }
 
-    /// Also gives our containers their variables and mounts, which may lead to a bucket.
+    /// Like [`Self::secure`], and also adds the spec's environment variables and mounts to our
+    /// containers, which may need them to reach a bucket.
     pub(crate) fn equip(&self, pod: &mut PodSpec) {
         self.secure(pod);
         for container in containers(pod) {
@@ -130,7 +132,8 @@ impl PodExtension {
             self.volumes.iter().filter(|it| !self.mounts(it)),
         );
         pod.containers.extend_from_slice(&self.containers);
-        // The sidecar may need a proxy, or a file that one of them writes.
+        // Added init containers go first, because the sidecar may need a proxy or a file that they
+        // provide.
         let init = pod.init_containers.get_or_insert_default();
         init.splice(..0, self.init_containers.iter().cloned());
     }
@@ -169,7 +172,7 @@ fn read<T: DeserializeOwned>(
 ) -> Option<T> {
     let mut unknown = None;
     let typed = serde_ignored::deserialize(&part?.0, |path| {
-        // A question mark stands for an optional field.
+        // `serde_ignored` puts a `?` into the path for each `Option`.
         unknown.get_or_insert(path.to_string().replace(".?", ""));
     });
     let message = match (typed, unknown) {
@@ -186,7 +189,8 @@ fn read<T: DeserializeOwned>(
     None
 }
 
-/// The dry run accepts this, and only the kubelet would refuse it.
+/// Rejects `runAsUser: 0` together with `runAsNonRoot`. The dry run would accept that, and only the
+/// kubelet would refuse it.
 fn root(user: Option<i64>, is_allowed: bool) -> Option<String> {
     (user == Some(0) && !is_allowed).then(|| {
         "has runAsUser 0, which is root: choose another user, or add runAsNonRoot: false".to_owned()

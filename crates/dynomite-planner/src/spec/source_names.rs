@@ -1,4 +1,4 @@
-//! The names of the objects that access is made from, such as the Secrets with passwords.
+//! The names of the objects for access control, such as the Secrets with passwords.
 
 use std::collections::BTreeSet;
 
@@ -65,7 +65,7 @@ impl Cluster {
         tls.filter(|tls| tls.clients != ClientTlsMode::Disabled)
     }
 
-    /// The Secret with the default user's password, if there is to be one.
+    /// The Secret with the default user's password, if the ring should have a password.
     pub(crate) fn password_source(&self) -> Option<SourceName> {
         let given = self.spec.access.as_ref()?.password_secret.clone();
         let name = given.unwrap_or_else(|| self.password_secret());
@@ -75,7 +75,7 @@ impl Cluster {
             .then(|| SourceName::secret(name))
     }
 
-    /// The Secret with the certificate that clients see, if there is to be one.
+    /// The Secret with the certificate that clients see, if the ring should offer TLS.
     pub(crate) fn certificate_source(&self) -> Option<SourceName> {
         let tls = self.client_tls()?;
         Some(SourceName::secret(match &tls.certificate_secret {
@@ -85,7 +85,7 @@ impl Cluster {
         }))
     }
 
-    /// The files of users, each with its entry.
+    /// The Secrets and `ConfigMap`s with ACL files, each with the key of its file.
     pub(crate) fn user_sources(&self) -> impl Iterator<Item = (SourceName, &str)> {
         let files = self.spec.access.iter().flat_map(|access| &access.users);
         files.map(|file| {
@@ -103,7 +103,8 @@ impl Cluster {
         SourceName::new(SourceKind::NetworkPolicy, self.policy_name())
     }
 
-    /// Absent in a ring that has no use for this policy, which saves the operator a request.
+    /// The `NetworkPolicy` of the scratch pod. `None` for a ring that cannot need it, which saves
+    /// the operator a request.
     pub(crate) fn scratch_policy_source(&self) -> Option<SourceName> {
         (self.spec.backup.is_some() || self.spec.network_policy.is_some())
             .then(|| SourceName::new(SourceKind::NetworkPolicy, self.scratch_pod()))
@@ -113,8 +114,8 @@ impl Cluster {
         SourceName::new(SourceKind::Certificate, self.issued_secret())
     }
 
-    /// The objects that the operator must read for access. The policy and the record are always among
-    /// them, because an earlier spec may have needed them.
+    /// The objects that the operator must read for access control. The network policy and the
+    /// access record are always included, because an earlier spec may have created them.
     pub fn access_sources(&self) -> BTreeSet<SourceName> {
         let mut names = BTreeSet::from([
             SourceName::secret(self.app_secret()),
@@ -132,7 +133,8 @@ impl Cluster {
         names
     }
 
-    /// The objects with passwords, users, tokens and certificates. The record has their last good content.
+    /// The objects with passwords, users, tokens and certificates. The access record keeps their
+    /// last valid content.
     pub fn credential_sources(&self) -> BTreeSet<SourceName> {
         let mut names: BTreeSet<_> = self.user_sources().map(|(name, _)| name).collect();
         names.extend(self.password_source());

@@ -15,7 +15,7 @@ impl StatusInput<'_> {
         Some(status)
     }
 
-    /// A short silence of a node does not change this condition.
+    /// The condition `LogArchived`. It stays unchanged while a node is only briefly unreachable.
     pub(super) fn log_archived(&self) -> Option<(Option<bool>, &'static str, String)> {
         self.of_archive(archive::condition)?
             .filter(|_| !self.calm.keeps_any())

@@ -58,8 +58,8 @@ fn unknown(reason: &str, message: impl Into<String>) -> ConditionValue {
     ConditionValue::new(None, reason, message)
 }
 
-/// Present while a ring has the racks for a quorum, and does not use them. The chart's `files/warnings.yaml` has the
-/// same rule.
+/// The condition `FailoverSafe`. It is present while a ring has enough racks for a quorum, but
+/// writes at `DC_ONE`. The chart's `files/warnings.yaml` has the same rule.
 pub(super) fn risk_of_failover(cluster: &Cluster) -> Option<ConditionValue> {
     let is_at_risk = cluster.spec.consistency.write == ConsistencyLevel::DcOne
         && cluster.spec.racks.len() >= 3
@@ -79,7 +79,7 @@ impl StatusInput<'_> {
     pub(super) fn conditions(&self) -> impl Iterator<Item = (ConditionType, ConditionValue)> {
         let (cluster, observed, ring) = (self.cluster, self.observed, self.ring);
         let value = |(status, reason, message)| ConditionValue::new(status, reason, message);
-        // A short silence or lag of a replica does not change this condition.
+        // `ReplicasLevel` stays unchanged while a replica is only briefly unreachable or lagging.
         let mut cut_off = ring.sync.all_cut_off().peekable();
         let only_lags = cut_off.peek().is_some()
             && ring.sync.all_behind().next().is_none()
@@ -245,8 +245,8 @@ impl StatusInput<'_> {
         yes(reason::LEVEL, message)
     }
 
-    /// `None` until every datacenter was requested, so that a restarted operator keeps the
-    /// condition.
+    /// The condition `RemotesKnown`. `None` until every datacenter has been queried, so that a
+    /// restarted operator keeps the previous condition.
     fn remotes_known(&self) -> Option<ConditionValue> {
         let unreached = remotes::unreached(self.cluster, self.observed, self.ring);
         if let Some(notice) = unreached.or_else(|| home::notices::unheard(self.cluster, self.ring))

@@ -54,18 +54,21 @@ fn add(sum: &mut MissedWritesStatus, count: EngineCountStatus) {
     }
 }
 
-/// `None` if there is nothing to report, and the ring forwards nothing or some engine does not count.
+/// The condition `WritesForwarded`. `None` if no missed write needs reporting, and the ring either
+/// has no remote datacenter or has an engine that does not count missed writes.
 pub(super) fn condition(
     cluster: &Cluster,
     ring: &Ring<'_>,
     sums: &[MissedWritesStatus],
 ) -> Option<ConditionValue> {
-    // The following side copies the home, which ends all differences.
+    // With a home, the following datacenter copies the home, so earlier missed writes do not
+    // matter.
     if ring.home.desired().is_some() {
         return None;
     }
     let total = sums.iter().map(|it| it.writes).fold(0, u64::saturating_add);
-    // A number above the total is a slip, which must not hide later losses.
+    // The annotation must match exactly. A higher number is a mistake, and must not hide later
+    // losses.
     if total > 0 && cluster.accepted_missed_writes != Some(total) {
         let each = |it: &MissedWritesStatus| {
             format!("datacenter {} may lack {} writes", it.datacenter, it.writes)
@@ -101,7 +104,8 @@ mod tests {
             spec.remote_datacenters = serde_json::from_value(remotes).expect("remotes");
         });
         world.settle();
-        // The run and the count of both engines, the annotation, the sum and the condition.
+        // Each row: the incarnation and count that both engines report, the annotation, the
+        // expected sum and the expected condition.
         for (report, accepted, sum, expected) in [
             (None, "", 0, None),
             (Some(("a", 0)), "", 0, Some("True")),

@@ -1,7 +1,8 @@
-//! Softens the status during short disturbances: a brief silence, a starting pod, a new wait.
+//! Grace periods that keep short disturbances out of the status: a briefly unreachable node, a
+//! starting pod, a new wait.
 //!
-//! Each pass records since when a node has been silent and since when a wait has lasted. A
-//! restarted operator begins these periods again. Only messages depend on them.
+//! Each pass records since when a node has been unreachable and since when a wait has lasted. A
+//! restarted operator starts these periods again. They affect only the status, never a decision.
 
 use std::collections::BTreeMap;
 
@@ -14,28 +15,30 @@ use crate::reason;
 use crate::ring::{Node, Ring};
 use crate::wait::{Notice, Wait};
 
-/// How long a node with a ready pod may be silent. The kubelet needs up to two minutes to deliver a
-/// new certificate, and Kubernetes notices a dead machine within one minute.
+/// How long a node with a ready pod may be unreachable before the status shows it. The kubelet
+/// needs up to two minutes to deliver a new certificate, and Kubernetes notices a dead machine
+/// within one minute.
 const READY_UNHEARD: SignedDuration = SignedDuration::from_mins(2);
-/// How long the containers of a pod may take to answer.
+/// How long the containers of a new pod may take to answer.
 const STARTS: SignedDuration = SignedDuration::from_mins(1);
-/// How long the scheduler may look for a place, and make a volume there.
+/// How long scheduling a pod and provisioning its volume may take.
 const PLACED: SignedDuration = SignedDuration::from_secs(10);
-/// How long a wait must last before its command is shown. The command may lose data that waiting
-/// would bring back.
+/// How long a wait must last before its message suggests a command. The command may lose data that
+/// waiting would bring back.
 const HEALS: SignedDuration = SignedDuration::from_secs(15);
-/// How long a follower may be out of step. At a handover, the replicas name different leaders.
+/// How long a follower may be out of sync. During a leader change, the replicas briefly name
+/// different leaders.
 const HANDOVER: SignedDuration = SignedDuration::from_secs(2);
 
-/// The short disturbances of a ring.
+/// The disturbances of a ring that are still within their grace period.
 pub(super) struct Calm<'a> {
     patience: Option<&'a GracePeriods>,
     now: Timestamp,
-    /// The previous status of nodes that have a ready pod and are briefly silent.
+    /// The previous status of nodes that have a ready pod and are briefly unreachable.
     kept: BTreeMap<String, &'a NodeStatus>,
-    /// Nodes that have not had the time to answer.
+    /// Nodes that are starting and have not had time to answer yet.
     starting: Vec<String>,
-    /// Nodes that wait for a place since a moment ago.
+    /// Nodes whose pods have only just been reported as unschedulable.
     unplaced: Vec<String>,
 }
 
@@ -63,7 +66,7 @@ impl<'a> Calm<'a> {
             .collect();
         for node in ring.all() {
             let unheard = node.report.is_err() && node.pod.is_some();
-            // A node that was silent before has no status worth keeping.
+            // Keep the previous status only if the same pod was ready and reachable then.
             let heard = before.get(node.name.as_str()).filter(|before| {
                 before.ready && before.phase.is_some() && is_of(before, node.pod_uid())
             });
@@ -84,7 +87,7 @@ impl<'a> Calm<'a> {
         calm
     }
 
-    /// The previous status of a node that is briefly silent.
+    /// The previous status of a node that is briefly unreachable.
     pub(super) fn kept(&self, node: &Node<'_>) -> Option<&'a NodeStatus> {
         self.kept.get(&node.name).copied()
     }
@@ -128,7 +131,8 @@ impl<'a> Calm<'a> {
                 node: node.clone(),
                 message: "its pod waits for a place on a Kubernetes node".to_owned(),
             }),
-            // A pod that copies or loads for long is not ready either, and may miss a single report.
+            // One missed report is not enough: a pod that has been copying or loading for a long
+            // time is also not ready, and may miss a single report.
             Wait::Silent { .. } if is_new => None,
             Wait::NoProvenReplica(lost) if is_new => Some(passing(
                 wait,
@@ -163,19 +167,20 @@ fn blocked(node: &Node<'_>) -> Wait {
     }
 }
 
-/// A wait that usually passes, without its command that would lose data.
+/// A wait that usually resolves itself, with a message that omits the command that would lose data.
 fn passing(wait: &Wait, message: String) -> Wait {
     Notice::waits(wait.reason(), message).into()
 }
 
-/// The start of each current silence and wait.
+/// When each current wait began, and since when each node has been unreachable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GracePeriods {
     since: BTreeMap<String, (Timestamp, SignedDuration)>,
 }
 
 impl GracePeriods {
-    /// Records the silences and waits of a pass, and forgets those that have ended.
+    /// Records the unreachable nodes and the waits of a pass, and forgets the entries that have
+    /// ended.
     pub fn note(&mut self, observed: &Observed, plan: &Plan, now: Timestamp) {
         let unheard = observed.reports.iter().filter_map(|(name, report)| {
             let silent = matches!(report, Seen::Unknown(_));
@@ -204,7 +209,7 @@ impl GracePeriods {
         self.is_within(&unheard(pod_uid), READY_UNHEARD, now)
     }
 
-    /// Whether the node in this pod has not had the time to answer.
+    /// Whether the node in this pod is still within the time that it may take to start.
     pub(crate) fn is_starting(&self, pod_uid: &str, now: Timestamp) -> bool {
         self.is_within(&unheard(pod_uid), STARTS, now)
     }
@@ -213,7 +218,7 @@ impl GracePeriods {
         self.is_within(&out_of_step(node), HANDOVER, now)
     }
 
-    /// Whether something has been waited for only since a moment ago, and may pass.
+    /// Whether a wait is still within its grace period.
     pub(crate) fn is_new(&self, wait: &Wait, now: Timestamp) -> bool {
         key(wait).is_some_and(|(key, limit)| self.is_within(&key, limit, now))
     }
@@ -243,7 +248,8 @@ fn key(wait: &Wait) -> Option<(String, SignedDuration)> {
         Wait::Notice(_) if reason == reason::NODE_CUT_OFF => {
             Some((out_of_step(wait.wrong_with()?), HANDOVER))
         }
-        // Other blockers need a change of the spec or of the Kubernetes cluster.
+        // Other blockers get no grace period, because they need a change of the spec or of the
+        // Kubernetes cluster.
         Wait::Blocked { node, .. }
             if matches!(reason, reason::UNSCHEDULABLE | reason::VOLUME_NOT_BOUND) =>
         {

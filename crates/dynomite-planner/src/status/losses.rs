@@ -1,5 +1,5 @@
-//! The record of lost writes. Engines and steps report each loss under an id, so it counts once, whichever of them
-//! restarts.
+//! The record of lost writes. Engines and steps report each loss with an ID, so it is counted once,
+//! even if an engine or the operator restarts.
 
 use dynomite_api::crd::{LossStatus, LostWritesStatus};
 use jiff::Timestamp;
@@ -13,7 +13,8 @@ impl StatusInput<'_> {
     pub(super) fn lost_writes(&self) -> Option<LostWritesStatus> {
         let previous = self.previous.and_then(|it| it.lost_writes.as_ref());
         let mut record = previous.cloned().unwrap_or_default();
-        // Engines go on reporting the losses that a full list has dropped.
+        // Engines keep reporting old losses that were already dropped from the full list. Do not
+        // count those again.
         let oldest = record.last.first().filter(|_| record.last.len() >= KEPT);
         let forgotten = oldest.map(|it| it.at.clone());
         let of_engines = self.ring.all().flat_map(|node| {

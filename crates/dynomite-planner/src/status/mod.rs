@@ -34,10 +34,10 @@ use conditions::ConditionValue;
 use grace::{Calm, GracePeriods};
 use nodes::keep_remedies;
 
-/// Makes the status after a pass.
+/// Builds the status after a pass.
 ///
-/// Pure, and quiet: with the same facts and its own result as `previous` it
-/// returns an equal status, whatever `now` is.
+/// The function is pure and stable. Given the same facts and its own result as `previous`, it
+/// returns an equal status, whatever `now` is. So an idle ring causes no status writes.
 pub fn status(
     cluster: &Cluster,
     observed: &Observed,
@@ -142,8 +142,9 @@ pub fn status(
     }
 }
 
-/// A horizontal autoscaler takes the number of selected pods for `nodesPerRack`, so it must see one
-/// rack. A vertical autoscaler resizes only the selected pods, so it must see all racks.
+/// The selector for the `scale` subresource. A horizontal autoscaler treats the number of selected
+/// pods as `nodesPerRack`, so it must see one rack. A vertical autoscaler resizes only the selected
+/// pods, so it must see all racks.
 fn scale_selector(cluster: &Cluster) -> Option<String> {
     let rack = match cluster.autoscaler.as_deref() {
         Some("vertical") => None,
@@ -194,7 +195,7 @@ struct StatusInput<'a> {
     pub(crate) observed: &'a Observed,
     pub(crate) ring: &'a Ring<'a>,
     pub(crate) plan: &'a Plan,
-    /// The waits, softened by [`Calm`].
+    /// The plan's waits, after [`Calm`] has applied the grace periods.
     waits: Vec<Waiting>,
     calm: Calm<'a>,
     previous: Option<&'a DynomiteClusterStatus>,
@@ -217,7 +218,9 @@ impl StatusInput<'_> {
         self.waits = waits;
     }
 
-    /// Only the status knows the zones. A cluster may have a single zone, so that needs no notice unless racks name it.
+    /// Adds a notice if replicas share a machine or a zone. This is done here, because only the
+    /// status has the nodes' zones. A shared zone is reported only if the racks name zones, because
+    /// the Kubernetes cluster may have just one.
     fn tell_of_shared_place(&mut self, racks: &[RackStatus]) {
         let names_zones = self.cluster.racks.iter().any(|it| it.zone.is_some());
         if let Some(shared) = SharedPlace::find(racks).filter(|it| it.is_machine || names_zones) {
@@ -232,7 +235,7 @@ impl StatusInput<'_> {
         }
     }
 
-    /// Whether a node is ready, or was ready before a short silence.
+    /// Whether a node is ready, or was ready and has only briefly been unreachable.
     fn serves(&self, node: &Node<'_>) -> bool {
         node.ready() || self.calm.kept(node).is_some()
     }
@@ -245,7 +248,8 @@ impl StatusInput<'_> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
     pub failures: Vec<Failure>,
-    /// The grace periods of silences and waits. Without them, everything is reported at once.
+    /// The grace periods for unreachable nodes and waits. Without them, everything is reported at
+    /// once.
     pub patience: Option<GracePeriods>,
 }
 
@@ -254,9 +258,9 @@ pub struct Failure {
     pub step: StepName,
     /// Its [`Action::target`](crate::Action::target).
     pub target: String,
-    /// One word, `CamelCase`, such as `Forbidden` or `QuotaExceeded`.
+    /// The reason in `CamelCase`, such as `Forbidden` or `QuotaExceeded`.
     pub reason: String,
-    /// The error in words, without anything that changes from try to try.
+    /// The error message, without details that change from one attempt to the next.
     pub message: String,
 }
 

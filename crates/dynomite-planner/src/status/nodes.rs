@@ -91,8 +91,8 @@ impl StatusInput<'_> {
         }
     }
 
-    /// The pod's addresses, or its last address while it is absent: the peers keep its place on the
-    /// ring by that address.
+    /// The pod's addresses. While there is no pod, this is the last known address, under which the
+    /// peers keep the node in the ring.
     fn addresses(&self, node: &Node<'_>) -> Vec<String> {
         let status = node.pod.and_then(|pod| pod.status.as_ref());
         let listed = status.into_iter().flat_map(|it| &it.pod_ips).flatten();
@@ -133,8 +133,8 @@ impl StatusInput<'_> {
     }
 }
 
-/// Keeps the remedies of silent nodes. Otherwise they would be reported again when the nodes
-/// answer.
+/// Keeps the previous `remedies` (automatic repairs) of unreachable nodes in the status. Otherwise
+/// they would be reported as new when the nodes answer again.
 pub(super) fn keep_remedies(
     ring: &Ring<'_>,
     previous: &DynomiteClusterStatus,
@@ -159,7 +159,7 @@ fn remedy(remedy: &Remedy) -> RemedyStatus {
     }
 }
 
-/// The containers that the kernel has killed as a whole. Only the kubelet knows the cause.
+/// The containers that were OOM-killed as a whole. Only the kubelet can report this.
 fn memory_kills(pod: &Pod) -> impl Iterator<Item = RemedyStatus> {
     let lists = pod
         .status
@@ -193,7 +193,8 @@ fn warm_up(copy: &WarmUpProgress) -> WarmUpStatus {
     }
 }
 
-/// The progress of the first copy. The size is an estimate, so 100 is shown only in the next stage.
+/// The progress of a warm-up's initial copy. The total size is an estimate, so 100 % is shown only
+/// from the next stage on.
 pub(super) fn percent(copy: &WarmUpProgress) -> Option<u32> {
     match copy.stage {
         WarmUpStage::Connecting => None,
@@ -206,13 +207,14 @@ pub(super) fn percent(copy: &WarmUpProgress) -> Option<u32> {
     }
 }
 
-/// Whether a finding is too young to be reported.
+/// Whether a finding is of a transient kind and too recent to be reported.
 pub(super) fn passes(finding: &Finding, now: Timestamp) -> bool {
     let age = now.duration_since(finding.since);
     PASSING.contains(&shown_reason(finding)) && age < PASSED
 }
 
-/// Sidecars of all releases report each order to copy as `WritesMissed`.
+/// The reason to show for a finding. Sidecars of all releases report every copy instruction as
+/// `WritesMissed`, so the message decides the real reason.
 fn shown_reason(finding: &Finding) -> &str {
     if finding.reason == FINDING_WRITES_MISSED && is_planned_copy(&finding.message) {
         reason::COPY_PENDING

@@ -1,4 +1,4 @@
-//! Why a token is not served, when the outage ends, and what a person can do.
+//! Why a token is not served, when the outage ends, and what an administrator can do.
 
 use dynomite_api::Token;
 use dynomite_api::crd::Afterwards;
@@ -9,7 +9,8 @@ use crate::reason;
 use crate::ring::{Node, home};
 use crate::wait::Notice;
 
-/// By how much a new estimate must differ to replace the end of a wait. Reports vary in age.
+/// By how much a new estimate of a wait's end must differ to replace the old one. Estimates jitter,
+/// because reports vary in age.
 const SAME_END: SignedDuration = SignedDuration::from_secs(5);
 
 impl<'a> StatusInput<'a> {
@@ -35,7 +36,7 @@ impl<'a> StatusInput<'a> {
             }
             return Notice::waits(reason::TOO_FEW_REPLICAS, message);
         }
-        // A home that hands over has no majority on purpose.
+        // During a switchover, the old home gives up its majority on purpose.
         if let Some(notice) = home::notices::switchover(self.cluster, self.ring) {
             return notice;
         }
@@ -61,7 +62,8 @@ impl<'a> StatusInput<'a> {
             counted.ready, counted.required
         );
         let causes = self.counted(token).filter_map(|node| {
-            // The node's own message may carry figures that change, such as a copy's progress.
+            // Do not quote the node's own message. It may contain numbers that change, such as a
+            // copy's progress.
             let cause = if node.order().is_some_and(|it| it.needs_copy) {
                 "needs a copy"
             } else if self.runs(node) || self.serves_token(node) == Some(true) {
@@ -91,7 +93,7 @@ impl<'a> StatusInput<'a> {
             .filter(|node| self.ring.counts(node))
     }
 
-    /// The running replicas that are in the order with their data.
+    /// The running replicas that take part in one order and do not need a copy.
     fn with_data(&self, token: Token) -> impl Iterator<Item = &'a Node<'a>> {
         let has_data = |node: &Node<'_>| node.order().is_some_and(|it| !it.needs_copy);
         self.counted(token)
@@ -103,7 +105,7 @@ impl<'a> StatusInput<'a> {
             .filter(|node| node.lacks_vote(self.cluster))
     }
 
-    /// For each engine that misses a voter, since when it does.
+    /// For each engine that cannot reach a voting replica: since when.
     fn silences(&self, token: Token) -> impl Iterator<Item = Timestamp> {
         self.with_data(token).filter_map(|node| {
             let seconds = i64::try_from(node.order()?.unheard_seconds?).ok()?;
@@ -114,7 +116,8 @@ impl<'a> StatusInput<'a> {
         })
     }
 
-    /// The replicas with an engine that does not run or a store that has not started, or that the operator does not hear.
+    /// The replicas whose engine is not running, whose store has not started, or that the operator
+    /// cannot reach.
     fn missing(&self, token: Token) -> impl Iterator<Item = &'a Node<'a>> {
         let is_missing =
             |it: &&Node<'_>| it.engine().is_none() || it.store().is_none() && !it.has_proof();
@@ -127,7 +130,8 @@ impl<'a> StatusInput<'a> {
     }
 
     fn awaits_admission(&self, token: Token) -> bool {
-        // A replica that is cut off still counts as a voter. An election would have ended in this time.
+        // A replica that is cut off still appears as a voter, so also look for a voter that has
+        // been unreachable for 3 s. An election would have ended by then.
         let misses_voter =
             |it: &Node<'_>| it.order().is_some_and(|it| it.unheard_seconds >= Some(3));
         self.unadmitted(token).next().is_some()
@@ -137,7 +141,8 @@ impl<'a> StatusInput<'a> {
             && (self.missing(token).next().is_some() || self.silences(token).next().is_some())
     }
 
-    /// When the engines give up the missing replicas, if they wait for admission and ever give up.
+    /// When the engines stop waiting for the missing replicas; `None` if they are not waiting for
+    /// admission, or wait without a timeout.
     pub(super) fn end_of_admission_wait(&self, token: Token) -> Option<Timestamp> {
         if !self.cluster.gives_up_by_timer() || !self.awaits_admission(token) {
             return None;
@@ -148,7 +153,8 @@ impl<'a> StatusInput<'a> {
     /// When the missing replicas have had `spec.recovery.waitSeconds` to return.
     fn end_of_patience(&self, token: Token) -> Option<Timestamp> {
         let recovery = &self.cluster.spec.recovery;
-        // Earlier engines report no silence. It began before a restarted node was refused admission.
+        // Older engines do not report how long a replica has been unreachable. Use the proof time
+        // of the restarted nodes instead, because the replica was already missing then.
         let proofs = self
             .unadmitted(token)
             .filter_map(|node| node.heard()?.proof.since);

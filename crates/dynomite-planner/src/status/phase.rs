@@ -55,8 +55,8 @@ impl StatusInput<'_> {
         }
     }
 
-    /// No step waits for the last pod of a roll, so only the previous status shows that its absence
-    /// was planned.
+    /// Whether the last pod of a roll is restarting. No step waits for that pod, so only the
+    /// previous phase shows that its absence was planned.
     fn last_pod_rolls(&self) -> bool {
         let Some(previous) = self.previous else {
             return false;
@@ -90,15 +90,16 @@ impl StatusInput<'_> {
         waits.filter(|wait| !wait.informs())
     }
 
-    /// A decision that ends an outage goes before all else that waits for a person.
+    /// The wait that makes the cluster `Stalled`. A decision that would end an outage has priority
+    /// over other waits for an administrator.
     pub(super) fn stalling(&self) -> Option<&Wait> {
         let outages = [reason::NO_PROVEN_REPLICA, reason::AWAITING_ADMISSION];
         let stalling = self.obstacles().filter(|wait| wait.stalls());
         stalling.min_by_key(|wait| !outages.contains(&wait.reason()))
     }
 
-    /// The main reason why the cluster is not as declared. In order: a wait for a person, a
-    /// blocker, a failure, any other wait.
+    /// The main reason why the cluster does not match its spec. In order of priority: a wait for an
+    /// administrator, a blocked pod, a failed action, any other wait.
     pub(super) fn explanation(&self) -> Option<(String, String)> {
         let said = |wait: &Wait| (wait.reason().to_owned(), wait.message());
         let rank = |wait: &&Wait| match wait {
@@ -143,7 +144,7 @@ fn leaves_ring_unchanged(step: StepName) -> bool {
 }
 
 impl Wait {
-    /// Whether nothing goes on without a person.
+    /// Whether the operator cannot continue until an administrator acts.
     pub fn stalls(&self) -> bool {
         matches!(
             self,

@@ -11,7 +11,8 @@ use crate::plan::{Action, StepName, Waiting};
 const PLAN_LIMIT: usize = 32;
 
 impl StatusInput<'_> {
-    /// The failures, actions and waits. Desired documents are left out, because they take no time.
+    /// The failures, actions and waits. Sending a desired document is left out, because it
+    /// completes at once.
     pub(super) fn plan_entries(&self) -> Vec<PlanStatus> {
         let mut entries: BTreeMap<(StepName, u8, usize), PlanStatus> = BTreeMap::new();
         let mut add = |step: StepName, class, reason: &str, message: String| {
@@ -40,7 +41,7 @@ impl StatusInput<'_> {
     }
 }
 
-/// One word for an action that is worth telling.
+/// The reason that `status.plan` shows for an action; `None` if the action is not shown.
 fn verb(action: &Action) -> Option<&'static str> {
     match action {
         Action::Apply(_) | Action::WriteAccess(_) => Some("Apply"),

@@ -1,4 +1,5 @@
-//! The requests that the engines have refused lately, although a single server would take them.
+//! The requests that the engines have refused recently, although a single Redis server would accept
+//! them.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -7,7 +8,7 @@ use super::conditions::{ConditionValue, no};
 use crate::reason;
 use crate::ring::{Node, Ring};
 
-/// A message names so many commands of each kind.
+/// The maximum number of commands of each kind that a message lists.
 const NAMED: usize = 8;
 
 /// The commands with their counts, the most frequent first; `None` without a refusal of this kind.
@@ -33,7 +34,7 @@ fn listed(ring: &Ring<'_>, spans_nodes: bool) -> Option<String> {
     (!named.is_empty()).then(|| named.join(", "))
 }
 
-/// `None` while no engine remembers a refusal.
+/// The condition `RequestsAccepted`; `None` while no engine reports a recent refusal.
 pub(super) fn condition(ring: &Ring<'_>) -> Option<ConditionValue> {
     let spanning = listed(ring, true).map(|commands| {
         format!(

@@ -1,9 +1,12 @@
-//! Which replicas serve their token, lead it and vote for it. Engines also vouch for silent nodes.
+//! Which replicas serve their token, lead it and vote for it. For a node that the operator cannot
+//! reach, the reports of its replicas' engines are used.
 //!
-//! The lapses of a replica that clients do not notice, and for how long the status overlooks them.
+//! A *lapse* is a short fault of a replica that clients do not notice. The status ignores it during
+//! a grace period.
 //!
-//! An outage must show within ten seconds. A settled ring is asked every five seconds, and a silent
-//! node delays each reconcile by a second. That leaves two seconds for a lapse that may be an outage.
+//! An outage must show within ten seconds. A settled ring is polled every five seconds, and an
+//! unreachable node delays each reconcile by a second. That leaves a grace period of two seconds
+//! for a lapse that may be an outage.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{NodePhase, NodeReport, OrderFacts, OrderRole, ProofKind};
@@ -17,7 +20,8 @@ use crate::ring::Node;
 use crate::ring::write_order::leads;
 use crate::wait::Wait;
 
-/// After this long, a ready node no longer waits for its pod to become ready.
+/// How long a node that reports ready waits for the kubelet to mark its pod ready. After that it
+/// counts as running anyway.
 const KUBELET_IS_LATE: SignedDuration = SignedDuration::from_secs(5);
 
 impl<'a> StatusInput<'a> {
@@ -29,7 +33,7 @@ impl<'a> StatusInput<'a> {
         if self.is_cut_from_quorum(node) && !self.overlooks(Lapse::NoVote, node) {
             return Some(false);
         }
-        // At `DC_ONE` too, a replica takes no writes while it neither leads nor follows.
+        // Even at `DC_ONE`, a replica accepts no writes while it neither leads nor follows.
         if node.refuses_quorum() && node.order().is_some_and(|it| it.role == OrderRole::Waiting) {
             return Some(false);
         }
@@ -37,7 +41,8 @@ impl<'a> StatusInput<'a> {
             .order()
             .is_some_and(|it| !it.needs_copy && !it.refuses_quorum);
         let elects = only_waits && self.overlooks(Lapse::NoVote, node);
-        // A reader whose data may differ from the home's serves until its copy begins.
+        // A node that follows a home still serves until its copy begins, even if its data may
+        // differ from the home's.
         Some(self.runs(node) && (node.takes_part(self.cluster) || elects || node.reaches_home()))
     }
 
@@ -46,8 +51,8 @@ impl<'a> StatusInput<'a> {
         self.cluster.needs_majority() && node.order().is_none() && node.refuses_quorum()
     }
 
-    /// Whether store and engine work, and clients have a way to them. Any endpoint of the ring is such
-    /// a way, so a late or dead kubelet causes no outage.
+    /// Whether the store and the engine work, and clients can reach them. Any ready pod of the ring
+    /// can forward requests to this node, so a slow or dead kubelet causes no outage.
     pub(super) fn runs(&self, node: &Node<'_>) -> bool {
         let Some(report) = node.heard().filter(|_| !node.terminating()) else {
             return false;
@@ -57,7 +62,8 @@ impl<'a> StatusInput<'a> {
         }
         let works = node.proven() && report.ready
             || node.waits_for_gate() && report.phase == NodePhase::CatchingUp;
-        // At the end of an outage, the Services of the racks get their endpoints first.
+        // After an outage, wait a moment for the pod to become ready, so that the racks' Services
+        // have endpoints before the ring is reported as available.
         let is_due =
             self.was_available() || report.at.duration_since(report.since) >= KUBELET_IS_LATE;
         works && (node.pod_ready() || is_due && self.ring.all().any(Node::pod_ready))
@@ -79,7 +85,8 @@ impl<'a> StatusInput<'a> {
         (!node.pod_ready()).then_some(false)
     }
 
-    /// The facts of the running engines that see a majority. The facts of a hung engine are stale.
+    /// The facts of the running engines that see a majority. Other engines are ignored, because the
+    /// facts of a hung engine are stale.
     fn witnesses(&self, token: Token) -> impl Iterator<Item = &'a OrderFacts> {
         let running = self.ring.holders(token).filter(|node| self.runs(node));
         running.filter_map(Node::order).filter(|it| it.majority)
@@ -173,7 +180,7 @@ impl Lapse {
     }
 }
 
-/// The grace periods of all present lapses.
+/// The grace periods of all current lapses.
 pub(super) fn periods(observed: &Observed) -> impl Iterator<Item = (String, SignedDuration)> {
     observed.reports.iter().filter_map(|(name, report)| {
         let uid = observed.pods.get(name)?.metadata.uid.as_deref()?;
@@ -182,8 +189,9 @@ pub(super) fn periods(observed: &Observed) -> impl Iterator<Item = (String, Sign
 }
 
 impl StatusInput<'_> {
-    /// Whether a node has had this lapse for only a moment. Nothing is overlooked during an outage:
-    /// a new pod or a restarted operator must not announce its end.
+    /// Whether a node's lapse is still within its grace period. There is no grace period during an
+    /// outage. Otherwise a new pod or a restarted operator, which starts a new period, would report
+    /// the outage as over.
     fn overlooks(&self, lapse: Lapse, node: &Node<'_>) -> bool {
         let (key, limit) = lapse.period(node.pod_uid());
         let patience = self.outcome.patience.as_ref();

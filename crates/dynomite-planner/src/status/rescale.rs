@@ -1,4 +1,4 @@
-//! A change of size in the status: its figures, its condition, and the ranges that it leaves.
+//! A rescale in the status: its progress, its condition, and the resulting key ranges.
 
 use dynomite_api::Token;
 use dynomite_api::crd::{ConditionType, RangeStatus, RescaleStatus, condition};
@@ -13,13 +13,15 @@ use crate::reason;
 use crate::ring::rescale::ChangeProgress;
 use crate::ring::write_order;
 
-/// The figures of a copy differ in every report, and each change is a write to the API server.
+/// The minimum interval between updates of a copy's progress. The numbers differ in every report,
+/// and each change is a write to the API server.
 const FIGURES_HOLD: SignedDuration = SignedDuration::from_secs(5);
 
 impl StatusInput<'_> {
     pub(super) fn ranges(&self) -> Vec<RangeStatus> {
         let Some(desired) = self.ring.rescale.desired() else {
-            // While the record is unreadable, an empty list would say that each range ends at its token.
+            // Keep the previous ranges while the record is unreadable. An empty list would mean
+            // that each range ends at its token.
             return self.previous.map_or_default(|it| it.ranges.clone());
         };
         desired
@@ -44,12 +46,13 @@ impl StatusInput<'_> {
         let state = &self.ring.rescale;
         let (change, present) = (state.progress(), self.ring.tokens.by_ordinal.len());
         let previous = self.previous.and_then(|it| it.rescale.as_ref());
-        // A sweep alone is no change of size.
+        // Deleting leftover keys (a sweep) is shown only as the end of a rescale, not on its own.
         let goes_on = change.is_some() || state.is_changing() && previous.is_some();
         if !goes_on && present == self.cluster.tokens.len() {
             return None;
         }
-        // The recorded goal is stale while another size waits for its checks.
+        // Ignore the recorded goal if the spec already asks for a different size, which is still
+        // being checked.
         let change = change.filter(|it| it.to == self.cluster.tokens.len());
         let (reason, message) = self.rescale_activity();
         let mut status = RescaleStatus {
@@ -83,7 +86,7 @@ impl StatusInput<'_> {
         })
     }
 
-    /// The step's own wait, or else the wait that has kept the step from running.
+    /// The rescale step's own wait, or else the wait that has kept that step from running.
     fn rescale_activity(&self) -> (&str, String) {
         let own = self.waits.iter().find(|it| it.step == StepName::Rescale);
         match own.map(|it| &it.wait).or_else(|| self.obstacles().last()) {
@@ -102,11 +105,12 @@ impl StatusInput<'_> {
         let leader = reports
             .filter(|it| it.map.as_ref() == Some(map))
             .max_by_key(|it| it.term)?;
-        // Until the copy begins, the leader may report its sweep, which sends nothing.
+        // Before the copy begins, the leader may report the progress of deleting leftover keys.
+        // That sends no bytes, and is ignored.
         leader.progress.filter(|it| it.bytes > 0)
     }
 
-    /// `None` for a ring whose size nobody has ever changed.
+    /// The condition `Rescaled`; `None` for a ring that was never rescaled.
     pub(super) fn rescaled(&self) -> Option<ConditionValue> {
         if let Some(change) = self.rescale() {
             return Some(no(&change.reason, change.message));
@@ -132,7 +136,7 @@ struct Figures {
 }
 
 impl Figures {
-    /// Takes the hashes that have moved as the measure of the data that has moved.
+    /// Estimates the progress, assuming that the data is spread evenly over the hash range.
     fn new(change: &ChangeProgress, copy: Option<Progress>) -> Self {
         let copied = copy
             .and_then(|it| {
@@ -200,7 +204,7 @@ mod tests {
             (80, 40, 0, 10_000, (37, Some(500), Some(50))),
             // Clients have added keys during the scan.
             (80, 999, 0, 10_000, (50, Some(500), Some(20))),
-            // The scan has ended long before its large keys.
+            // The scan is complete, but its large keys are still being sent.
             (80, 80, 45_000, 10_000, (27, Some(500), Some(290))),
             (0, 0, 0, 0, (25, None, None)),
         ] {

@@ -86,7 +86,7 @@ fn a_lost_node_degrades_and_a_lost_quorum_is_said() {
     assert_eq!(status.phase, Some(ClusterPhase::Degraded));
     assert_eq!(says(&status, ConditionType::Available).0, "True");
     assert_eq!(status.tokens[0].headroom, 0);
-    // Its peers keep its place by the address it last had.
+    // The status keeps the node's last address, under which its peers keep it in the ring.
     assert!(!status.racks[0].nodes[0].addresses.is_empty());
     world.kill("ring-b-0");
     let status = published(&mut world);
@@ -123,7 +123,7 @@ fn a_node_that_fails_as_an_update_ends_degrades_the_ring() {
     assert_eq!(published(&mut world).phase, Some(ClusterPhase::Degraded));
 }
 
-/// A node says that its store refuses writes.
+/// Makes a node report that its store refuses writes.
 fn refuses(world: &mut FakeCluster, node: &str, reason: &str) {
     let Some(Seen::Known(report)) = world.observed.reports.get_mut(node) else {
         panic!("it was heard");
@@ -396,7 +396,7 @@ fn the_remedies_of_a_silent_node_stay_in_the_status() {
         .reports
         .insert("ring-c-0".to_owned(), unknown);
     assert_eq!(of(&published(&mut world)), told);
-    // Another pod, or another sidecar, starts from the beginning.
+    // A new pod or a restarted sidecar starts with an empty list.
     world.tick();
     assert!(of(&published(&mut world)).is_empty());
 }
@@ -405,7 +405,7 @@ fn the_remedies_of_a_silent_node_stay_in_the_status() {
 fn replicas_are_not_called_in_sync_while_that_is_in_doubt() {
     use dynomite_api::contract::{Received, Source};
     let mut world = FakeCluster::settled(3, 1);
-    // A coordinator has just gone: perhaps it comes back, and sends the rest.
+    // A coordinator has just disconnected. It may reconnect and send the remaining writes.
     for (life, last) in world.lives.values_mut().zip([9, 7, 9]) {
         let source = Source {
             last,
@@ -417,7 +417,7 @@ fn replicas_are_not_called_in_sync_while_that_is_in_doubt() {
     world.tick();
     let level = says(&published(&mut world), ConditionType::ReplicasLevel);
     assert_eq!(level, pair("Unknown", "NodeInDoubt"));
-    // The same holds while a node of a leaving rack is silent.
+    // The same holds while a node of a removed rack is unreachable.
     for life in world.lives.values_mut() {
         life.received = Some(Received::default());
     }

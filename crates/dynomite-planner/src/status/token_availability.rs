@@ -1,4 +1,5 @@
-//! Whether each token can be served: its headroom, and full or busy stores that keep it from taking writes.
+//! Whether each token can be served: its headroom, and full or busy stores that keep it from
+//! accepting writes.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{OrderFacts, OrderRole, REASON_SLOW_REQUEST};
@@ -9,12 +10,13 @@ use super::StatusInput;
 use crate::ring::quorum_racks::Headroom;
 use crate::ring::{Node, write_order};
 
-/// The end of both messages.
+/// The common ending of the two messages about stores that refuse writes.
 const FINDINGS: &str = "memory or room on its volume, stands in status.racks[].nodes[].findings";
 
-/// Why the replicas of a token take no writes, if their stores are the cause.
+/// Why the replicas of a token accept no writes, if their stores are the cause.
 pub(super) fn why(replicas: &[&Node<'_>], required: usize) -> Option<String> {
-    // A replica that is cut off leads too, but takes no writes for the majority.
+    // A replica that is cut off may also act as a leader. Ignore it if another leader has the
+    // majority.
     let has_majority = |node: &Node<'_>| node.order().is_some_and(|it| it.majority);
     let any_majority = replicas.iter().any(|it| has_majority(it));
     let mut leaders = replicas
@@ -29,7 +31,7 @@ pub(super) fn why(replicas: &[&Node<'_>], required: usize) -> Option<String> {
     let (refusing, others): (Vec<&Node<'_>>, Vec<_>) =
         replicas.iter().partition(|node| node.refuses_writes());
     let taking = others.iter().filter(|node| node.may_serve()).count();
-    // A following store takes the home's writes beyond its own limit.
+    // A store in a following datacenter applies the home's writes even beyond its memory limit.
     if refusing.iter().all(|node| node.follows_home()) || taking >= required {
         return None;
     }
@@ -66,7 +68,8 @@ impl StatusInput<'_> {
         if counted.ready >= counted.required {
             return counted;
         }
-        // One replica that reaches the home is enough. At `DC_ONE`, so is a classical one whose rack does not count.
+        // One replica that reaches the home is enough. At `DC_ONE`, so is one classical replica,
+        // even in a non-voting rack.
         let serves_alone = |it: &Node<'_>| {
             let is_classical = it.order().is_none() && !self.cluster.needs_majority();
             self.runs(it) && (is_classical || it.reaches_home())
@@ -75,7 +78,8 @@ impl StatusInput<'_> {
             counted.ready = counted.required;
             return counted;
         }
-        // A classical node that is left out still answers the engines that reach it.
+        // A classical node that cannot reach a quorum itself still answers the engines that can
+        // reach it.
         let reaches_quorum = |node: &Node<'_>| {
             let reaches = |it: &OrderFacts| {
                 let is_classical = it.role == OrderRole::Classical;
@@ -92,11 +96,13 @@ impl StatusInput<'_> {
                 .ring
                 .headroom_where(self.cluster, token, None, &answers);
         } else if !self.has_majority(token) {
-            // Voters without a leader serve nobody, but fewer replicas have to come back.
+            // Voters without a leader do not serve. Count them up to one below the quorum, to show
+            // that fewer replicas have to return.
             let voters = self.voters(token).count();
             counted.ready = counted.ready.max(voters.min(counted.required - 1));
         } else if counted.at_best >= counted.required {
-            // The engines hear enough of the replicas that the operator does not hear.
+            // The engines report a majority, so they reach enough of the replicas that the operator
+            // cannot reach.
             counted.ready = counted.required;
         }
         counted
@@ -162,8 +168,8 @@ impl StatusInput<'_> {
             .map_or(Some(true), |(_, is_served)| is_served)
     }
 
-    /// Names a token with too few stores that take writes, and the remedy. The token still answers
-    /// reads.
+    /// A message about a token with too few stores that accept writes, and how to fix that. The
+    /// token still answers reads.
     pub(super) fn writes_refused(&self) -> Option<String> {
         let write = self.cluster.consistency.write;
         let required = write.required(self.ring.counted.racks(self.cluster));

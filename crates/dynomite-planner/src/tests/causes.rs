@@ -35,7 +35,7 @@ fn findings(world: &FakeCluster) -> Vec<String> {
         .collect()
 }
 
-/// A ring with a silent pod on `node3`.
+/// A ring with an unreachable pod on `node3`.
 fn with_pod_status(status: Value) -> FakeCluster {
     let mut world = FakeCluster::settled(3, 1);
     let reports = &mut world.observed.reports;

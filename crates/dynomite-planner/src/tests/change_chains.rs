@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::fake_cluster::{FakeCluster, resource};
 
-/// Changes that a person may make, as merge patches of the specification.
+/// Changes that an administrator may make, as merge patches of the spec.
 fn changes() -> Vec<Value> {
     vec![
         json!({"consistency": {"write": "DC_ONE"}}),
@@ -41,7 +41,7 @@ fn changes() -> Vec<Value> {
     ]
 }
 
-/// Lays a JSON merge patch (RFC 7396) over a document.
+/// Applies a JSON merge patch (RFC 7396) to a document.
 fn merge(into: &mut Value, patch: &Value) {
     let Some(fields) = patch.as_object() else {
         *into = patch.clone();
@@ -92,7 +92,8 @@ fn declared(world: &FakeCluster) -> BTreeMap<String, Value> {
         "PodDisruptionBudget",
         &observed.pod_disruption_budgets,
     );
-    // The record keeps the tokens of retired nodes for the day they come back.
+    // The record keeps the tokens of removed nodes in case they return, so compare only the live
+    // nodes.
     let record = &observed.config_maps["ring-tokens"].data;
     let tokens = record.as_ref().map(|data| data["tokens.json"].as_str());
     let tokens: Value = serde_json::from_str(tokens.unwrap_or_default()).expect("the record");
@@ -132,7 +133,7 @@ proptest! {
         for (index, at_once) in &chain {
             change(&mut world, &patches[*index]);
             if *at_once {
-                // The next change comes before this one is through.
+                // Apply the next change before this one is complete.
                 world.pass();
             } else {
                 world.settle();

@@ -1,4 +1,5 @@
-//! Rings with `durability: Disk`: what is refused, when the promise holds, and what is never given up.
+//! Tests of rings with `durability: Disk`: what is refused, when the guarantee holds, and which
+//! writes are never discarded.
 
 use dynomite_api::annotations::ANNOTATION_REPLACE;
 use dynomite_api::contract::{
@@ -25,7 +26,7 @@ impl FakeCluster {
     }
 }
 
-/// A ring of three racks, with engines that know the field.
+/// A ring of three racks that asks for `durability: Disk`, with engines that support it.
 fn asked() -> FakeCluster {
     let mut world = FakeCluster::in_one_order(3, 1);
     for node in [A, B, C] {

@@ -1,7 +1,7 @@
 //! Changes every field of the schema on a serving ring, and checks that the change has an effect.
 //!
-//! The fields are those of the generated schema and the values those of the examples that the API
-//! server is tried with, so a new field fails here until it is classified.
+//! The fields come from the generated schema, and the values from the examples that are also tested
+//! against the API server. So a new field fails this test until it is classified.
 
 use std::collections::BTreeSet;
 
@@ -26,23 +26,24 @@ const TOGETHER: &str = "remoteDatacenters";
 /// The effect of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Comes {
-    /// Pods are replaced, or given other resources, one at a time.
+    /// Pods are replaced or resized, one at a time.
     ToPods,
-    /// Nodes are told while they serve.
+    /// The change reaches the nodes in a desired document, without a restart.
     Live,
-    /// Objects beside the pods change.
+    /// Objects other than pods change.
     Objects,
     /// The change applies the next time that the operator uses the field.
     Later,
-    /// The API server refuses it, with these words.
+    /// The API server refuses the change with this message.
     Refused(&'static str),
 }
 
-/// By the beginning of a field's path; the first that fits counts.
+/// The expected effect, by prefix of a field's path. The first match applies.
 const TABLE: &[(&str, Comes)] = &[
     ("clusterDomain", Live),
     ("datacenter", Refused("datacenter cannot be changed")),
-    // The example gives tokens, which must change with it. The tests of `rescale` change sizes.
+    // The example lists tokens, which would have to change with the size. The tests of `rescale`
+    // cover size changes.
     ("nodesPerRack", Refused("one token for each node")),
     ("rescale", Later),
     ("racks[].name", Live),
@@ -90,7 +91,7 @@ const TABLE: &[(&str, Comes)] = &[
     ("backup.stores[].name", ToPods),
     ("backup.stores[].local.claimName", ToPods),
     ("backup.stores[].s3.identity.audience", ToPods),
-    // It is about how a ring begins.
+    // This field matters only when a ring is created.
     ("bootstrap", Later),
     ("refresh", Later),
     ("recovery", Later),
@@ -228,7 +229,7 @@ fn comes(world: &FakeCluster, spec: DynomiteClusterSpec) -> Option<Comes> {
     found
 }
 
-/// Makes every object that a spec names, each with a content of its own for any use.
+/// Creates every object that a spec refers to, each with unique content that is valid for any use.
 fn put_sources(world: &mut FakeCluster, spec: DynomiteClusterSpec) {
     let cluster = Cluster {
         spec,
@@ -274,7 +275,7 @@ fn every_field_that_is_changed_arrives_or_is_refused() {
     for example in [&base, &other] {
         put_sources(&mut world, spec(example));
     }
-    // A new ring would first ask the datacenters elsewhere for data.
+    // Start without remote datacenters, because a new ring would first try to copy their data.
     let mut alone = base.clone();
     alone["remoteDatacenters"] = json!([]);
     world.edit(|old| *old = spec(&alone));

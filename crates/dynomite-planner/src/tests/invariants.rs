@@ -17,9 +17,9 @@ enum Happens {
     Unmute,
     /// A setting that needs a restart is changed.
     Change(u8),
-    /// The operator works.
+    /// The operator runs a pass.
     Pass,
-    /// The operator plans, acts only so far, and is killed.
+    /// The operator plans, executes only some of the actions, and is killed.
     Crash(usize),
 }
 
@@ -89,7 +89,7 @@ fn invariants(world: &FakeCluster) -> Plan {
     plan
 }
 
-/// Everything is well again; the operator has as many passes as it may need.
+/// Ends all faults, and runs passes until the ring has settled.
 fn heal(world: &mut FakeCluster) -> Plan {
     world.mute.clear();
     world.tick();

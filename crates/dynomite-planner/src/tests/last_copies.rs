@@ -1,4 +1,5 @@
-//! Whole passes in which a renewal, a roll or a removal could end the last copy of a write.
+//! Tests of complete passes in which a repair copy, a roll or a rack's removal could destroy the
+//! last copy of a write.
 
 use dynomite_api::annotations::ANNOTATION_REPLACE;
 use dynomite_api::contract::{
@@ -77,7 +78,7 @@ fn report<'w>(world: &'w mut FakeCluster, node: &str) -> &'w mut NodeReport {
     }
 }
 
-/// Whether a few passes take any node out. `each` changes what every pass sees.
+/// Whether a few passes take any node down. `each` edits the observed state before every pass.
 fn disrupts(world: &mut FakeCluster, each: impl Fn(&mut FakeCluster)) -> bool {
     (0..8).any(|_| {
         each(world);
@@ -97,7 +98,8 @@ fn outdate_pods(world: &mut FakeCluster) {
     world.edit(|spec| spec.dynomite.settings.extend([setting]));
 }
 
-/// As with one node of Netflix's engine, which knows no list of quorum racks.
+/// Removes the list of quorum racks from the reports, as if a node ran Netflix's engine, which has
+/// no such list.
 fn forget_lists(world: &mut FakeCluster) {
     for seen in world.observed.reports.values_mut() {
         if let Seen::Known(report) = seen {
@@ -310,7 +312,7 @@ fn a_replica_without_numbers_may_complete_a_quorum() {
     assert_eq!(compared(&world), [A, B, C]);
 }
 
-/// Such nodes have crashed, and serve their files.
+/// Nodes have approximate sequence numbers when they have crashed and serve from their own files.
 #[test]
 fn nodes_with_approximate_numbers_copy_a_replica_and_are_compared_if_they_may_hold_a_quorums_write()
 {
@@ -336,7 +338,8 @@ fn nodes_with_approximate_numbers_copy_a_replica_and_are_compared_if_they_may_ho
     }
 }
 
-/// A comparison adds no key to such a copy, so it is no reference even among nodes that have crashed.
+/// A comparison adds no missing key to a partial copy. So that copy is never the reference, even if
+/// the other nodes have crashed.
 #[test]
 fn a_partial_copy_is_compared_with_a_record_and_then_renewed() {
     for have_others_crashed in [false, true] {

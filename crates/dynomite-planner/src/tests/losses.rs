@@ -1,4 +1,5 @@
-//! Steps that wait for writes at `DC_ONE`, the record of losses, and what the status says of places.
+//! Tests of steps that wait for writes at `DC_ONE`, of the record of losses, and of the warning
+//! about replicas that share a machine or zone.
 
 use dynomite_api::contract::OrderFacts;
 use dynomite_api::crd::LossReason::{WritesConflicted, WritesDropped};

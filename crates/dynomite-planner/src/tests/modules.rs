@@ -1,4 +1,4 @@
-//! Modules come to a ring, and leave it.
+//! Tests of adding modules to a ring and removing them.
 
 use dynomite_api::contract::{ModuleUse, NodeReport};
 use dynomite_protocol::store::{Module, Modules, Release};
@@ -12,7 +12,8 @@ use crate::plan::Action;
 use crate::reason::{MODULE_KEPT, MODULE_REFUSED, RESCALE_UNSUPPORTED, STORE_IMAGE_REFUSED};
 use crate::spec::{Cluster, ObjectKind};
 
-/// Stands for a module that logs so much that the kubelet cuts its name off.
+/// Stands for a module that logs so much that its name is cut off the container's termination
+/// message.
 const TALKATIVE: &str = "talkative";
 
 fn json_module() -> Modules {
@@ -38,7 +39,8 @@ fn rolls(world: &FakeCluster) -> bool {
     actions.any(|it| matches!(it.action, Action::Apply(it) if it.kind() == ObjectKind::StatefulSet))
 }
 
-/// Lets the image check find this store. Only one of its containers loads a module, and gives it this name.
+/// Makes the image check report this store. Only the check's container `container` loads a module,
+/// which reports itself as `name`.
 fn check(world: &mut FakeCluster, store: &str, container: &str, name: &str) {
     world.observed.image_checks = Some([].into());
     let made = world
@@ -301,7 +303,7 @@ fn a_ring_keeps_search_and_its_size_while_it_has_an_index() {
     world.edit(|spec| spec.nodes_per_rack = 2);
     let search = [Module::Search].into_iter().collect();
     report(&mut world, &["ring-a-0"], search, Modules::NONE);
-    // The refused change of size waits for good.
+    // The refused rescale waits for ever, so the ring never settles.
     assert!((0..20).any(|_| world.pass().actions.is_empty()));
     assert!(world.says(MODULE_KEPT).contains("drop the indexes"));
     let refusal = world.says(RESCALE_UNSUPPORTED);

@@ -1,4 +1,4 @@
-//! A ring among other tools, and under the quirks of Kubernetes versions.
+//! Tests of how a ring works with other tools, and with the quirks of Kubernetes versions.
 
 use dynomite_api::annotations::{
     ANNOTATION_TEMPLATE, ANNOTATION_TOKEN, ANNOTATION_UPDATE_IMAGES, LABEL_INSTANCE, LABEL_RACK,
@@ -49,7 +49,7 @@ fn argo_cd_may_prune_nothing_that_has_no_owner() {
     let mut world = FakeCluster::settled(4, 1);
     world.edit(|spec| spec.racks.truncate(3));
     world.settle();
-    // An earlier operator wrote only the token.
+    // An older release wrote only the token annotation.
     for claim in world.observed.claims.values_mut() {
         let annotations = claim.metadata.annotations.as_mut().expect("annotations");
         annotations.retain(|key, _| key == ANNOTATION_TOKEN);
@@ -311,14 +311,14 @@ fn a_node_that_does_not_answer_names_the_mesh_and_its_annotations() {
     }
 }
 
-/// Lets the pod's status say that a container has ended now.
+/// Makes the pod's status report that a container has just terminated.
 fn end_container(world: &mut FakeCluster, name: &str, restarts: u32) {
     let state = json!({"terminated": {"exitCode": 137, "finishedAt": world.now}});
     let statuses = json!([{"name": name, "restartCount": restarts, "state": state}]);
     pod(world).status.get_or_insert_default().container_statuses = typed(statuses);
 }
 
-/// Lets the sidecar say that the process of this container is dead, and that all others run.
+/// Makes the sidecar report that this container's process is dead, and that all others run.
 fn report_dead(world: &mut FakeCluster, name: &str) {
     let Some(Seen::Known(report)) = world.observed.reports.get_mut(POD) else {
         panic!("the node has answered");

@@ -1,4 +1,4 @@
-//! Containers, volumes and security contexts that people add to the pods.
+//! Tests of the containers, volumes and security contexts that `spec.pod` adds to the pods.
 
 use dynomite_api::crd::DynomiteBackup;
 use jiff::SignedDuration;
@@ -224,7 +224,7 @@ fn a_container_that_crashes_is_named_and_reaches_one_pod_only() {
         "{status}"
     );
 
-    // It runs for a moment.
+    // The crashing container runs for a moment.
     world.crashing.clear();
     let runs = json!([{"name": "shipper", "ready": true, "restartCount": 4, "state": {"running": {"startedAt": world.now}}}]);
     pod(&mut world)
@@ -259,7 +259,7 @@ fn a_container_that_crashes_in_all_pods_costs_no_replica_and_can_be_corrected() 
         "{status}"
     );
 
-    // An operator that has just started has heard no node yet.
+    // An operator that has just started has no report from any node yet.
     extend(&mut world, extension("shipper:2"));
     world.pass();
     world.mute = world.lives.keys().cloned().collect();

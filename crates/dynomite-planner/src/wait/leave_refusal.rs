@@ -1,4 +1,5 @@
-//! The reasons why a node may not leave, and their messages. `safety` decides which reason applies.
+//! The reasons why a node may not be taken down, and their messages. `safety` decides which reason
+//! applies.
 
 use std::fmt;
 
@@ -8,32 +9,34 @@ use crate::reason;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaveRefusal {
-    /// Another node is not ready: one at a time.
+    /// Another node is not ready, and only one node may be down at a time.
     OtherNodeDown { other: String, message: String },
     /// A node of the same token is copying its data.
     PeerWarmingUp { peer: String },
-    /// A node has missed writes and is to be renewed first.
+    /// Another node has missed writes, and must copy a replica first.
     OtherBehind { other: String },
-    /// A store has used its memory: a copy would miss the next writes as well.
+    /// A store has reached its memory limit, so the node would miss writes again after a copy.
     StoreFull { other: String },
-    /// No replica of its token has all writes: their keys are compared first.
+    /// No replica of the token has all writes, so their keys are compared and repaired first.
     ComparedFirst,
-    /// No replica has all writes of a majority, no comparison can run, and the ring gives nothing up by itself.
+    /// No replica has all writes that a majority acknowledged, no comparison can run, and the spec
+    /// forbids losing writes automatically.
     CannotCompare,
-    /// Its store is too old to follow the leader, and the roll replaces that store next.
+    /// The node's store is too old to follow the leader, and the roll replaces that store next.
     UpgradedFirst,
-    /// Its store cannot load the data of any replica, and the spec names no other store.
+    /// The node's store cannot load the data of any replica, and the spec has no newer store image.
     StoreTooOld { why: String },
-    /// A partition lasts: a ready replica may be unreachable for the nodes that need it.
+    /// The network is partitioned, so a ready replica may be unreachable for the nodes that need
+    /// it.
     OtherCutOff { other: String },
-    /// Too few replicas of its token would stay.
+    /// Too few replicas of the token would remain.
     NoHeadroom {
         /// Ready replicas without this one.
         ready: usize,
         /// How many the consistency levels need.
         required: usize,
     },
-    /// Its data would not survive the restart, and there is no replica.
+    /// The node's data would not survive the restart, and there is no replica.
     WouldLoseData,
     /// A node would lose local writes that the home has not confirmed.
     WritesPending { holder: String },
@@ -41,20 +44,20 @@ pub enum LeaveRefusal {
     WritesUnmerged { holder: String },
     /// A node's copied data is not on its disk yet.
     NotOnDisk { other: String },
-    /// The ring would rely on a node's files, which are not whole or whose volume fails.
+    /// The ring would depend on a node whose files are incomplete or whose volume is failing.
     FilesUnreliable { other: String },
-    /// No replica of its token is known to hold its data.
+    /// No other replica is known to have the node's data.
     OnlyCopy,
-    /// Engines still count its rack for a quorum.
+    /// Engines still count the rack for quorums.
     StillCounted { rack: String },
-    /// A setting of the spec is refused: its new pod would come up without it.
+    /// A setting of the spec is invalid, and the new pod would start without it.
     SettingRefused,
-    /// A node that cannot be asked may have writes that no other node has.
+    /// An unreachable node may have writes that no other node has.
     OtherUnknown { other: String, why: String },
 }
 
 impl LeaveRefusal {
-    /// One word for conditions.
+    /// The `CamelCase` reason for conditions.
     pub(crate) fn reason(&self) -> &'static str {
         match self {
             Self::OtherNodeDown { .. } => reason::OTHER_NODE_DOWN,

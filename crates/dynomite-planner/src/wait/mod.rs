@@ -1,4 +1,5 @@
-//! The operator's waits: each has a type, a reason for conditions, and a message for people.
+//! The operator's waits: why a step cannot proceed. Each wait has a reason for conditions, and a
+//! message for users.
 
 mod leave_refusal;
 
@@ -17,21 +18,21 @@ pub enum Wait {
     /// several steps report, needs a variant.
     Notice(Notice),
     Paused,
-    /// A restore exchanges the ring's data.
+    /// A restore is replacing the ring's data.
     Restoring {
         restore: String,
         message: String,
-        /// Whether the message asks a person, and nothing goes on before.
+        /// Whether the restore cannot continue until an administrator acts.
         for_person: bool,
     },
-    /// An object of ours has a name that someone else's object holds.
+    /// An object of another owner has a name that the ring needs.
     NameTaken {
         kind: ObjectKind,
         name: String,
-        /// Its owner, in words.
+        /// A phrase that describes the owner.
         owner: String,
     },
-    /// An object of a deleted cluster of the same name is still being collected.
+    /// An object of a deleted cluster of the same name has not been garbage-collected yet.
     PreviousOwner {
         kind: ObjectKind,
         name: String,
@@ -43,15 +44,15 @@ pub enum Wait {
         recorded: String,
         wanted: String,
     },
-    /// A node could not be asked.
+    /// The operator could not get a node's report.
     ReportUnknown {
         node: String,
         why: String,
     },
-    /// A node refuses the document that it should have.
+    /// A node rejects its desired document.
     DocumentRefused {
         node: String,
-        /// The node's own words.
+        /// The node's error message.
         why: String,
         remedy: String,
     },
@@ -59,9 +60,9 @@ pub enum Wait {
     Blocked {
         rack: String,
         node: String,
-        /// One word, `CamelCase`.
+        /// The reason, in `CamelCase`.
         reason: &'static str,
-        /// The remedy.
+        /// The problem and how to fix it.
         message: String,
     },
     /// A pod is coming up.
@@ -70,41 +71,42 @@ pub enum Wait {
         /// Why it is not ready.
         message: String,
     },
-    /// A node could not do what it should and tries again.
+    /// A node has failed a step, and retries.
     NodeFailed {
         node: String,
-        /// The node's own words.
+        /// The node's error message.
         message: String,
     },
-    /// No replica of a token has proven data, and a person decides.
+    /// No replica of a token has proven data, and an administrator must decide which data serves.
     NoProvenReplica(Box<Lost>),
     MayNotLeave {
         node: String,
         refusal: LeaveRefusal,
     },
-    /// A rack left the spec, and the others cannot do without it yet.
+    /// A rack was removed from the spec, but the other racks cannot do without it yet.
     RackStays {
         /// Its `StatefulSet`.
         set: String,
         refusal: LeaveRefusal,
     },
-    /// A node is to get a fresh volume and a new pod, and may not yet.
+    /// A node must be replaced with a new pod and an empty volume, but that is not safe yet.
     MayNotReplace {
         node: String,
         /// Why it is to be replaced.
         why: String,
         refusal: LeaveRefusal,
-        /// The command that replaces it all the same; `None` while waiting can help.
+        /// The command that forces the replacement; `None` while waiting can help.
         command: Option<String>,
     },
-    /// A node has not been heard for long: only a person knows whether it comes back.
+    /// A node has been unreachable for a long time, and only an administrator knows whether it will
+    /// return.
     Silent {
         node: String,
         host: String,
-        /// The command that replaces it, or does without it where its rack leaves.
+        /// The command that replaces the node, or deletes its rack if that rack is being removed.
         command: String,
     },
-    /// A node does not hear a coordinator that its replicas hear.
+    /// A node is disconnected from a coordinator that its replicas are connected to.
     CutOff {
         node: String,
         coordinator: String,
@@ -116,22 +118,22 @@ pub enum Wait {
     /// Settings of the spec are left out, because processes would not start
     /// with them.
     SettingRefused {
-        /// Which, why, and what to do.
+        /// Which settings are left out, why, and what to do.
         message: String,
     },
-    /// A pod is being given other resources.
+    /// A pod is being resized in place.
     Resizing {
         node: String,
         message: String,
     },
-    /// Pods of a deleted cluster, or of a removed rack, are still leaving.
+    /// Pods of a deleted cluster, or of a removed rack, are still terminating.
     PodsLeaving {
         pods: Vec<String>,
     },
 }
 
 impl Wait {
-    /// One word for conditions, from the module `reason`.
+    /// The `CamelCase` reason for conditions, from the module `reason`.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Notice(notice) => notice.reason,
@@ -158,7 +160,7 @@ impl Wait {
         }
     }
 
-    /// The message for people, with the remedy. It must stay the same during the wait.
+    /// The message for users, including the fix. It must stay the same during the wait.
     pub fn message(&self) -> String {
         match self {
             Self::Notice(notice) => notice.message.clone(),
@@ -262,19 +264,20 @@ impl Wait {
     }
 }
 
-/// A token without a proven replica, and the facts that a person needs to decide.
+/// A token without a proven replica, and the facts that an administrator needs to decide which data
+/// serves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lost {
     pub token: Token,
     /// The node with the freshest data, and its pod's UID.
     pub proposal: Option<(String, String)>,
-    /// Until when that data took writes, by the operator's clock, if that is known.
+    /// Until when that node accepted writes, by the operator's clock, if that is known.
     pub until: Option<Timestamp>,
     /// Whether every volume is empty, although the ring has served.
     pub empty: bool,
     /// The last completed backup of the ring.
     pub backup: Option<String>,
-    /// Nodes with clocks that are minutes off; their times are corrected.
+    /// Nodes whose clocks are off by minutes. The operator corrects their times for that offset.
     pub corrected: Vec<String>,
     /// Nodes that served later and have empty stores now.
     pub emptied: Vec<String>,
@@ -345,14 +348,14 @@ impl Lost {
     }
 }
 
-/// A step's message for people: a wait that carries its own reason and message, so that the text
-/// stays with the code that decides it.
+/// A wait that carries its own reason and message for users, so that the text stays next to the
+/// code that decides it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
-    /// One word for conditions, from the module `reason`.
+    /// The `CamelCase` reason for conditions, from the module `reason`.
     pub reason: &'static str,
-    /// The problem, its place and its remedy. The text must stay the same during the wait, because
-    /// each new message is another Event.
+    /// What is wrong, where, and how to fix it. The text must stay the same during the wait,
+    /// because each new message causes another Event.
     pub message: String,
     /// The node that has the problem.
     pub node: Option<String>,
@@ -361,11 +364,11 @@ pub struct Notice {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Weight {
-    /// The ring still matches its spec.
+    /// The notice is only information: the ring still matches its spec.
     Informs,
-    /// The operator continues when the condition has passed.
+    /// The operator continues on its own once the cause is gone.
     Waits,
-    /// Nothing goes on before a person has acted.
+    /// The operator cannot continue until an administrator acts.
     AsksPerson,
 }
 

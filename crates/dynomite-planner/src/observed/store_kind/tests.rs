@@ -1,4 +1,4 @@
-//! Rings of each kind of store, from their first pods to the changes that they refuse.
+//! Tests of rings with each kind of store: how they start, and which changes they refuse.
 
 use dynomite_api::contract::StoreKind::{Kvrocks, Memcached, Redis};
 use dynomite_api::contract::{DesiredWriteOrder, NodeDesired, Persistence, StoreMake};
@@ -38,7 +38,8 @@ fn assert_says(world: &FakeCluster, words: &str) {
     assert!(said.concat().contains(words), "{words}: {said:?}");
 }
 
-/// The ring says these words, and keeps its pods.
+/// Asserts that the operator refuses a change with a message that contains `words`, and replaces no
+/// pod.
 #[track_caller]
 fn assert_refuses(world: &mut FakeCluster, words: &str) {
     let pods = world.uids();
@@ -254,7 +255,8 @@ fn an_old_sidecar_gets_no_document() {
     assert_eq!(targets(&world.plan(), StepName::Configure).len(), 2);
 }
 
-/// Whether the `StatefulSet`s get images whose containers have ended like this.
+/// Whether the `StatefulSet`s get new images after the containers of the image check have exited
+/// with these results.
 fn accepts_images(world: &mut FakeCluster, store: &Value, engine_code: i32) -> bool {
     set(world, "store.image", json!("store:2"));
     set(world, "dynomite.image", json!("engine:2"));

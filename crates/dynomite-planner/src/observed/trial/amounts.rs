@@ -43,7 +43,7 @@ pub(super) fn amounts(spec: &PodSpec, of: AmountKind) -> Amounts {
     total
 }
 
-/// The bytes on the machine's disk beyond which the kubelet evicts the pod.
+/// The pod's ephemeral storage limit in bytes, above which the kubelet evicts the pod.
 pub(crate) fn disk_limit(spec: &PodSpec) -> Option<u64> {
     let limit = *amounts(spec, AmountKind::Limits).get("ephemeral-storage")?;
     u64::try_from(limit / 1_000_000_000)

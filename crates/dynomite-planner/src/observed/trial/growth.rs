@@ -1,4 +1,5 @@
-//! Checks that all new pods of a growing ring fit together: into the quotas, and onto Kubernetes nodes.
+//! Checks that all the new pods of a growing ring fit into the resource quotas and onto the
+//! Kubernetes nodes.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,7 +21,7 @@ pub struct Growth {
     pub pods: Vec<Pod>,
     /// The ordinals that each rack gains.
     pub(crate) ordinals: Range<usize>,
-    /// The claims that do not exist yet.
+    /// The number of claims that do not exist yet.
     pub(crate) claims: usize,
     pub(crate) claim_bytes: u64,
     pub(crate) storage_class: Option<String>,
@@ -31,7 +32,7 @@ impl Growth {
         self.pods.len() * self.ordinals.len()
     }
 
-    /// The first quota that has no room for all of it.
+    /// The first quota that the new pods and claims together would exceed.
     pub fn exceeds(&self, quotas: &[QuotaSeen]) -> Option<Obstacle> {
         let mut limits = quotas
             .iter()
@@ -72,8 +73,9 @@ impl Growth {
     }
 }
 
-/// Puts each new pod on the first Kubernetes node with room. It asks for the pods of a node only
-/// when it gets there, because a large cluster has too many pods to list.
+/// Simulates scheduling: puts each new pod on the first Kubernetes node with enough free resources.
+/// It asks for a node's pods only when it considers that node, because a large cluster has too many
+/// pods to list.
 pub struct Packing<'a> {
     growth: &'a Growth,
     nodes: &'a [Node],
@@ -217,7 +219,8 @@ mod tests {
         }
     }
 
-    /// The obstacle on three Kubernetes nodes that each run one pod already, and how many nodes were read.
+    /// Simulates scheduling on three Kubernetes nodes that each run one pod already. Returns the
+    /// obstacle, and the number of nodes whose pods were listed.
     fn pack(growth: &Growth, memory: &str) -> (Option<String>, usize) {
         let nodes: [Node; 3] = ["n1", "n2", "n3"].map(|name| {
             let status = json!({"allocatable": {"memory": memory, "pods": "9"}});

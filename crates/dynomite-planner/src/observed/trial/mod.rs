@@ -16,12 +16,12 @@ pub use refusal::{Judgement, judge, judge_addition};
 pub(crate) use room::zone_without_nodes;
 pub use room::{CandidateNode, candidates, lacks_room};
 
-/// Why a pod cannot be created, and the remedy.
+/// Why a pod cannot be created or scheduled, and how to fix that.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {
-    /// The reason, in words that stay the same between trials.
+    /// The cause. The text stays the same from one dry run to the next.
     pub why: String,
-    /// The field to change, or what else helps.
+    /// The fix, such as the field to change.
     pub remedy: String,
 }
 
@@ -34,7 +34,7 @@ impl Obstacle {
     }
 }
 
-/// The part of the spec that a container is made from.
+/// The field of the spec that sets a container's resources.
 pub(crate) fn field_of(container: &str) -> &'static str {
     match container {
         "store" => "spec.store.resources",

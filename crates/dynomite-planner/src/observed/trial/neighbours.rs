@@ -1,4 +1,5 @@
-//! Required affinity and anti-affinity to other pods. Terms about other namespaces are not judged.
+//! Checks required pod affinity and anti-affinity. Terms that refer to other namespaces are
+//! ignored.
 
 use k8s_openapi::api::core::v1::{Node, Pod, PodAffinityTerm};
 use kube::ResourceExt;
@@ -6,7 +7,7 @@ use kube::ResourceExt;
 use super::room::{label, selects};
 use crate::observed::pod_status::has_ended;
 
-/// The required terms of a pod, each with whether it attracts.
+/// The required terms of a pod, each with `true` for affinity and `false` for anti-affinity.
 fn terms(pod: &Pod) -> impl Iterator<Item = (&PodAffinityTerm, bool)> {
     let affinity = pod.spec.as_ref().and_then(|spec| spec.affinity.as_ref());
     let near = affinity.and_then(|all| {
@@ -28,7 +29,7 @@ fn terms(pod: &Pod) -> impl Iterator<Item = (&PodAffinityTerm, bool)> {
         })
 }
 
-/// Whether the place of a pod depends on other pods of its namespace.
+/// Whether the scheduling of a pod depends on other pods in its namespace.
 pub fn requires_neighbours(pod: &Pod) -> bool {
     terms(pod).next().is_some()
 }
@@ -51,7 +52,8 @@ pub fn has_right_neighbours(comes: &Pod, host: &str, nodes: &[Node], others: &[P
         let taken: Vec<&str> = meant
             .filter_map(|pod| domain(pod.spec.as_ref()?.node_name.as_ref()?))
             .collect();
-        // The first pod of a group that attracts its own members may go anywhere.
+        // As in the scheduler, a pod with an affinity to its own labels may go anywhere if no other
+        // pod matches yet.
         let is_first = taken.is_empty() && is_meant(term, comes, comes);
         taken.contains(&own) == attracts || is_first
     })

@@ -17,7 +17,7 @@ pub struct QuotaSeen {
 }
 
 impl QuotaSeen {
-    /// A quota that counts all pods; `None` for one that counts some of them only.
+    /// Reads a quota that applies to all pods; `None` for a quota with scopes.
     pub fn of(quota: &ResourceQuota) -> Option<Self> {
         let spec = quota.spec.as_ref()?;
         let scopes = spec.scopes.iter().flatten();
@@ -53,7 +53,7 @@ impl QuotaSeen {
         Some((quota, list(requested)))
     }
 
-    /// Why the quota has no room for a pod when another has gone.
+    /// Why the new pod would exceed the quota, even after the old pod (`goes`) is deleted.
     fn exceeded(&self, requested: &BTreeMap<String, i128>, goes: &PodSpec) -> Option<Obstacle> {
         let (name, hard, asked) = self.hard.iter().find_map(|(name, hard)| {
             let asked = *requested.get(name)?;
@@ -62,7 +62,8 @@ impl QuotaSeen {
                 .get(name)
                 .and_then(|used| quantity::parse(&used.0));
             let after = used.unwrap_or(0) - usage(goes, name) + asked;
-            // A quota that was lowered below its use refuses even a pod of the same size.
+            // If the quota was lowered below its current usage, it refuses even a pod of the same
+            // size.
             (asked > 0 && after > quantity::parse(&hard.0)?).then_some((name, hard, asked))
         })?;
         let field = match name.strip_prefix("limits.") {
@@ -87,7 +88,7 @@ impl QuotaSeen {
     }
 }
 
-/// The remedy for a quota's refusal, as a sentence.
+/// A sentence that says how to fix a quota's refusal.
 ///
 /// A quota also refuses containers that do not state an amount: `must specify limits.cpu for:
 /// dynomite,store; limits.memory for: sidecar`.
@@ -117,8 +118,9 @@ pub fn quota_remedy(message: &str) -> String {
     )
 }
 
-/// Whether a pod that a quota refuses would be refused too when another has gone. The API server
-/// names the first quota only, so `others` are looked at as well.
+/// Whether the new pod (`comes`), which a quota has refused, would still be refused after the old
+/// pod (`goes`) is deleted. The API server reports only the first exceeded quota, so the quotas in
+/// `others` are checked too.
 pub(super) fn refuses(
     message: &str,
     goes: &PodSpec,
@@ -156,7 +158,7 @@ pub(super) fn usage(pod: &PodSpec, counted: &str) -> i128 {
     amounts(pod, of).get(resource).copied().unwrap_or(0)
 }
 
-/// An amount as a person would write it.
+/// Formats an amount as in a manifest, such as `500m` or `2Gi`.
 pub(super) fn words(name: &str, amount: i128) -> String {
     let whole = amount / NANO;
     if name.ends_with("cpu") {
@@ -198,7 +200,7 @@ mod tests {
         let memory = |amount: &str| format!("requests.memory={amount}");
         for (message, goes, comes, refused) in [
             (said("pods=1", "pods=3", "pods=3"), "1Gi", "2Gi", false),
-            // Three pods of 160 MiB, and one of them becomes larger.
+            // Three pods of 160 MiB, of which one is replaced by a larger pod.
             (
                 said(&memory("2Gi"), &memory("480Mi"), &memory("1Gi")),
                 "160Mi",
@@ -211,7 +213,8 @@ mod tests {
                 "500Mi",
                 false,
             ),
-            // A quota that was lowered below what is used: 800 MiB stay, and 400 more do not fit.
+            // The quota was lowered below its usage. The remaining pods use 800 MiB, and 400 more
+            // do not fit.
             (
                 said(&memory("400Mi"), &memory("1200Mi"), &memory("1Gi")),
                 "400Mi",

@@ -10,24 +10,25 @@ use crate::observed::pod_status;
 /// The meaning of a failed dry run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Judgement {
-    /// The pod could be made once the old one has gone.
+    /// The pod could be created once the old pod is deleted.
     Comes,
-    /// It could not.
+    /// The pod could not be created even then.
     Refused(Obstacle),
     /// The dry run itself is not allowed, and why.
     NotPossible(String),
-    /// The answer says nothing of the pod: the call is tried again.
+    /// The error is not about the pod, so the dry run is retried.
     Again,
 }
 
-/// Judges an error by its HTTP status and its message.
+/// Classifies the error of a dry run by its HTTP status and its message. The pod `comes` would
+/// replace the pod `goes`.
 pub fn judge(
     (code, message): (u16, &str),
     goes: &PodSpec,
     comes: &Pod,
     quotas: &[QuotaSeen],
 ) -> Judgement {
-    // A quota that was just made has not counted yet.
+    // Kubernetes has not yet computed the usage of a newly created quota.
     if message.contains("status unknown for quota") {
         return Judgement::Again;
     }
@@ -58,7 +59,7 @@ pub fn judge(
     Judgement::Refused(Obstacle::new(why, remedy))
 }
 
-/// Judges the error for a pod that replaces no other pod, so that no quota gains room.
+/// Classifies the error for an additional pod. No old pod is deleted, so no quota is freed.
 pub fn judge_addition((code, message): (u16, &str), comes: &Pod) -> Judgement {
     if message.contains("exceeded quota: ") {
         return Judgement::Refused(Obstacle::new(
@@ -69,7 +70,8 @@ pub fn judge_addition((code, message): (u16, &str), comes: &Pod) -> Judgement {
     judge((code, message), &PodSpec::default(), comes, &[])
 }
 
-/// A message without the name of the trial pod, which would confuse people.
+/// Removes the name of the dry-run pod from a message, because users would look for that pod in
+/// vain.
 fn plain<'a>(message: &'a str, pod: &Pod) -> &'a str {
     let name = pod.metadata.name.as_deref().unwrap_or_default();
     let about = message
@@ -107,7 +109,7 @@ fn named(message: &str, spec: &PodSpec) -> String {
     text
 }
 
-/// The remedy for the warning of a `StatefulSet` that cannot create a pod with this spec.
+/// How to fix the warning of a `StatefulSet` that cannot create a pod with this spec.
 pub(crate) fn remedy_for_warning(warning: &str, spec: &PodSpec) -> Option<String> {
     remedy(&named(warning, spec), spec)
 }

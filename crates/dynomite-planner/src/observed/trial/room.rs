@@ -1,4 +1,4 @@
-//! Finds Kubernetes nodes with room for a pod, by the main rules of the scheduler.
+//! Finds the Kubernetes nodes on which a pod could be scheduled, by the scheduler's main rules.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,14 +18,15 @@ use crate::observed::pod_status::has_ended;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 
-/// A Kubernetes node that could take a pod, if there is room.
+/// A Kubernetes node that could run a pod, if it has enough free resources.
 #[derive(Clone, Debug)]
 pub struct CandidateNode<'a> {
     pub name: &'a str,
     allocatable: Amounts,
 }
 
-/// The nodes that may take a pod and are large enough for it; why there are none.
+/// The Kubernetes nodes that accept a pod and are large enough for it. The error says why there is
+/// no such node.
 pub fn candidates<'a>(
     nodes: &'a [Node],
     pod: &PodSpec,
@@ -115,8 +116,8 @@ pub fn candidates<'a>(
         .collect())
 }
 
-/// The resource that a Kubernetes node lacks for a pod. The replaced pod and preemptable pods count
-/// as gone.
+/// The resource of which a Kubernetes node has too little free for the pod `comes`. The replaced
+/// pod (UID `goes`) and pods that can be preempted are not counted.
 pub fn lacks_room(
     place: &CandidateNode<'_>,
     there: &[Pod],
@@ -219,7 +220,7 @@ fn matches_term(node: &Node, term: &NodeSelectorTerm) -> bool {
         && fields.all(|r| holds(r, node.metadata.name.as_deref()))
 }
 
-/// Whether a value is as an expression of a selector says.
+/// Whether a value satisfies a selector's expression.
 fn says(operator: &str, values: &[String], value: Option<&str>) -> bool {
     let listed = value.is_some_and(|value| values.iter().any(|known| known == value));
     let number = |text: &str| text.parse::<i64>().ok();
@@ -246,7 +247,7 @@ pub(super) fn selects(selector: &LabelSelector, pod: &Pod) -> bool {
     pairs.all(|(key, wanted)| value(key) == Some(wanted)) && expressions.all(holds)
 }
 
-/// The obstacle and its remedy, if a rack lies in a zone that has no machines.
+/// The problem and its fix, if a rack is in a zone that has no machines.
 pub(crate) fn zone_without_nodes(
     rack: &str,
     zone: &str,
@@ -256,7 +257,7 @@ pub(crate) fn zone_without_nodes(
         .values()
         .filter_map(|host| host.zone.as_deref())
         .collect();
-    // Nodes without any zone are looked at by the trial.
+    // If no Kubernetes node has a zone label, the dry run reports that instead.
     let misses = !zones.is_empty() && !zones.contains(zone);
     misses.then(|| {
         let there = zones.into_iter().collect::<Vec<_>>().join(", ");

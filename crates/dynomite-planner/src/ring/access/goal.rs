@@ -1,4 +1,5 @@
-//! The passwords, users and certificates that a ring demands, as its access record keeps them.
+//! The passwords, users and certificates that a ring is to require, in the form in which the access
+//! record stores them.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use dynomite_protocol::limits::MAX_USER_WORDS;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// The ring's demands once every overlap has ended. The default demands nothing.
+/// What the ring requires once every rotation is complete. The default value requires nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Goal {
@@ -25,7 +26,8 @@ pub(crate) struct Goal {
     pub(crate) client_certificate_required: bool,
     pub(crate) peer_tls_required: bool,
     pub(crate) peer_authorities: String,
-    /// The parts of `peer_authorities`, by their Secret. A record of format 1 has none.
+    /// The parts of `peer_authorities`, keyed by the Secret that each comes from. Empty in a record
+    /// of format 1.
     pub(crate) peer_secrets: BTreeMap<String, String>,
     pub(crate) netflix: Option<NetflixEncryption>,
 }
@@ -44,23 +46,23 @@ pub(crate) struct ServerCertificate {
     pub(crate) chain: String,
     #[serde(serialize_with = "revealed")]
     pub(crate) key: Hidden,
-    /// The CAs that clients need for it, each PEM; none for a public CA.
+    /// The CAs that clients must trust for this certificate, each in PEM; empty for a public CA.
     pub(crate) authorities: Vec<String>,
     pub(crate) not_after: Timestamp,
 }
 
-/// The further users, by name.
+/// The ACL users other than `default`, by name.
 pub(crate) type Users = BTreeMap<String, UserLine>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UserLine {
-    /// Its line of an `aclfile`, with hashes for passwords.
+    /// The user's line of an `aclfile`, with hashes instead of passwords.
     #[serde(serialize_with = "revealed")]
     pub(crate) line: Hidden,
     /// The hashes of the user's passwords.
     #[serde(serialize_with = "all_revealed")]
     pub(crate) hashes: Vec<Hidden>,
-    /// The file that the line is from, as `Secret/NAME/ENTRY`. A record of format 1 does not say.
+    /// The file that the line is from, as `Secret/NAME/ENTRY`; `None` in a record of format 1.
     pub(crate) file: Option<String>,
 }
 
@@ -74,7 +76,7 @@ impl UserLine {
         if self.is_on() { &self.hashes } else { &[] }
     }
 
-    /// How many more words an engine accepts in the line.
+    /// How many more space-separated ACL rules an engine would accept in the line.
     pub(super) fn free_words(&self) -> usize {
         MAX_USER_WORDS.saturating_sub(self.line.reveal().split(' ').count())
     }

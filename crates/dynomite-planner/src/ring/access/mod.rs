@@ -1,7 +1,9 @@
-//! The access in the nodes' documents, and how far each node enforces it.
+//! The access settings (passwords, users and TLS) in the desired documents, and whether each node
+//! enforces them.
 //!
-//! A new node waits for its access, unless its ring has served open. Nodes begin to refuse peers
-//! without TLS only once no link is in clear.
+//! A new node gets no document until the access settings are known, unless its ring has already
+//! served without passwords or TLS. Nodes start to refuse peers without TLS only once no peer
+//! connection is in plaintext.
 
 mod goal;
 mod record;
@@ -16,7 +18,7 @@ use crate::spec::{Cluster, SourceName};
 pub(crate) use goal::{Goal, ServerCertificate, UserLine, Users};
 pub(crate) use record::{AccessProgress, AccessRecord, Binding};
 
-/// The entry of the record in its Secret.
+/// The key of the access record in its Secret.
 pub(crate) const RECORD_ENTRY: &str = "record.json";
 
 #[derive(Clone, Debug, Default)]
@@ -28,7 +30,7 @@ pub(crate) enum RingAccess {
     Unrecorded,
     /// The record cannot be used, and why.
     Unknown(String),
-    /// The record, and what it tells the nodes.
+    /// The record, and the access settings for the nodes that follow from it.
     Recorded(Box<(AccessRecord, NodeAccess)>),
 }
 
@@ -71,7 +73,7 @@ impl RingAccess {
         }
     }
 
-    /// The id that the nodes should have; `None` while it is unknown.
+    /// The ID of the access settings that the nodes should have; `None` while it is unknown.
     pub(super) fn id(&self) -> Option<&str> {
         match self {
             Self::Open => Some(""),
@@ -80,7 +82,8 @@ impl RingAccess {
         }
     }
 
-    /// The access for a node's document; `None` leaves the node as it is.
+    /// The access settings for a node's desired document; `None` leaves the node's settings
+    /// unchanged.
     pub(crate) fn for_node(&self, report: &NodeReport) -> Option<NodeAccess> {
         match self {
             Self::Recorded(recorded) => Some(recorded.1.clone()),
@@ -89,7 +92,8 @@ impl RingAccess {
         }
     }
 
-    /// Whether a node must get no document yet, because it would start open to all.
+    /// Whether a node must not get a desired document yet, because it would start without access
+    /// control.
     pub(crate) fn holds_back(
         &self,
         cluster: &Cluster,
@@ -104,7 +108,8 @@ impl RingAccess {
         matches!(self, Self::Recorded(recorded) if recorded.1.needs_access_file())
     }
 
-    /// Whether a node may still enforce an earlier access. A silent pod may have open connections.
+    /// Whether a node may still enforce outdated access settings. A pod that the operator cannot
+    /// reach may still have client connections.
     pub(crate) fn may_be_outdated(&self, node: &Node<'_>) -> bool {
         if node.report.is_err() {
             let has_changed = self.record().is_some_and(|it| it.unconfirmed.is_some());
@@ -122,7 +127,7 @@ impl RingAccess {
             }
         };
         let Ok(report) = node.report else {
-            // A silent pod among the endpoints may serve with anything.
+            // An unreachable pod that is still in the Services may be serving with any settings.
             return late_if(node.pod_ready());
         };
         let Some(id) = self.id() else {
@@ -158,14 +163,15 @@ fn held_id(report: &NodeReport) -> Option<&str> {
     report.desired.as_ref()?.access.as_deref()
 }
 
-/// Whether the ring has served open to all, by its status and by its nodes. Only such a ring is closed
-/// in steps. Any other begins closed, so a lost record opens nothing.
+/// Whether the status and the nodes show that the ring has served without passwords or TLS. Only
+/// such a ring introduces them gradually. Any other ring requires them from the start, so losing
+/// the access record never opens a ring.
 pub(crate) fn was_open(cluster: &Cluster, observed: &Observed) -> bool {
     cluster.served_since.is_some() && !was_closed(cluster, observed)
 }
 
-/// Whether anything shows that the ring demands a password or TLS. A status may be lost, and nodes
-/// may be silent.
+/// Whether anything shows that the ring requires a password or TLS. Several sources are checked,
+/// because the status may be lost and nodes may be unreachable.
 fn was_closed(cluster: &Cluster, observed: &Observed) -> bool {
     let mut reports = observed.reports.values().filter_map(Seen::known);
     let binding = own_object(cluster, observed, &SourceName::secret(cluster.app_secret()));
@@ -176,8 +182,8 @@ fn was_closed(cluster: &Cluster, observed: &Observed) -> bool {
         || entry("ssl") == Some("true")
 }
 
-/// Whether a new ring would begin without its `NetworkPolicy`. A ring that has served goes on
-/// healing, because its other nodes are reachable anyway.
+/// Whether a new ring must wait because its `NetworkPolicy` does not exist yet. A ring that has
+/// served does not wait and keeps repairing its nodes, because its other nodes are exposed anyway.
 pub(crate) fn awaits_policy(cluster: &Cluster, observed: &Observed) -> bool {
     let settings = cluster.spec.network_policy.as_ref();
     settings.is_some_and(|policy| policy.enabled)
@@ -200,15 +206,15 @@ fn holds_access(report: &NodeReport) -> bool {
     held_id(report).is_some_and(|id| !id.is_empty())
 }
 
-/// How far a node follows the ring's access.
+/// Whether a node enforces the ring's current access settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Following {
-    /// The node's engine enforces the access.
+    /// The node's engine enforces the settings.
     Yes,
-    /// Its engine does not run. It will start with the sidecar's access of that time.
+    /// The engine is not running. When it starts, it gets the settings that the sidecar has then.
     Away,
-    /// The node has not confirmed the access yet.
+    /// The node has not confirmed the settings yet.
     NotYet,
-    /// It cannot follow without a change, and why.
+    /// The node cannot enforce the settings until something is changed. The text says what.
     Cannot(String),
 }

@@ -1,4 +1,6 @@
-//! The access record: where a ring stands on its way to its goal.
+//! The access record: the progress of a ring's rotation of passwords and certificates. The *goal*
+//! is what the spec asks for. Values are *published* when they go into the Secret for applications.
+//! An *overlap* is the grace period in which the nodes still accept the old value.
 //!
 //! A change that concerns applications takes three steps, so that none of their requests fails:
 //!
@@ -7,11 +9,11 @@
 //! new goal ────────────────────────▶ published ──────────────────────▶ only the goal is accepted
 //! ```
 //!
-//! The record is a Secret. So the steps survive a restart of the operator, and new pods get the last
-//! good values while a Secret of the spec is broken.
+//! The record is a Secret. So a rotation survives a restart of the operator, and new pods get the
+//! last good values while a Secret that the spec refers to is invalid.
 //!
-//! Format 2 adds the file of each user, the Secret of each CA of peers, and `unconfirmed`. A record of
-//! format 1 opens with these unknown, and the next pass that can read the files fills them in.
+//! Format 2 adds the file of each user, the Secret of each peer CA, and `unconfirmed`. In a record
+//! of format 1 these are unknown, and the next pass that can read the files fills them in.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +28,7 @@ use serde::{Deserialize, Serialize};
 use super::goal::{Goal, ServerCertificate, UserLine};
 use crate::helpers::digest;
 
-/// The number of this format of the record.
+/// The version of the record's format.
 const FORMAT: u32 = 2;
 /// How many overlaps may run at once. The oldest ends early if there are more.
 const MAX_OVERLAPS: usize = 256;
@@ -35,7 +37,8 @@ const MAX_OVERLAPS: usize = 256;
 #[serde(rename_all = "camelCase")]
 pub(crate) struct AccessRecord {
     format: u32,
-    /// Keeps the id of the nodes' access from helping to guess a password.
+    /// Salts the ID of the nodes' access settings, so that the ID cannot be used to guess a
+    /// password.
     #[serde(serialize_with = "revealed")]
     salt: Hidden,
     pub(crate) goal: Goal,
@@ -44,11 +47,12 @@ pub(crate) struct AccessRecord {
     pub(crate) published: Binding,
     /// The earlier values that applications may still use.
     overlaps: Vec<Overlap>,
-    /// The certificate that the nodes show.
+    /// The certificate that the nodes present to clients.
     pub(crate) serving: Option<ServerCertificate>,
     pub(crate) peer_tls_required: bool,
-    /// The users whose rights have changed since all nodes last confirmed the record; `None` if nothing
-    /// has changed. Only this tells whether a silent node is outdated.
+    /// The users whose permissions have changed since all nodes last confirmed the record; `None`
+    /// if nothing has changed. This is the only way to know whether an unreachable node has
+    /// outdated settings.
     pub(crate) unconfirmed: Option<BTreeSet<String>>,
 }
 
@@ -64,11 +68,11 @@ pub(crate) struct Binding {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Overlap {
     of: Earlier,
-    /// `None` until applications can know the new value.
+    /// When the overlap began; `None` until the new value is published to applications.
     since: Option<Timestamp>,
 }
 
-/// Something that an application may still use.
+/// An old setting that applications may still use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Earlier {
@@ -80,7 +84,7 @@ enum Earlier {
     },
     NoTls,
     Tls,
-    /// A list of CAs without the CA of the goal's certificate.
+    /// An old list of trusted CAs that does not include the CA of the new certificate.
     Authorities,
 }
 
@@ -88,18 +92,19 @@ enum Earlier {
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct AccessProgress {
-    /// Every node that may serve follows the record as it is.
+    /// Every node that may be serving enforces the current record.
     pub(crate) nodes_follow: bool,
-    /// So does every other pod that may run, such as a pod that is silent and not ready.
+    /// Every other pod that may be running also enforces the record, even a pod that is unreachable
+    /// and not ready.
     pub(crate) is_confirmed: bool,
-    /// No serving node has a link without TLS.
+    /// No serving node has a peer connection without TLS.
     pub(crate) links_have_tls: bool,
-    /// The Secret for applications says what the record has published.
+    /// The Secret for applications contains the record's published values.
     pub(crate) is_published: bool,
 }
 
 impl AccessRecord {
-    /// The record of a ring that is open to all.
+    /// The record of a ring that requires neither passwords nor TLS.
     pub(crate) fn open(salt: Hidden, overlap_seconds: u32) -> Self {
         Self {
             format: FORMAT,
@@ -114,7 +119,7 @@ impl AccessRecord {
         }
     }
 
-    /// The record of a ring that begins at its goal.
+    /// The record of a ring that enforces its goal from the start, without an overlap.
     pub(crate) fn at_goal(self, goal: Goal) -> Self {
         let mut record = Self {
             serving: goal.certificate.clone(),
@@ -153,7 +158,7 @@ impl AccessRecord {
         *self == Self::open(self.salt.clone(), self.overlap_seconds)
     }
 
-    /// Whether applications have yet to be told of the goal.
+    /// Whether the goal still has to be published in the Secret for applications.
     pub(crate) fn is_unpublished(&self) -> bool {
         self.published != self.wanted_binding()
     }
@@ -164,7 +169,7 @@ impl AccessRecord {
             .filter_map(|overlap| self.end_of(overlap))
     }
 
-    /// The further users with an earlier password that is still accepted.
+    /// The users other than `default` that have an old password which is still accepted.
     pub(crate) fn users_in_overlap(&self) -> impl Iterator<Item = &String> {
         let names = self.goal.users.keys();
         names.filter(|name| self.earlier_hashes(name).next().is_some())
@@ -186,7 +191,8 @@ impl AccessRecord {
         self.overlaps.drain(..surplus);
     }
 
-    /// Applications must trust the certificate that is shown, and the one that comes.
+    /// The values to publish. Applications must trust both the current certificate and the next
+    /// one.
     fn wanted_binding(&self) -> Binding {
         let authorities = self.goal.certificate.as_ref().map(|coming| {
             let shown = self.serving.iter().flat_map(|shown| &shown.authorities);
@@ -219,7 +225,8 @@ impl AccessRecord {
         next.overlaps = next.overlaps.iter().filter(running).cloned().collect();
         next.take_goal(goal, now);
         next.choose_certificate(now);
-        // The nodes' reports are about the previous record.
+        // The nodes' reports refer to the previous record, so they count only if the nodes'
+        // settings are unchanged.
         let nodes_follow = progress.nodes_follow && next.for_nodes() == self.for_nodes();
         if nodes_follow && next.is_unpublished() {
             next.publish();
@@ -237,7 +244,8 @@ impl AccessRecord {
         next
     }
 
-    /// The users that can log in by this record, and have other rights or passwords in `next`.
+    /// The users that can log in under this record, and have different permissions or passwords in
+    /// `next`.
     pub(crate) fn users_changed_by(&self, next: &Self) -> Vec<String> {
         let later: BTreeMap<&str, String> = next.lines().collect();
         let changed = self.lines().filter(|(name, line)| {
@@ -246,10 +254,12 @@ impl AccessRecord {
         changed.map(|(name, _)| name.to_owned()).collect()
     }
 
-    /// A further user keeps a changed password for the overlap. A user that is removed, is off or has no
-    /// password loses its earlier passwords at once, and never gets them back.
+    /// Adopts a new goal. If a user other than `default` gets a new password, the old one stays
+    /// valid during the overlap. A user that is removed, is disabled or has no password loses its
+    /// old passwords at once and permanently.
     fn take_goal(&mut self, mut goal: Goal, now: Timestamp) {
-        // Certificates that replace all passwords are demanded only once TLS is.
+        // If client certificates replace all passwords, keep the passwords until TLS is required.
+        // Only then are certificates enforced.
         let has_no_logins = goal.password.is_none() && goal.users.is_empty();
         if goal.client_certificate_required && has_no_logins && !self.requires_client_tls() {
             goal.keep_logins_of(&self.goal);
@@ -273,7 +283,7 @@ impl AccessRecord {
         });
     }
 
-    /// The nodes show the goal's certificate once every application that speaks TLS trusts it.
+    /// Switches the nodes to the goal's certificate once every application that uses TLS trusts it.
     fn choose_certificate(&mut self, now: Timestamp) {
         let is_used = self.published.authorities.is_some() || self.overlaps_with(&Earlier::Tls);
         let may_change = match (&self.serving, &self.goal.certificate) {
@@ -362,7 +372,8 @@ impl AccessRecord {
         self.goal.client_certificate_required && self.requires_client_tls()
     }
 
-    /// The nodes accept the goal, the published values, and the values in an overlap.
+    /// The access settings for the nodes. They accept the goal, the published values, and old
+    /// values whose overlap has not ended.
     pub(crate) fn for_nodes(&self) -> NodeAccess {
         let goal = &self.goal;
         let users: String = self.lines().map(|(_, line)| line).collect();

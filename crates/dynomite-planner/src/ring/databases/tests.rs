@@ -1,4 +1,4 @@
-//! When a ring gets its databases, and that it keeps them on the same group.
+//! Tests of when a ring gets databases 1 to 15, and that they stay on the same token.
 
 use dynomite_api::contract::{NodeReport, StoreKind};
 use dynomite_api::crd::{self, ConditionType, Headline, NodeHints};
@@ -10,7 +10,7 @@ use crate::observed::Seen;
 use crate::plan::StepName;
 use crate::wait::Wait;
 
-/// The ids of a ring with two nodes in each rack.
+/// The tokens of a ring with two nodes in each rack.
 const FIRST: u32 = 1_383_429_731;
 const SECOND: u32 = 3_530_913_378;
 
@@ -26,7 +26,7 @@ fn serving(racks: usize, nodes: u32) -> FakeCluster {
     world
 }
 
-/// The groups that the engines are told, without repetitions.
+/// The groups for databases 1 to 15 in the desired documents, without duplicates.
 fn named(world: &FakeCluster) -> Vec<Option<u32>> {
     let pods = world.observed.pods.keys();
     let documents = pods.filter_map(|it| world.lives.get(it)?.desired.as_ref());

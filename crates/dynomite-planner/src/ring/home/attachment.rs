@@ -1,4 +1,4 @@
-//! `spec.home.detached`, and which nodes have links.
+//! `spec.home.detached`, and which nodes get links to other datacenters.
 
 use dynomite_api::Token;
 
@@ -12,7 +12,8 @@ use crate::wait::Notice;
 pub(super) enum Attachment {
     #[default]
     Attached,
-    /// Local writes are off, and the links stay for the pending writes.
+    /// New local writes are refused, and the links stay open to deliver the pending writes to the
+    /// home.
     Delivering,
     Detached,
 }
@@ -27,7 +28,7 @@ impl Attachment {
         if !follows || !cluster.spec.home.as_ref().is_some_and(|it| it.detached) {
             return Self::Attached;
         }
-        // A node that is away may have writes that its replicas lack.
+        // A node that is down or unreachable may have pending writes that its replicas do not have.
         let is_unknown = journals::last_status(cluster).is_some()
             && ring
                 .all()
@@ -40,8 +41,9 @@ impl Attachment {
     }
 }
 
-/// Whether a group may reach other datacenters. Under another map than the home's, it would send writes
-/// to a group that does not own their keys, and would read the deletions of keys that it still serves.
+/// Whether the replicas of a token may connect to other datacenters. Their ring map (the assignment
+/// of key ranges to tokens) must match the home's. Otherwise they would send writes to a token that
+/// does not own the keys, and would replicate the deletion of keys that they still serve.
 pub(crate) fn has_links(ring: &Ring<'_>, id: Token) -> bool {
     ring.home.attachment != Attachment::Detached
         && (!placement::is_joining(ring) || placement::is_new_group(ring, id))

@@ -1,7 +1,8 @@
 //! Where a token's data comes from when there is a home.
 //!
-//! A following token never begins empty: one replica copies the home, and the others copy that replica. A home
-//! begins empty only if no other datacenter has data, because they would all copy it.
+//! A token in a following datacenter never begins empty: one replica copies the home, and the other
+//! replicas copy that one. A home begins empty only if no other datacenter has data, because they
+//! would all replace their data with the empty home's.
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
@@ -15,7 +16,8 @@ use crate::wait::Notice;
 
 pub(crate) fn copies_home(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let holders = || ring.holders(node.token);
-    // A node without replicas always knows its donors, so it heals while the operator is away.
+    // A node without local replicas always gets the home's nodes as donors, so it can warm up while
+    // the operator is down.
     if holders().count() == 1 {
         return true;
     }
@@ -43,8 +45,8 @@ pub(super) fn has_local_donor(ring: &Ring<'_>, token: Token) -> bool {
     })
 }
 
-/// Whether a following token has never had the home's data. Nodes can lose their data or fall silent,
-/// so the status remembers that the ring has had it.
+/// Whether a following token has never had the home's data. The status remembers a completed copy,
+/// because nodes can lose their data or become unreachable.
 pub(super) fn awaits_first_copy(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> bool {
     let status = cluster.status_home.as_ref();
     let has_copied =
@@ -69,14 +71,16 @@ pub(crate) fn may_begin(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> boo
         && risk_of_beginning(cluster, ring, token).is_none()
 }
 
-/// Why a new home waits. It may replace a ring that was lost, and then another datacenter has the only data.
+/// Why a new home must not begin yet. It may replace a lost ring, in which case another datacenter
+/// has the only copy of the data.
 pub(super) fn risk_of_beginning(
     cluster: &Cluster,
     ring: &Ring<'_>,
     token: Token,
 ) -> Option<Notice> {
     ring.home.desired?;
-    // The other datacenters learn the epoch from the first replicas that begin.
+    // Skip the check once a local replica has begun: the other datacenters learn the epoch from
+    // that replica, and would then look like holders of older data.
     if cluster.accepts_loss() || ring.home.is_followed_by(token) || has_local_donor(ring, token) {
         return None;
     }
@@ -101,8 +105,8 @@ pub(super) fn risk_of_beginning(
     Some(Notice::waits(reason::AWAITING_DATACENTER, message))
 }
 
-/// Why a following ring does not take a new link to its home. A home that was made again without its
-/// `remoteDatacenters` has begun empty, and only its new CA shows that.
+/// Why a following ring does not accept a changed link to its home. A home that was recreated
+/// without its `remoteDatacenters` has begun empty, and its new CA is the only sign of that.
 pub(crate) fn risk_of_link(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -139,7 +143,8 @@ pub(crate) fn would_spread_loss(cluster: &Cluster, node: &Node<'_>, ended_empty:
         && (is_partial || node.keys() == 0 && !ended_empty)
 }
 
-/// The question to a person about such a token. `command` accepts the loss.
+/// The notice that asks an administrator to decide about a token that has lost its data in the
+/// home. `command` accepts the loss.
 pub(crate) fn loss_notice(token: Token, command: &str) -> Notice {
     let message = format!(
         "token {token} has lost its data in the home, and another datacenter may still have it. To keep that data, run `kubectl dynomite promote --force` on the ring there, which loses the writes of all tokens that have not arrived there. To give it up in all datacenters: {command}"

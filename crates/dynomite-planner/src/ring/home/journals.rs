@@ -17,7 +17,8 @@ use crate::spec::Cluster;
 use crate::wait::Notice;
 
 const NEARLY_FULL_PERCENT: u64 = 75;
-/// A journal refuses the write that would not fit, so it may never reach its size.
+/// A journal counts as full below 100 %, because it refuses a write that would not fit, and so may
+/// never reach its size.
 const FULL_PERCENT: u64 = 98;
 
 const MORE_ROOM: &str = "Repair the link or the home, or raise spec.home.journalSize. If status.home.localWrites.journalBytes stays lower, raise the engine's memory limit or the volume's size";
@@ -32,7 +33,8 @@ pub(super) fn writes_locally(ring: &Ring<'_>, token: Token) -> bool {
         .any(|it| it.is_on)
 }
 
-/// Whether a node has local writes that the home has not confirmed, or still answers such writes.
+/// Whether a node has local writes that the home has not confirmed, or still accepts new local
+/// writes.
 pub(crate) fn has_pending(cluster: &Cluster, ring: &Ring<'_>) -> bool {
     let mut reports = ring.all().filter_map(Node::local_writes);
     reports.any(|it| it.is_on || it.pending > 0)
@@ -43,14 +45,16 @@ pub(crate) fn last_status(cluster: &Cluster) -> Option<&LocalWritesStatus> {
     cluster.status_home.as_ref()?.local_writes.as_ref()
 }
 
-/// The command that gives up the pending writes; `None` once a person has run it for the present spec.
+/// The command that consents to discarding the pending writes; `None` once an administrator has run
+/// it for the current generation of the spec.
 pub(crate) fn missing_consent(cluster: &Cluster) -> Option<String> {
     let consent = format!("pending-writes-{}-{}", cluster.generation, cluster.id.uid);
     (cluster.loss_accepted_for.as_ref() != Some(&consent))
         .then(|| cluster.annotate_command(ANNOTATION_ACCEPT_LOSS, &consent))
 }
 
-/// The exact figures of a ring. A token's replicas report on the same writes, so its highest report counts.
+/// The exact statistics of a ring's local writes. The replicas of a token report the same writes,
+/// so the highest value among them is used.
 pub fn local_write_figures<'a>(
     engines: impl Iterator<Item = (Token, &'a EngineFacts)>,
     journal_bytes: Option<u64>,
@@ -89,7 +93,8 @@ pub fn local_write_figures<'a>(
     }
 }
 
-/// The figures without the writes that are on their way under any load.
+/// The statistics for the status. Pending writes count as zero unless some are overdue, because a
+/// few are in flight under any load.
 fn figures(ring: &Ring<'_>) -> LocalWritesStatus {
     let exact = local_write_figures(ring.engines(), ring.home.journal_bytes);
     if ring.all().any(Node::has_overdue_writes) {
@@ -104,7 +109,8 @@ fn figures(ring: &Ring<'_>) -> LocalWritesStatus {
     }
 }
 
-/// The beginning and the end of a delay show at once.
+/// The status of local writes. Updates are rate-limited, except when writes become overdue or stop
+/// being overdue.
 pub(super) fn status(
     ring: &Ring<'_>,
     before: Option<LocalWritesStatus>,
@@ -118,7 +124,7 @@ pub(super) fn status(
         changed_at: shown.changed_at.clone(),
         ..figures(ring)
     };
-    // A token whose engines are all silent may still have its pending writes.
+    // A token whose engines are all unreachable may still have pending writes.
     let is_reported = |token: &Token| {
         ring.holders(*token)
             .any(|node| node.local_writes().is_some())

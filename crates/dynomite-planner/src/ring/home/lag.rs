@@ -7,20 +7,21 @@ use dynomite_api::contract::{EngineFacts, RemoteFacts, RemoteLag};
 
 use crate::ring::Ring;
 
-/// A shorter lag or silence is normal under load, and while channels are dialled again.
+/// A shorter lag or disconnection is not reported. It is normal under load and during a reconnect.
 pub(super) const NOTABLE_SECONDS: u64 = 5;
 
 /// The state of another datacenter, over all tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DatacenterLag {
-    /// Whether every token hears it.
+    /// Whether every token reaches the datacenter.
     pub is_reachable: bool,
-    /// The sum of the writes, and the worst of each other figure; `None` unless every token knows its lag.
+    /// The total number of lagging writes, and the worst value of each other metric; `None` unless
+    /// every token knows its lag.
     pub lag: Option<RemoteLag>,
 }
 
 impl DatacenterLag {
-    /// Each token counts with its best informed replica.
+    /// Aggregates the reports, using each token's most up-to-date replica.
     pub fn of<'a>(
         datacenter: &str,
         engines: impl Iterator<Item = (Token, &'a EngineFacts)>,

@@ -1,5 +1,6 @@
-//! When `spec.home.localWrites` goes into the documents, and the size of the journals. The setting then
-//! stays there, whatever the nodes report, because clients need it most during an outage.
+//! When `spec.home.localWrites` goes into the desired documents, and how large the journals of
+//! pending writes are. Once enabled, the setting stays whatever the nodes report, because clients
+//! need it most during an outage.
 
 use super::attachment::Attachment;
 use super::placement;
@@ -15,8 +16,9 @@ const JOURNAL_LEAST: u64 = 1 << 20;
 /// An engine's memory for its log, and for its code and connections.
 const ENGINE_LOG: u64 = 64 << 20;
 const ENGINE_BASE: u64 = 32 << 20;
-/// A journal gets one part in so many of the engine's spare memory, and of the volume. It grows to 1.5
-/// times its size, because it also keeps delivered writes.
+/// A journal's size is at most the engine's spare memory divided by `MEMORY_SHARE`, and the
+/// volume's size divided by `VOLUME_SHARE`. A journal can use 1.5 times its size, because it also
+/// keeps writes that were already delivered.
 const MEMORY_SHARE: u64 = 2;
 const VOLUME_SHARE: u64 = 8;
 
@@ -35,8 +37,9 @@ pub(super) fn desired(cluster: &Cluster, ring: &Ring<'_>) -> Option<u64> {
         .then(|| fitted(cluster, ring, declared.unwrap_or(JOURNAL_DEFAULT)))
 }
 
-/// A ring that leaves must come to the end of its pending writes. And a write under an earlier ring map
-/// would be delivered to a group that has given its key away.
+/// Whether local writes are turned off for now. A ring that is being detached or deleted must drain
+/// its pending writes. And while the ring map changes, a write could be delivered to a token that
+/// no longer owns its key.
 fn is_suspended(cluster: &Cluster, ring: &Ring<'_>) -> bool {
     let awaits_map =
         ring.tokens.by_ordinal.len() != cluster.tokens.len() && !has_begun(cluster, ring);
@@ -56,14 +59,15 @@ fn has_begun(cluster: &Cluster, ring: &Ring<'_>) -> bool {
         || logs.any(|it| it.local_writes.is_some())
 }
 
-/// A node that may ignore the local writes of its peers.
+/// A node that is not known to support local writes, and so may ignore those of its peers.
 fn unaware<'r>(ring: &'r Ring<'_>) -> Option<&'r Node<'r>> {
     ring.all()
         .find(|node| node.supports(Feature::LocalWrites) != Some(true))
 }
 
-/// Each replica keeps the writes of all racks, so the smallest engine counts. A pod may have a limit
-/// from an earlier spec, or from its namespace.
+/// Reduces the journal size to what fits the memory and the volumes. Each replica keeps the writes
+/// of all racks, so the engine with the lowest memory limit decides. A pod's limit may come from an
+/// earlier spec, or from its namespace's defaults.
 fn fitted(cluster: &Cluster, ring: &Ring<'_>, bytes: u64) -> u64 {
     let resources = cluster.spec.dynomite.resources.as_ref();
     let declared = quantity::memory_limit(resources).and_then(quantity::bytes);

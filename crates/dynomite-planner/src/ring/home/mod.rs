@@ -1,15 +1,17 @@
-//! Datacenters that follow a home: whether the nodes are told of it, and which tokens follow.
+//! Datacenters that follow a home: whether `spec.home` goes into the desired documents, and which
+//! tokens follow.
 //!
-//! The operator only passes `spec.home` on. The engines move the home among themselves, token by token, and
-//! the spec may be stale. So their reports say where the home is.
+//! The operator only passes `spec.home` on to the nodes. The engines move the home between
+//! datacenters themselves, token by token, and the spec may be stale. So the engines' reports
+//! decide where the home is.
 //!
 //! - `naming`: when a home first goes into the documents
-//! - `data`: which node copies the home, and when a home may be empty
+//! - `data`: which node copies the home, and when a home may begin empty
 //! - `takeover`: when a promotion is held back
 //! - `placement`, `attachment`: the ring map that linked rings share, and the links while it changes
 //! - `local_writes`: when the engines may write locally, and how much
 //! - `stores`: whether each datacenter's store can follow the home's
-//! - `lag`, `journals`, `notices`, `status`: the reports to people
+//! - `lag`, `journals`, `notices`, `status`: what the status and the Events report
 
 pub(crate) mod attachment;
 pub(crate) mod data;
@@ -49,7 +51,8 @@ pub(crate) struct Home {
     journal_bytes: Option<u64>,
     /// Whether a following token has never had the home's data.
     awaits_first_copy: bool,
-    /// The promotion that the spec asks for, while the documents keep the earlier home.
+    /// A promotion that the spec asks for but that is held back, so the desired documents still
+    /// name the previous home.
     held_claim: Option<DesiredHome>,
     attachment: Attachment,
     /// The ring map in the link Secret of the home that this ring follows.
@@ -84,7 +87,7 @@ impl Home {
             .unwrap_or_else(|| Self::under(cluster, ring, desired))
     }
 
-    /// The state of a ring whose documents have this desired state.
+    /// The state of a ring whose desired documents name this home.
     fn under(cluster: &Cluster, ring: &Ring<'_>, desired: DesiredHome) -> Self {
         let recorded = cluster
             .status_home
@@ -119,8 +122,9 @@ impl Home {
         self.desired
     }
 
-    /// The home for the documents of a group. A new group of the home has no log that could be handed
-    /// over, so only force lets it begin in the epoch of the other groups.
+    /// The home for the desired documents of one token. A token that a rescale adds to the home
+    /// (`is_vacant`) has no log that could be handed over. So it can only begin in the other
+    /// tokens' epoch with a forced promotion.
     pub(crate) fn desired_for(&self, cluster: &Cluster, is_vacant: bool) -> Option<DesiredHome> {
         if is_vacant
             && self.epoch.number > 1
@@ -141,7 +145,8 @@ impl Home {
         self.awaits_first_copy
     }
 
-    /// The limit of pending writes for the nodes' documents; `None` without local writes.
+    /// The journal size, which limits pending local writes, for the desired documents; `None`
+    /// without local writes.
     pub(crate) fn journal_bytes(&self) -> Option<u64> {
         self.journal_bytes
     }
@@ -181,7 +186,8 @@ fn home_elsewhere(
 ) -> Option<DatacenterId> {
     let is_claimed = begins_here(cluster, desired)
         && (!epoch.is_named() || desired.is_forced() && desired.epoch() >= epoch);
-    // An heir is the home from the handover on, before it has won an election in its own epoch.
+    // In a switchover, the new home counts as the home from the handover on, even before it has won
+    // an election in its own epoch.
     let mut reports = ring.holders(token).filter_map(Node::home);
     let is_heir = reports.any(|it| it.epoch == epoch && !it.follows());
     let home = if epoch.is_named() {
@@ -193,7 +199,8 @@ fn home_elsewhere(
     (!is_claimed && !is_heir && epoch.home != cluster.datacenter_id()).then_some(home)
 }
 
-/// Whether a desired state makes this ring the home without a handover.
+/// Whether the desired home makes this ring the home without a handover, as in the first epoch or
+/// by a forced promotion.
 fn begins_here(cluster: &Cluster, desired: DesiredHome) -> bool {
     desired.name() == cluster.spec.datacenter
         && (desired.epoch().number == 1 || desired.is_forced())
@@ -208,17 +215,18 @@ impl Node<'_> {
         self.home()?.local_writes.as_ref()
     }
 
-    /// Whether it has local writes that the home should have confirmed by now.
+    /// Whether the node has local writes that the home should have confirmed by now.
     pub(crate) fn has_overdue_writes(&self) -> bool {
         self.local_writes().is_some_and(journals::is_overdue)
     }
 
-    /// Whether its engine reads the log of another datacenter. It then has no leader and no vote.
+    /// Whether the node's engine replicates the log of another datacenter. The node then has no
+    /// local leader and does not vote.
     pub(crate) fn follows_home(&self) -> bool {
         self.home().is_some_and(HomeFacts::follows)
     }
 
-    /// Whether it follows a home that has a majority, and keeps up.
+    /// Whether the node follows a home that has a majority, and keeps up with that home.
     pub(crate) fn reaches_home(&self) -> bool {
         self.follows_home() && facts(self).is_some_and(|it| it.majority)
     }

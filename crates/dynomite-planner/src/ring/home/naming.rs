@@ -1,5 +1,5 @@
-//! When the spec's home first goes into the documents. It then stays there, whatever the nodes report:
-//! without it, a following datacenter would elect leaders of its own.
+//! When `spec.home` first goes into the desired documents. It then stays there whatever the nodes
+//! report, because without it a following datacenter would elect its own leaders.
 
 use dynomite_api::contract::{DesiredHome, DesiredLog, NodeDesired, NodeReport};
 
@@ -9,7 +9,7 @@ use crate::ring::{Feature, Node, Ring, write_order};
 use crate::spec::Cluster;
 use crate::wait::Notice;
 
-/// Why a ring that has served is not told of its first home yet.
+/// Why the first `spec.home` of a ring that has already served is not sent to the nodes yet.
 pub(super) fn obstacle(cluster: &Cluster, ring: &Ring<'_>, desired: DesiredHome) -> Option<Notice> {
     let mut logs = ring.all().filter_map(|node| node.document()?.log);
     if ring.served_since.is_none()
@@ -84,7 +84,9 @@ fn request_for_consent(cluster: &Cluster, ring: &Ring<'_>, desired: DesiredHome)
     Some(Notice::asks_person(reason::DATA_WOULD_BE_REPLACED, message))
 }
 
-/// A sidecar that would drop the home gets no way to its data, so that it never serves outside the home's order.
+/// Removes the fields that an older sidecar does not support. A sidecar that would ignore the home
+/// also gets no donors and no permission to begin, so it never serves data that does not follow the
+/// home.
 pub(crate) fn fit_to_sidecar(desired: &mut NodeDesired, report: &NodeReport) {
     if !report.has_feature(DesiredLog::FEATURE_LOCAL_WRITES) {
         desired.log.local_writes = None;

@@ -1,4 +1,5 @@
-//! The waits and warnings of a ring with a home. They hold no figure that changes with the load.
+//! The waits and warnings of a ring with a home. Their messages contain no number that changes with
+//! the load.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{DatacenterId, DatacenterLink, HomeRole};
@@ -10,7 +11,8 @@ use crate::ring::{Node, Ring};
 use crate::spec::Cluster;
 use crate::wait::Notice;
 
-/// A link that is opened or dialled again is silent for a while, and so is a home that restarts.
+/// How long a datacenter must be unreachable before messages suggest a failover. Shorter gaps are
+/// normal while a link reconnects or the home restarts.
 const MAY_BE_LOST_SECONDS: u64 = 30;
 
 /// The notices for the plan.
@@ -51,7 +53,7 @@ pub(crate) fn condition(
     })
 }
 
-/// Names a linked datacenter that no node hears.
+/// A notice about a linked datacenter that is unreachable.
 pub(crate) fn unheard(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     let mut names = cluster
         .remote_names()
@@ -119,7 +121,8 @@ fn promotion(cluster: &Cluster) -> String {
     )
 }
 
-/// Whether no engine has heard a datacenter for so long that waiting may not help.
+/// Whether all engines have been unable to reach a datacenter for so long that waiting may not
+/// help.
 fn may_be_lost(ring: &Ring<'_>, name: &str) -> bool {
     let silences = ring.all().filter_map(|node| {
         let seen = node.home()?.remotes.iter().find(|it| it.datacenter == name);
@@ -127,12 +130,13 @@ fn may_be_lost(ring: &Ring<'_>, name: &str) -> bool {
             it.silent_seconds.unwrap_or(0)
         }))
     });
-    // A ring that refuses a certificate is alive.
+    // A ring that rejects a certificate is evidently still running.
     distrusted_link(ring, name).is_none()
         && silences.min().is_some_and(|it| it >= MAY_BE_LOST_SECONDS)
 }
 
-/// The end of a message that offers a forced promotion. It is empty unless this ring has the data of all tokens.
+/// The sentences that suggest a forced promotion, to append to a message. Empty unless this ring
+/// has the data of all tokens.
 fn failover(cluster: &Cluster, ring: &Ring<'_>) -> String {
     let has_data = |token: &Token| {
         ring.holders(*token)
@@ -147,7 +151,7 @@ fn failover(cluster: &Cluster, ring: &Ring<'_>) -> String {
     )
 }
 
-/// The end of a message about the home.
+/// The advice to append to a message about an unreachable home.
 fn last_resort(cluster: &Cluster, ring: &Ring<'_>, home: DatacenterId) -> String {
     match cluster.remote_name(home) {
         None if home != cluster.datacenter_id() => {
@@ -160,7 +164,8 @@ fn last_resort(cluster: &Cluster, ring: &Ring<'_>, home: DatacenterId) -> String
     }
 }
 
-/// The end of a message about a switchover. The reports do not say which datacenter is its other side.
+/// The advice to append to a message about an interrupted switchover. All linked datacenters are
+/// checked, because the reports do not say which one is the other side.
 fn interrupted_switchover(cluster: &Cluster, ring: &Ring<'_>) -> String {
     if cluster.remote_names().any(|name| may_be_lost(ring, name)) {
         failover(cluster, ring)
@@ -214,7 +219,8 @@ fn unfitness(ring: &Ring<'_>) -> Option<String> {
     ))
 }
 
-/// The engines resolve two homes in any later epoch. In the first, the homes have unrelated data.
+/// A notice if two datacenters are both the home in epoch 1, and so have unrelated data. In later
+/// epochs the engines resolve such a conflict themselves.
 fn two_homes(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     let desired = ring.home.desired?;
     let is_decided = desired.is_forced() && desired.epoch().number > 1;
@@ -237,7 +243,7 @@ fn two_homes(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     Some(Notice::asks_person(reason::TWO_HOMES, message))
 }
 
-/// Says that all writes of a token fail for lack of the home.
+/// A notice if all writes of a token fail because the home is unavailable.
 pub(crate) fn outage(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     home_unreachable(cluster, ring)
         .filter(|_| !serves_without_home(ring))
@@ -309,7 +315,8 @@ pub(super) fn home_unreachable(cluster: &Cluster, ring: &Ring<'_>) -> Option<Not
     Some(Notice::informs(reason::HOME_UNREACHABLE, message))
 }
 
-/// Keeps a ring from being ready while a token has no data, or only data from before it had a home.
+/// A wait that keeps a ring from being ready while a token has no data, or only data from before
+/// the ring followed a home.
 fn awaited_copy(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     let has_data = |token: Token| {
         let mut positions = ring
@@ -342,7 +349,8 @@ pub(crate) fn switchover(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     );
     let message = match status::role(cluster, ring) {
         HomeRole::Home | HomeRole::Following => return None,
-        // A new home has no tokens yet, because it waits for the other datacenters.
+        // This is no switchover: a new home has no tokens yet only because it waits for the other
+        // datacenters.
         _ if ring.served_since.is_none() && !ring.home.is_followed() => return None,
         HomeRole::TakingOver => format!(
             "this ring is the home of {here} of {all} tokens. Each other token moves when most of its replicas here serve, have caught up, and reach every datacenter that the home reaches"
@@ -357,7 +365,7 @@ pub(crate) fn switchover(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
 
 fn distance(ring: &Ring<'_>, name: &str) -> Option<Notice> {
     let seen = DatacenterLag::in_ring(name, ring);
-    // Two followers exchange no writes.
+    // The lag between two following datacenters does not matter, because they exchange no writes.
     let matters = !ring.home.is_followed() || ring.home.epoch.home == DatacenterId::of(name);
     if !matters || seen.keeps_up() {
         return None;
@@ -414,7 +422,7 @@ fn stale_spec(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     Some(Notice::informs(reason::HOME_SPEC_STALE, message))
 }
 
-/// Why the first node without a channel to a datacenter can open none.
+/// The error of the first node that cannot connect to a datacenter.
 pub(crate) fn link_error(ring: &Ring<'_>, datacenter: &str) -> Option<String> {
     ring.all().find_map(|node| {
         let error = node.heard()?.link_errors.get(datacenter)?;

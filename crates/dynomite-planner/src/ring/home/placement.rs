@@ -1,7 +1,9 @@
-//! The ring map that linked rings share, and the entry `tokens` of a link Secret, which carries it.
+//! The ring map (which group of replicas owns which key range) that linked rings share, and the
+//! entry `tokens` of a link Secret, which carries it.
 //!
-//! The entry lists the ids of the groups. A range that does not end at its group's id is written as
-//! `id:end`, so earlier operators see other tokens, and refuse the link.
+//! The entry lists the IDs of the groups. A range that does not end at its group's ID is written as
+//! `id:end`. Operators of older releases then see a token list that differs from their own, and
+//! refuse the link.
 
 use dynomite_api::Token;
 use dynomite_api::contract::DatacenterId;
@@ -17,10 +19,11 @@ use crate::ring::rescale::Groups;
 use crate::spec::Cluster;
 
 pub(crate) const ENTRY: &str = "tokens";
-/// The entry while keys move, so that no ring takes a map that is about to change.
+/// The entry's value during a rescale, so that no other ring adopts a map that is about to change.
 pub(crate) const MOVING: &str = "moving";
 
-/// This ring's entry. A joining ring names the map that it is about to take.
+/// This ring's value for the entry. A ring that is adopting its home's map already publishes that
+/// map.
 pub(crate) fn published(ring: &Ring<'_>) -> String {
     let Some(owners) = intended(ring).filter(|_| !moves_keys(ring)) else {
         return MOVING.to_owned();
@@ -56,7 +59,7 @@ fn intended(ring: &Ring<'_>) -> Option<Owners> {
     }
 }
 
-/// Whether the ring changes its size by moves of its own. It has no links meanwhile.
+/// Whether the ring is rescaling by moving keys itself. It has no links during that time.
 pub(crate) fn moves_keys(ring: &Ring<'_>) -> bool {
     let has_moves = ring
         .rescale
@@ -74,9 +77,10 @@ pub(super) fn of_link(cluster: &Cluster, observed: &Observed, id: DatacenterId) 
     parse(link_entry(copy, ENTRY)).filter(|_| link_entry(copy, "datacenter") == datacenter)
 }
 
-/// The home's map, if it is new to this ring and the ring can take it.
+/// The home's ring map, if it differs from this ring's map and this ring can adopt it.
 ///
-/// A ring with the home's data only grows. So it keeps all its groups, and a stale Secret cannot take it back.
+/// A ring that has the home's data adopts only a larger map that keeps all its groups. So a stale
+/// link Secret cannot shrink the ring again.
 pub(crate) fn offered<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<&'r Owners> {
     let (owners, ids) = (ring.home.owners.as_ref()?, &ring.tokens.by_ordinal);
     let (own, size, kept) = (
@@ -91,7 +95,8 @@ pub(crate) fn offered<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<&'r O
     (is_attached && is_possible && *owners != own && size == cluster.tokens.len()).then_some(owners)
 }
 
-/// How many of the first groups are among these owners. A `StatefulSet` can replace only its last pods.
+/// How many groups, counted from ordinal 0, also have a range in `owners`. Only these can stay,
+/// because a `StatefulSet` can remove only its last pods.
 pub(crate) fn shared_groups(ids: &[Token], owners: &Owners) -> usize {
     ids.iter().take_while(|id| has_range(owners, **id)).count()
 }
@@ -100,18 +105,21 @@ fn has_range(owners: &Owners, id: Token) -> bool {
     owners.list().iter().any(|it| it.group.0 == id.0)
 }
 
-/// Whether a following ring is taking the home's map, or has lost the record that would tell.
+/// Whether a following ring is adopting the home's map. Also true if its token record was rebuilt,
+/// so that this is unknown.
 pub(crate) fn is_joining(ring: &Ring<'_>) -> bool {
     ring.home.is_followed() && ring.rescale.record().is_some_and(|it| it.change.is_some())
 }
 
-/// Whether every group of a following ring has read the home's log, and so the keys that have moved to it.
+/// Whether every group of a following ring has caught up with the home's log, and so has the keys
+/// that were moved to it.
 pub(crate) fn has_caught_up(cluster: &Cluster, ring: &Ring<'_>) -> bool {
     let home = cluster.remote_name(ring.home.epoch.home);
     !is_joining(ring) && home.is_some_and(|it| DatacenterLag::in_ring(it, ring).keeps_up())
 }
 
-/// Whether only the home's map has a group, so that no engine sends it requests by the earlier map.
+/// Whether a group exists only in the home's map, so that no engine that uses the old map sends it
+/// requests.
 pub(crate) fn is_new_group(ring: &Ring<'_>, id: Token) -> bool {
     let change = ring.rescale.record().and_then(|it| it.change.as_ref());
     change.is_some_and(|it| {

@@ -13,7 +13,8 @@ use super::{highest_epoch, journals, notices};
 use crate::ring::{Node, Ring};
 use crate::spec::Cluster;
 
-/// How long the figures of a lag stay. Each change of the status is a write, and causes another reconcile.
+/// The minimum interval between updates of the lag numbers. Each change of the status is a write,
+/// and causes another reconcile.
 const FIGURES_STAY: SignedDuration = SignedDuration::from_secs(10);
 
 pub(crate) fn status(
@@ -71,7 +72,7 @@ pub(super) fn name(cluster: &Cluster, id: DatacenterId) -> Option<&str> {
     own.or_else(|| cluster.remote_name(id))
 }
 
-/// The tokens that have begun the ring's latest epoch here.
+/// The number of tokens for which this datacenter has become the home in the latest epoch.
 pub(super) fn tokens_at_home(cluster: &Cluster, ring: &Ring<'_>) -> usize {
     let forced = ring
         .home
@@ -108,7 +109,7 @@ pub(super) fn role(cluster: &Cluster, ring: &Ring<'_>) -> HomeRole {
 
 fn remote(ring: &Ring<'_>, name: &str) -> RemoteLagStatus {
     let mut seen = DatacenterLag::in_ring(name, ring);
-    // The engines take some seconds to notice the silence.
+    // Show a detached ring's links as down at once. The engines need a few seconds to notice.
     if ring.home.attachment == Attachment::Detached {
         (seen.is_reachable, seen.lag) = (false, None);
     }
@@ -131,7 +132,8 @@ fn remote(ring: &Ring<'_>, name: &str) -> RemoteLagStatus {
     }
 }
 
-/// The beginning and the end of a lag or a silence show at once.
+/// Whether to update the remotes in the status. Updates are rate-limited, except when a lag or an
+/// outage begins or ends.
 fn is_news(remotes: &[RemoteLagStatus], before: &HomeStatus, now: Timestamp) -> bool {
     let state = |it: &RemoteLagStatus| {
         (
@@ -152,7 +154,7 @@ pub(super) fn are_figures_due(changed_at: Option<&Time>, now: Timestamp) -> bool
     changed_at.is_none_or(|at| now.duration_since(at.0).abs() >= FIGURES_STAY)
 }
 
-/// The newest write among the tokens that get no more writes.
+/// The time of the newest write among the tokens that are cut off from the home.
 fn last_write(ring: &Ring<'_>) -> Option<Time> {
     let cut_off = ring
         .all()
@@ -165,12 +167,14 @@ fn last_write(ring: &Ring<'_>) -> Option<Time> {
     whole_second(i64::try_from(millis / 1000).ok()?)
 }
 
-/// The API server keeps whole seconds, and a finer time would look like a change.
+/// Drops fractions of a second. The API server does the same, so a finer time would always look
+/// like a change.
 pub(super) fn whole_second(second: i64) -> Option<Time> {
     Timestamp::from_second(second).ok().map(Time)
 }
 
-/// Engines forget their counts when they restart, so the status keeps them.
+/// The counts of undelivered writes. They are merged with the previous status, because engines
+/// forget their counts when they restart.
 fn undelivered(ring: &Ring<'_>, before: &HomeStatus) -> Vec<UndeliveredStatus> {
     let mut counts: BTreeMap<_, _> = before
         .undelivered

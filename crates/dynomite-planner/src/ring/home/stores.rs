@@ -1,4 +1,5 @@
-//! Compares the stores of linked datacenters. Within a ring the oldest store leads, but the home
+//! Compares the store releases of linked datacenters. A follower with an older store may not
+//! understand its leader's commands. Within a ring the oldest store therefore leads, but the home
 //! leads whatever its release is.
 
 use dynomite_api::contract::{DatacenterId, HomeRole};
@@ -26,7 +27,8 @@ pub(super) fn too_old(cluster: &Cluster, ring: &Ring<'_>) -> Option<String> {
     as_follower(cluster, ring, ring.oldest_store()?).or_else(|| missing_here(cluster, ring))
 }
 
-/// The risk under the home that is in force, or that the spec asks for.
+/// A warning if a following datacenter's store cannot follow the current home, or the home that the
+/// spec asks for.
 pub(crate) fn warning(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     ring.home.desired?;
     let message = match status::role(cluster, ring) {
@@ -48,7 +50,8 @@ pub(crate) fn risk_of_change(cluster: &Cluster, ring: &Ring<'_>, next: Release) 
     }
 }
 
-/// The risk of giving new pods other modules. Following datacenters get a module first, and lose it last.
+/// The risk of changing the modules of new pods. A module must be added to following datacenters
+/// before the home, and removed from them after the home.
 pub(crate) fn risk_of_modules(cluster: &Cluster, ring: &Ring<'_>) -> Option<String> {
     ring.home.desired?;
     let (next, mut present) = (ring.modules.set(), ring.all().filter_map(Node::modules));

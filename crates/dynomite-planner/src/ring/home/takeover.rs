@@ -1,4 +1,5 @@
-//! Holds back the promotion of a ring that never had the home's data, because all datacenters would copy that ring.
+//! Holds back the promotion of a ring that never had the home's data, because all datacenters would
+//! replace their data with that ring's.
 
 use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
 use dynomite_api::contract::DesiredHome;
@@ -10,8 +11,8 @@ use crate::ring::Ring;
 use crate::spec::Cluster;
 use crate::wait::Notice;
 
-/// The state under the earlier home, if the spec's promotion must wait. A promotion that has reached a
-/// node is never withdrawn.
+/// If the promotion in the spec must wait, returns the state with the previous home. A promotion
+/// that has reached a node is never withdrawn.
 pub(super) fn held_back(cluster: &Cluster, ring: &Ring<'_>, claim: DesiredHome) -> Option<Home> {
     let told = || ring.all().filter_map(|node| node.document()?.log?.home);
     if claim.name() != cluster.spec.datacenter
@@ -25,9 +26,11 @@ pub(super) fn held_back(cluster: &Cluster, ring: &Ring<'_>, claim: DesiredHome) 
     let earlier = told().max_by_key(DesiredHome::epoch).or(recorded);
     let earlier = earlier.filter(|it| it.epoch().number <= claim.epoch().number)?;
     let home = Home::under(cluster, ring, earlier);
-    // A copy that arrives later shows that the home lives, so force would lose its latest writes.
+    // Keep holding a forced promotion even if the copy has completed since. The copy shows that the
+    // home is alive, and forcing would lose its latest writes.
     let was_forced_early = claim.is_forced() && status.is_some_and(|it| it.lacks_data);
-    // Only the new groups have links, and they would take over alone.
+    // While the ring adopts the home's map, only its new groups have links, so only they would be
+    // promoted.
     let takes_map = !claim.is_forced() && ring.rescale.is_changing();
     let must_wait = home.awaits_first_copy || was_forced_early || takes_map;
     (home.is_followed() && must_wait).then_some(Home {

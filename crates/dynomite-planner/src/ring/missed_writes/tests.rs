@@ -1,4 +1,4 @@
-//! Which replicas count as behind, by the numbers of their coordinators.
+//! Tests of which replicas count as behind, based on the sequence numbers of their coordinators.
 
 use dynomite_api::contract::{Received, Source};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -12,7 +12,8 @@ use crate::ring::Ring;
 
 const NODES: [&str; 3] = ["ring-a-0", "ring-b-0", "ring-c-0"];
 
-/// A source that has numbers up to `last` without the given ones, and whether it is closed.
+/// A replica's record of one coordinator: it has the numbers up to `last` except `missing`, and the
+/// connection closed `closed` seconds ago.
 fn source(last: u64, missing: &[(u64, u64)], closed: Option<u64>) -> Source {
     Source {
         last,
@@ -121,7 +122,8 @@ fn received_writes_decide_which_replica_is_behind() {
 #[test]
 fn copied_write_numbers_do_not_make_another_node_behind() {
     let shut = || Some(source(9, &[], Some(3598)));
-    // Proven for 3600 s: the coordinator had gone before, nobody knows how long.
+    // The node has been proven for 3600 s. The coordinator may have stopped before that, so the
+    // node's copy may include its writes.
     let copied = world(None, [shut(), None, shut()]);
     assert!(behind(&copied).is_empty());
 }
@@ -175,7 +177,7 @@ fn without_a_complete_replica_the_largest_equal_group_is_the_reference() {
     for (sources, expected) in [
         // b and c are equal, a differs.
         ([gap(1), gap(5), gap(5)], vec![("ring-a-0", "ring-b-0")]),
-        // All differ: c lacks least.
+        // All replicas differ, and c misses the fewest writes.
         (
             [
                 Some(source(9, &[(1, 3)], None)),
@@ -184,7 +186,7 @@ fn without_a_complete_replica_the_largest_equal_group_is_the_reference() {
             ],
             vec![("ring-a-0", "ring-c-0"), ("ring-b-0", "ring-c-0")],
         ),
-        // All differ alike: the first.
+        // All replicas miss equally many writes, so the first is the reference.
         (
             [gap(1), gap(2), gap(3)],
             vec![("ring-b-0", "ring-a-0"), ("ring-c-0", "ring-a-0")],
@@ -205,7 +207,8 @@ fn writes_are_scattered_when_no_copy_would_bring_what_half_of_the_replicas_have(
     let whole = || Some(source(9, &[], None));
     for (sources, expected) in [
         ([gap(1), gap(2), gap(3)], true),
-        // The first is the measure, and only one has what it lacks.
+        // The first replica is the reference, and only one other replica has the write that it
+        // misses.
         ([gap(5), gap(5), gap(1)], false),
         ([gap(1), gap(2), whole()], false),
         ([gap(1), gap(1), gap(1)], false),
@@ -228,8 +231,8 @@ fn writes_of_a_majority_count_more_than_the_number_of_missed_writes() {
         });
         Some(sources.into_iter().collect::<Received>())
     };
-    // Cut off, c went on alone with twice as many writes as the others took
-    // together; of theirs, each of these two lacks another one.
+    // While cut off, c accepted twice as many writes as a and b together. Of the writes on their
+    // side, a and b each miss different ones.
     let received = [
         of(&[("side-c", (1, 2000)), ("side-ab", (5, 5))]),
         of(&[("side-c", (1, 2000)), ("side-ab", (7, 8))]),

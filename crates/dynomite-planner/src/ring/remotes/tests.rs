@@ -41,7 +41,7 @@ fn only_hosts_racks_and_numbers_of_an_answer_are_passed_on() {
     }
 }
 
-/// A settled ring that follows `dc2`, which has not been asked yet.
+/// A settled ring with a `describe` URL for `dc2`, which has not been queried yet.
 fn following() -> FakeCluster {
     let mut world = FakeCluster::settled(3, 1);
     world.edit(|spec| {
@@ -63,7 +63,7 @@ fn answers(world: &mut FakeCluster, entries: &[Value]) {
     world.observed.described.insert("dc2".to_owned(), described);
 }
 
-/// The addresses of dc2 that each node of the ring was told, all the same.
+/// The addresses of `dc2` in the desired documents, which must be the same for every node.
 fn told(world: &FakeCluster) -> Vec<String> {
     let mut all = world.lives.values().map(|life| {
         let desired = life.desired.as_ref().expect("it was told");
@@ -137,7 +137,7 @@ fn an_answer_may_lack_what_can_be_known_without_it() {
     }
     let peer = read(&[bare]).expect("it can be read").remove(0);
     assert_eq!((peer.host.as_str(), peer.port), ("10.1.0.2", PORT_PEER));
-    // A name alone is looked up by the nodes.
+    // If an entry has only a host name, the nodes resolve it.
     let peer = read(&[entry("dc2-a", "7", "")]).expect("it can be read");
     assert_eq!(
         (peer[0].host.as_str(), peer[0].address.as_deref()),
@@ -194,7 +194,7 @@ fn every_node_is_told_what_the_other_datacenter_says_of_itself_now() {
     answers(&mut world, &[entry("dc2-a", "7", "10.1.0.2")]);
     world.settle();
     assert_eq!(told(&world), ["10.1.0.2"]);
-    // A node was added there, and a pod replaced.
+    // The remote datacenter has added a node and replaced a pod.
     let now = [
         entry("dc2-a", "7", "10.1.0.9"),
         entry("dc2-b", "7", "10.1.0.3"),
@@ -202,7 +202,7 @@ fn every_node_is_told_what_the_other_datacenter_says_of_itself_now() {
     answers(&mut world, &now);
     world.settle();
     assert_eq!(told(&world), ["10.1.0.9", "10.1.0.3"]);
-    // And removed again.
+    // The remote datacenter removes a node.
     answers(&mut world, &now[1..]);
     world.settle();
     assert_eq!(told(&world), ["10.1.0.3"]);
@@ -214,7 +214,7 @@ fn the_last_known_nodes_survive_silence_and_a_restart_of_the_operator() {
     answers(&mut world, &[entry("dc2-a", "7", "10.1.0.2")]);
     world.settle();
     let trouble = Some("no answer within 5 s".to_owned());
-    // A new operator knows the status only.
+    // A restarted operator has only the nodes in the status.
     for described in [
         None,
         Some(Described {
@@ -257,7 +257,7 @@ fn the_last_known_nodes_survive_silence_and_a_restart_of_the_operator() {
     let known = condition(&status.conditions, ConditionType::RemotesKnown).expect("it is set");
     assert_eq!(known.status, "True");
     assert!(world.reasons().is_empty());
-    // Without a URL nobody is asked, and nothing is said.
+    // Without a URL, the operator sends no request and sets no condition.
     world.edit(|spec| spec.remote_datacenters.clear());
     world.settle();
     let status = world.resource.status.clone().expect("it was published");
@@ -270,7 +270,7 @@ fn nobody_is_told_to_forget_a_datacenter_that_was_not_asked_yet() {
     let mut world = following();
     answers(&mut world, &[entry("dc2-a", "7", "10.1.0.2")]);
     world.settle();
-    // A restored resource has no status, and the operator is a new one.
+    // A resource that was restored from a backup has no status, and the operator has restarted.
     world.observed.described.clear();
     let status = world.resource.status.as_mut().expect("it was published");
     status.remote_datacenters.clear();
@@ -283,7 +283,8 @@ fn nobody_is_told_to_forget_a_datacenter_that_was_not_asked_yet() {
     };
     assert_eq!(assigns(&plan), 0);
     assert_eq!(world.reasons(), ["RemoteUnanswered"]);
-    // Asked in vain, the ring goes on alone: it may be the first of the two.
+    // After a failed request the ring continues alone, because the other datacenter may not exist
+    // yet.
     let trouble = Some("cannot connect".to_owned());
     let described = Described {
         nodes: None,

@@ -1,5 +1,7 @@
-//! The groups that have pods. The token record decides them, and each `StatefulSet` and claim has a
-//! copy, from which the pods can start again if the record is lost.
+//! The groups that have pods. A *group* is the set of replicas with the same ordinal. Its ID is its
+//! first token, and stays the same when a rescale changes its key range. The token record lists the
+//! groups. Each `StatefulSet` and claim has a copy of the list, so that the pods can start again if
+//! the record is lost.
 
 use dynomite_api::Token;
 use dynomite_api::annotations::{ANNOTATION_GROUPS, ANNOTATION_TOKEN};
@@ -9,16 +11,19 @@ use serde::{Deserialize, Serialize};
 use crate::observed::{Observed, is_ours};
 use crate::spec::{Cluster, ObjectKind};
 
-/// Stands before the id on a claim. Earlier operators would take a bare id for the end of a range.
+/// The prefix of the group ID in a claim's annotation. Without it, older operators would mistake
+/// the ID for the end of a range.
 const ID_PREFIX: &str = "group-";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Groups {
-    /// The epoch that began with these groups. The copy with the highest epoch counts.
+    /// The epoch of the ring map in which these groups began. Among several copies, the highest
+    /// epoch wins.
     pub(crate) epoch: u64,
-    /// By ordinal.
+    /// The group IDs, by ordinal.
     pub(crate) ids: Vec<Token>,
-    /// The emptied groups of the following ordinals, until their pods and claims are gone.
+    /// The groups that a rescale has emptied, which have the ordinals after `ids`. They are listed
+    /// until their pods and claims are deleted.
     pub(crate) retired: Vec<Token>,
 }
 
@@ -73,7 +78,7 @@ impl Groups {
         self.first_owners().is_some()
     }
 
-    /// The owners if each range ends at its group's id.
+    /// The initial ring map, in which each range ends at its group's ID.
     pub(crate) fn first_owners(&self) -> Option<Owners> {
         Owners::of_ids(
             self.ids
@@ -83,14 +88,14 @@ impl Groups {
         .ok()
     }
 
-    /// The owners that are not among the groups.
+    /// The groups that own a range in `owners` but are not in this list.
     pub(crate) fn missing(&self, owners: &Owners) -> Vec<Token> {
         let named = owners.list().iter().map(|it| Token(it.group.0));
         named.filter(|id| !self.ids.contains(id)).collect()
     }
 }
 
-/// The number in the token annotation of a rescaled ring's claim.
+/// The group ID in the token annotation of a rescaled ring's claim.
 pub(crate) fn id_on_claim(text: &str) -> &str {
     text.strip_prefix(ID_PREFIX).unwrap_or(text)
 }

@@ -1,4 +1,6 @@
-//! The recorded state of a ring's changes of size. `capabilities/rescale` advances it.
+//! The recorded state of a ring's rescales. `capabilities/rescale` advances it. A rescale is a
+//! series of *moves*, each of which copies one key range to another group of replicas. A *sweep*
+//! then deletes the keys that a group no longer owns.
 //!
 //! `record`, `groups` and `setback` are stored, and `state` reads them for the other steps.
 //! `pieces` compares two ring maps.

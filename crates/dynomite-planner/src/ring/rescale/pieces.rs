@@ -1,5 +1,5 @@
-//! Chooses the next move. The ring is cut at the tokens of the map and of the goal, and each piece
-//! moves once, straight to its final owner.
+//! Chooses the next move of a rescale. The hash range is split into pieces at every boundary of the
+//! current map and of the goal map. Each piece moves once, straight to its final owner.
 //!
 //! ```text
 //! map    |     A     |     B     |
@@ -26,7 +26,7 @@ pub(crate) struct Piece {
 
 /// All pieces, in the order of the ring.
 pub(crate) fn cut(present: &Owners, goal: &Owners) -> Vec<Piece> {
-    // The token of a single owner is no boundary.
+    // A single owner has the whole hash range, so its token is not a boundary.
     let lists = [present.list(), goal.list()].into_iter();
     let owners = lists.filter(|it| it.len() > 1).flatten();
     let mut ends: BTreeSet<Token> = owners.map(|it| it.token).collect();
@@ -71,7 +71,8 @@ pub(crate) fn next(present: &Owners, goal: &Owners) -> Option<Owners> {
         let is_at_edge = neighbours != [from; 2] || present.list().len() == 1;
         from != to && is_at_edge && (neighbours.contains(&to) || present.token_of(to).is_none())
     };
-    // A group gives before it takes, so that it needs no more memory than before or afterwards.
+    // A group gives away its ranges before it receives any, so that it never needs more memory than
+    // before or after the rescale.
     let load_of_target = |at: &usize| {
         let owned = || pieces.iter().filter(|it| it.from == pieces[*at].to);
         let has_yet_to_give = owned().any(|it| it.from != it.to);

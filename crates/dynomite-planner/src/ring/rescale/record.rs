@@ -1,6 +1,7 @@
-//! Format 3 of the token record, which a ring gets with its first change of size.
+//! Format 3 of the token record, which a ring gets with its first rescale.
 //!
-//! It takes the place of the list of tokens, under the same key, so earlier operators refuse it.
+//! It replaces the list of tokens under the same key, so that older operators fail to parse it and
+//! leave the ring alone.
 
 use std::collections::BTreeSet;
 
@@ -22,19 +23,21 @@ pub(crate) struct Record {
     #[serde(rename = "wish")]
     pub(crate) desired: DesiredRescale,
     pub(crate) change: Option<Change>,
-    /// Since when no node has had foreign keys; absent from the start of a move until its sweep ends.
+    /// Since when no node has stored keys that it does not own. `None` from the start of a move
+    /// until the sweep that deletes those keys ends.
     pub(crate) swept_at: Option<Timestamp>,
-    /// The proofs of the nodes that had started from their own files before the last sweep.
+    /// The proof times of the nodes that had restarted from their own files before the last sweep,
+    /// and so were covered by it.
     pub(crate) swept_proofs: BTreeSet<Timestamp>,
     pub(crate) setback: Option<Setback>,
 }
 
-/// A change of size that has not ended.
+/// A rescale in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Change {
     /// The owners when the goal was chosen.
     pub(crate) start: Owners,
-    /// Absent in a rebuilt record.
+    /// The ring map to reach; `None` in a record that was rebuilt after a loss.
     pub(crate) goal: Option<Owners>,
     pub(crate) started: Timestamp,
 }
@@ -56,7 +59,8 @@ impl Record {
         }
     }
 
-    /// `None` for a text without the number of a format, such as a list of tokens.
+    /// Parses the record. Returns `None` for a text without a format number, such as a plain list
+    /// of tokens.
     pub(crate) fn read(text: &str) -> Result<Option<Self>, String> {
         #[derive(Deserialize)]
         struct Numbered {
@@ -84,7 +88,8 @@ impl Record {
         self.change.as_ref()?.goal.as_ref()
     }
 
-    /// Ends the task, and keeps the owners. Only the engines may end a handover.
+    /// Begins a new epoch with the same owners and no task. Must not be called during a handover,
+    /// which only the engines may end.
     pub(crate) fn begin_epoch(&mut self) {
         assert!(!matches!(self.desired.task, Some(RescaleTask::HandOver(_))));
         self.desired.map = self.desired.map.abandoned();
@@ -98,7 +103,7 @@ impl Record {
     }
 }
 
-/// Orders a ring's desired states by the time at which they were recorded.
+/// A sort key that puts a ring's desired rescale states in the order in which they were recorded.
 pub(super) fn sequence(desired: &DesiredRescale) -> ((u64, u64), u8) {
     let task = match desired.task {
         None => 0,

@@ -1,4 +1,5 @@
-//! The pause after a failed move. Each attempt costs a copy and a sweep, and most causes last.
+//! The backoff after a failed move. Each attempt costs a copy and a cleanup, and most causes are
+//! persistent.
 
 use dynomite_protocol::rescale::{FailureCause, MoveFailure};
 use jiff::{SignedDuration, Timestamp};
@@ -8,7 +9,7 @@ use crate::reason;
 use crate::spec::Cluster;
 use crate::wait::Notice;
 
-/// The first pauses. They double with each further failure.
+/// The initial backoffs. They double with each further failure.
 const AFTER_INTERRUPTION: SignedDuration = SignedDuration::from_secs(1);
 const AFTER_LASTING_CAUSE: SignedDuration = SignedDuration::from_mins(1);
 const MOST_DOUBLINGS: u32 = 6;
@@ -19,7 +20,8 @@ pub(crate) struct Setback {
     /// How many attempts in a row had failed before.
     repeats: u32,
     at: Timestamp,
-    /// A change of the spec may remove the cause, and ends the pause.
+    /// The generation of the spec at the failure. A change of the spec ends the backoff, because it
+    /// may have removed the cause.
     generation: i64,
 }
 
@@ -42,7 +44,7 @@ impl Setback {
         &self.failure
     }
 
-    /// The wait, while the pause lasts.
+    /// The notice to report while the backoff lasts.
     pub(crate) fn pause(&self, cluster: &Cluster, now: Timestamp) -> Option<Notice> {
         let (first, advice) = match self.failure.cause {
             FailureCause::Interrupted => (
@@ -83,7 +85,8 @@ impl Setback {
     }
 }
 
-/// Everybody with the view role reads statuses and Events, so only the plugin names keys.
+/// Refers to the kubectl plugin for the names of the keys. Statuses and Events must not contain key
+/// names, because anyone with the `view` role can read them.
 pub(crate) fn hint_at_keys(cluster: &Cluster) -> String {
     let id = &cluster.id;
     format!(

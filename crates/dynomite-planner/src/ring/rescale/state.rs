@@ -1,4 +1,4 @@
-//! What the other steps and the status know about a ring's changes of size.
+//! The state of a ring's rescale, for the other steps and the status.
 
 use dynomite_api::Token;
 use dynomite_api::crd::MoveStatus;
@@ -18,7 +18,7 @@ pub struct RescaleState {
     pub(in crate::ring) first_group: Option<Token>,
 }
 
-/// How far a change has come. A width counts hashes, of which the ring has 2^32.
+/// The progress of a rescale. A width is a number of hash values, out of 2^32 in the whole ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangeProgress {
     pub from: usize,
@@ -27,7 +27,7 @@ pub struct ChangeProgress {
     pub moves_done: usize,
     pub moves_left: usize,
     pub width_done: u64,
-    /// Includes the range that moves now.
+    /// The width still to move, including the range that is moving now.
     pub width_left: u64,
     pub width_moving: u64,
 }
@@ -49,7 +49,8 @@ impl RescaleState {
         self.record.as_ref()
     }
 
-    /// Whether a node or an object knows more than the record: it is lost, restored or read late.
+    /// Whether a node or an object has a newer state than the token record, because the record was
+    /// lost, restored from a backup, or read from a stale cache.
     pub(crate) fn is_outdated(&self) -> bool {
         self.is_outdated
     }
@@ -85,7 +86,7 @@ impl RescaleState {
         ends
     }
 
-    /// Whether a change of size or a sweep has yet to end.
+    /// Whether a rescale, or the deletion of moved keys after it, is still in progress.
     pub fn is_changing(&self) -> bool {
         self.record()
             .is_some_and(|it| it.change.is_some() || it.desired.task.is_some())
@@ -97,12 +98,14 @@ impl RescaleState {
         self.record().is_none_or(|it| it.swept_at.is_some())
     }
 
-    /// Whether clients need a group. Between two moves, the first group may have only databases 1 to 15.
+    /// Whether clients need a group. Between two moves, the first group may own no range but still
+    /// hold databases 1 to 15.
     pub(crate) fn owns_keys(&self, id: Token) -> bool {
         self.token_of(id).is_some() || self.first_group == Some(id)
     }
 
-    /// Whether a group may begin empty: it owns no keys, and no move may have given it a range.
+    /// Whether a group may begin empty: it owns no keys, and it is not the target of a move that
+    /// may already have completed.
     pub(crate) fn is_vacant(&self, id: Token) -> bool {
         let is_target = self.moving().is_some_and(|(_, target)| target == id);
         !self.is_outdated && !self.owns_keys(id) && !is_target
@@ -171,7 +174,7 @@ impl RescaleState {
     }
 }
 
-/// The desired state on a node's disk.
+/// The desired rescale state that a node has saved on its disk.
 pub(crate) fn saved<'a>(node: &Node<'a>) -> Option<&'a DesiredRescale> {
     node.heard()?.rescale.as_ref()
 }

@@ -1,4 +1,4 @@
-//! Rolls, drains and renewals count votes, not ready pods.
+//! Tests that rolls, drains and repair copies count voting replicas, not ready pods.
 
 use dynomite_api::contract::{ConsistencyLevel, OrderFacts, OrderPosition, OrderRole, StoreMake};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -70,7 +70,7 @@ fn no_node_leaves_a_token_without_a_leader() {
     );
 }
 
-/// The nodes that the next plan sends into a copy.
+/// The nodes that the next plan tells to copy a replica.
 fn renewed(world: &FakeCluster) -> Vec<String> {
     let actions = world.plan().actions.into_iter();
     let told = actions.filter_map(|planned| match planned.action {
@@ -135,8 +135,9 @@ fn set_release(world: &mut FakeCluster, node: &str, version: &str) {
     }
 }
 
-/// Rolls to a newer store. Once rack a leads with it, the old stores of `rejecting` cannot repeat an
-/// effect, and `trouble` applies. Returns the pods in the order in which they were replaced.
+/// Rolls to a newer store. Once rack a leads with the new store, the old stores in `rejecting`
+/// reject a replicated write, and `trouble` is injected. Returns the pods in the order in which
+/// they were replaced.
 fn roll_of_the_store(rejecting: &[&str], trouble: fn(&mut FakeCluster)) -> Vec<String> {
     let mut world = FakeCluster::in_one_order(3, 1);
     let old = world.uids();

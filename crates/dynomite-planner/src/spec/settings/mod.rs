@@ -43,8 +43,8 @@ pub struct InvalidSetting {
     pub why: String,
 }
 
-/// The settings that are invalid without asking a process. With some of them a sidecar would write
-/// no configuration, and its pod would never start.
+/// The settings that are known to be invalid without asking the store or the engine. With some of
+/// them, a sidecar would write no configuration, and its pod would never start.
 pub(crate) fn faults(
     spec: &DynomiteClusterSpec,
     store: &StoreSettings,
@@ -79,8 +79,8 @@ pub(crate) fn faults(
     engine.chain(store).map(fault).collect()
 }
 
-/// How to write a value that is neither text nor a number. YAML reads `yes`, `on` and `true` as
-/// the same boolean, so the word that was typed is lost.
+/// The error message for a value that is neither text nor a number. YAML reads `yes`, `on` and
+/// `true` as the same boolean, so the operator cannot tell which word was typed.
 fn not_text(name: &str, value: &Value, [on, off]: [&str; 2]) -> String {
     match value.as_bool() {
         Some(set) => {
@@ -100,7 +100,8 @@ fn engine_fault(kind: StoreKind, name: &str, value: &str, ours: bool) -> Option<
     }
     match engine_value(name, value) {
         Err(refused) => Some(refused.to_string()),
-        // Pods have no other way to get the key, and the engine would not start without it.
+        // Only `spec.tls.netflix` gives pods the encryption key, and the engine would not start
+        // without it.
         Ok(_) if ours && name == "secure_server_option" && value != "none" => {
             Some("set spec.tls.netflix instead, which also brings the key".to_owned())
         }
@@ -109,7 +110,8 @@ fn engine_fault(kind: StoreKind, name: &str, value: &str, ours: bool) -> Option<
     }
 }
 
-/// The error in a store setting. The sidecar lets the store validate the live settings.
+/// The error in a store setting. Settings that can be changed at run time are validated later, by
+/// the store itself.
 fn store_fault(store: &StoreSettings, name: &str, value: &str) -> Option<String> {
     if let Err(refused) = check_listed(store.kind, name, value) {
         return Some(refused.to_string());
@@ -137,7 +139,7 @@ fn store_fault(store: &StoreSettings, name: &str, value: &str) -> Option<String>
     (!right).then(|| format!("its value must be {wanted}"))
 }
 
-/// Why a store setting would break the promise of a durable ring.
+/// Why a store setting would break the guarantee of a durable ring.
 fn durability_fault(spec: &DynomiteClusterSpec, name: &str, value: &str) -> Option<String> {
     let (name, value) = (name.to_ascii_lowercase(), value.to_ascii_lowercase());
     let (wanted, why) = match name.as_str() {
@@ -161,8 +163,9 @@ fn durability_fault(spec: &DynomiteClusterSpec, name: &str, value: &str) -> Opti
     })
 }
 
-/// A node's message without the values of refused settings, which earlier sidecars quote as in
-/// `store.settings NAME "VALUE" is left out`. The value may have left the spec already.
+/// Removes the values of refused settings from a node's message. Older sidecars quote them, as in
+/// `store.settings NAME "VALUE" is left out`. The message is parsed, because the value may no
+/// longer be in the spec.
 pub(crate) fn without_values(message: &str) -> String {
     const LEFT_OUT: &str = "\" is left out";
     let clean = |part: &str| {
@@ -176,13 +179,15 @@ pub(crate) fn without_values(message: &str) -> String {
     without_quoted_lines(&parts.collect::<String>())
 }
 
-/// A store that does not start quotes the line of its configuration: `>>> 'NAME VALUE' Bad directive`.
+/// Removes the value from a configuration line that a failing store quotes, as in `>>> 'NAME VALUE'
+/// Bad directive`.
 fn without_quoted_lines(message: &str) -> String {
     let mut parts = message.split(">>> '");
     let start = parts.next().unwrap_or_default().to_owned();
     parts.fold(start, |clean, part| {
         let name = part.split([' ', '\'']).next().unwrap_or_default();
-        // The line ends at a quote that follows the value's own closing quote, or else at the first.
+        // The quoted line ends at a `'` that follows the value's closing `"`, or else at the first
+        // `'`.
         let end = part.split_once("\"'").or_else(|| part.split_once('\''));
         let rest = end.map_or("", |(_, rest)| rest);
         format!("{clean}>>> '{name}'{rest}")
@@ -242,7 +247,7 @@ pub(crate) fn store_settings(
     }
 }
 
-/// How much of a memory limit the data may fill, bytes.
+/// How many bytes of a memory limit the data may fill.
 pub(crate) fn share(spec: &DynomiteClusterSpec, limit: u64) -> u64 {
     limit / 100 * u64::from(spec.store.memory_percent)
 }

@@ -9,9 +9,8 @@ use super::runs_our_engine;
 use crate::helpers::digest;
 use crate::spec::cluster::Cluster;
 
-/// Lines of a store's configuration that Redis and Valkey read only when they
-/// start. A line that is missing here is still not lost: the node reports it as
-/// waiting for a restart.
+/// The settings that Redis and Valkey read only when they start. If this list misses such a
+/// setting, the node still reports it as waiting for a restart.
 const STORE_RESTART: &[&str] = &[
     "aclfile",
     "always-show-logo",
@@ -40,11 +39,12 @@ const STORE_RESTART: &[&str] = &[
     "tcp-backlog",
 ];
 
-/// The name under which a node reports its budget of memory.
+/// The name under which a node reports a change of its memory limit for data.
 const MEMORY: &str = "maxmemory";
 
-/// Whether one of these settings changes the pod's revision. A new pod that reports such a
-/// setting as pending started with the old document on its volume.
+/// Whether one of these settings is part of the pod's revision, so that the operator restarts the
+/// pod for it. If a new pod reports such a setting as pending, it started with the old desired
+/// document on its volume.
 pub(crate) fn restart_is_decided(cluster: &Cluster, reported: &[String]) -> bool {
     reported.iter().any(|name| match name.split_once('.') {
         Some(("dynomite", _)) => true,
@@ -73,8 +73,8 @@ fn is_read_at_start(cluster: &Cluster, key: &str) -> bool {
         || STORE_RESTART.contains(&key.to_ascii_lowercase().as_str())
 }
 
-/// The digest's value for a timeout that is applied live. It equals the default, so that digests of
-/// earlier operators still match.
+/// The placeholder in the digest for a timeout that is applied without a restart. It equals the
+/// default timeout, so that the digests of older releases still match.
 const UNCHANGED_TIMEOUT_MS: u32 = 5000;
 
 /// The settings that change the pod's revision.
@@ -90,7 +90,7 @@ struct NeedsRestart<'a> {
 }
 
 /// A digest of the settings that need a restart: all engine settings, and the store settings that
-/// are read at the start. Our engine takes its timeout live.
+/// are read at startup. This project's engine changes its timeout without a restart.
 pub(crate) fn restart_digest(cluster: &Cluster) -> String {
     let store = &cluster.store.settings;
     let live = runs_our_engine(&cluster.spec, &cluster.defaults);

@@ -52,7 +52,7 @@ fn a_brief_silence_leaves_the_ring_and_its_nodes_ready() {
     let (mut world, mut operator) = (FakeCluster::settled(3, 1), Operator::default());
     let calm = operator.pass(&mut world);
     assert_eq!(calm.phase, Some(ClusterPhase::Ready));
-    // As when all of them wait for the kubelet to bring them their new certificates.
+    // This happens when all nodes wait for the kubelet to deliver their new certificates.
     world.mute = ["a", "b", "c"].map(|rack| format!("ring-{rack}-0")).into();
     world.tick();
     let begun = world.now;
@@ -201,7 +201,7 @@ fn a_command_that_loses_data_is_offered_only_when_waiting_does_not_help() {
     }
 }
 
-/// The status of a ring in which node a has found no donor for so many seconds.
+/// The status of a ring in which node a has found no donor for `seconds` seconds.
 fn without_donor(seconds: i64, reason: &str) -> DynomiteClusterStatus {
     let mut world = FakeCluster::settled(2, 1);
     world.kill("ring-a-0");

@@ -1,4 +1,4 @@
-//! The status of a ring in one order follows its engines.
+//! Tests that the status of a ring with leaders reflects what its engines report.
 
 use dynomite_api::contract::{ConsistencyLevel, Finding, OrderRole, REASON_SLOW_REQUEST};
 use dynomite_api::crd::{
@@ -54,7 +54,7 @@ impl WatchedRing {
         made
     }
 
-    /// The status when a trouble has lasted for two seconds.
+    /// The status after a fault has lasted for two seconds.
     fn lasting(&mut self) -> DynomiteClusterStatus {
         self.after(0);
         self.after(2)
@@ -263,7 +263,7 @@ fn the_leader_knows_whether_silent_nodes_vote() {
     for (racks, expected, headroom) in [
         (Some("abc"), "True", 1),
         (Some("ab"), "True", 0),
-        // The silent nodes may have a majority of their own.
+        // The unreachable nodes may have a majority of their own.
         (Some("a"), "Unknown", -1),
         (None, "True", 0),
     ] {

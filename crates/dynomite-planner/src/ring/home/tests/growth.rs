@@ -1,4 +1,4 @@
-//! Rings that detach, grow, and take the home's ring map.
+//! Tests of rings that detach, grow, and adopt the home's ring map.
 
 use super::local_writes::{report, wanted, writing};
 use super::*;
@@ -172,7 +172,7 @@ fn earlier_groups_keep_their_keys_until_the_new_group_has_copied() {
     world.observed.config_maps.clear();
     assert_follows_grown_home(&mut world);
 
-    // A tool applies the Secret and the spec of yesterday.
+    // A GitOps tool applies an outdated Secret and spec.
     join(&mut world, TWO);
     run(&mut world);
     assert_eq!(published(&world), THREE);

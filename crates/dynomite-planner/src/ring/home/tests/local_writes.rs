@@ -1,4 +1,4 @@
-//! A following ring that writes locally.
+//! Tests of a following ring with `spec.home.localWrites`.
 
 use dynomite_api::contract::{DesiredLog, LocalWriteFacts};
 use dynomite_api::crd::LocalWritesStatus;

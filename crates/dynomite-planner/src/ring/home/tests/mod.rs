@@ -26,7 +26,7 @@ fn epoch(number: u16, home: &str) -> Epoch {
     }
 }
 
-/// The documents of twenty passes.
+/// Runs twenty passes, and returns the desired documents that they send.
 fn run(world: &mut FakeCluster) -> Vec<NodeDesired> {
     let actions = (0..20).flat_map(|_| world.pass().actions);
     actions
@@ -178,7 +178,7 @@ fn a_home_that_lost_its_memory_waits_and_then_copies_the_promoted_side() {
     assert!(all_have(&world, "of far"));
     assert_eq!(world.reasons(), ["HomeSpecStale"]);
 
-    // Now only the status knows that the spec is stale.
+    // With the home unreachable and all pods deleted, only the status shows that the spec is stale.
     world.far().is_away = true;
     for node in NODES {
         world.kill(node);
@@ -401,7 +401,7 @@ fn no_condition_says_that_a_missing_datacenter_is_reached() {
     run(&mut world);
     assert_eq!(holds(&world, ConditionType::RemotesKnown), "True");
 
-    // A `detach` empties the list of the home.
+    // `kubectl dynomite detach` empties the home's `remoteDatacenters`.
     let mut world = home(3, 1);
     world.edit(|spec| spec.remote_datacenters.clear());
     run(&mut world);

@@ -17,7 +17,7 @@ fn with_valkeys(mut world: FakeCluster, own: &str, far: &str) -> FakeCluster {
     world
 }
 
-/// Changes the image, and lets its check find this version.
+/// Changes the store's image, and makes the image check report this version.
 fn change_store(world: &mut FakeCluster, version: &str) {
     world.edit(|spec| spec.store.image = format!("store:{version}"));
     let mut pod = objects::image_check(&world.cluster(), &[]);
