@@ -1,11 +1,12 @@
 //! Stops all pods of a ring for `spec.hibernated`, and starts them again.
 //!
-//! All racks are scaled to zero together. Each node finishes its requests, saves its data and notes
-//! its last write. At the next start, `recovery` lets the freshest replica of each token serve.
-//! No other step runs in between, because each would take the missing pods for a failure.
+//! All racks are scaled to zero together. Each node finishes its requests, saves its data and
+//! records its last write. At the next start, `recovery` lets the freshest replica of each token
+//! serve. No other step runs in between, because each would mistake the missing pods for a failure.
 //!
-//! A rack keeps its former template until its nodes have proven their data. Nodes that start
-//! together fail to copy each other at first, and a roll replaces all failed pods without a check.
+//! When the ring starts again, a rack keeps its old pod template until its nodes have proven their
+//! data. Nodes that start together are all `Failed` for a while, because none can copy from
+//! another. With a new template, a roll would replace all these failed pods without any check.
 
 use dynomite_api::annotations::ANNOTATION_STOPPED;
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec};
@@ -34,7 +35,7 @@ pub(crate) fn hibernate(pass: &Pass<'_>) -> Step {
     }
 }
 
-/// The wait of a ring that stops or has stopped.
+/// The plan's wait that reports a ring as stopping or stopped, if there is one.
 pub(crate) fn wait(plan: &Plan) -> Option<&Wait> {
     let mut waits = plan.waits.iter().map(|waiting| &waiting.wait);
     waits.find(|wait| matches!(wait.reason(), reason::HIBERNATING | reason::HIBERNATED))
@@ -42,7 +43,7 @@ pub(crate) fn wait(plan: &Plan) -> Option<&Wait> {
 
 fn stop(pass: &Pass<'_>, sets: &[&StatefulSet]) -> Step {
     let mut step = Step::default();
-    // Once a rack has stopped, the other racks follow whatever their nodes report.
+    // Once one rack has stopped, the other racks stop too, regardless of what their nodes report.
     let has_begun = sets.iter().any(|set| is_stopped(set));
     if !has_begun {
         match may_stop(pass) {
@@ -76,7 +77,8 @@ fn stop(pass: &Pass<'_>, sets: &[&StatefulSet]) -> Step {
     step
 }
 
-/// Also starts a rack that has left the spec meanwhile, because it may have the newest writes.
+/// Scales the stopped racks up again. This includes a rack that was removed from the spec
+/// meanwhile, because it may have the newest writes.
 fn start(pass: &Pass<'_>, sets: &[&StatefulSet]) -> Step {
     let mut step = Step::default();
     for set in sets.iter().filter(|set| is_stopped(set)) {
@@ -89,17 +91,21 @@ fn start(pass: &Pass<'_>, sets: &[&StatefulSet]) -> Step {
     step
 }
 
-/// Why a rack that starts may not get the template of `wanted` yet.
+/// Why a rack that is waking from hibernation must not get the changed pod template of `wanted`
+/// yet.
 pub(crate) fn delays_template(pass: &Pass<'_>, rack: &str, wanted: &StatefulSet) -> Option<Notice> {
     let nodes = || pass.ring.of_rack(rack);
     let set = nodes().find_map(|node| node.set)?;
     let is_edited = is_waking(set) && objects::changes_template(set, wanted);
-    // The edit may cure a crash. A blocker often passes by itself, as when machines are added.
+    // A crashing node gets the new template at once, because the edit may be the fix. That does not
+    // apply to a pod with an external blocker, which often clears by itself, as when machines are
+    // added.
     let crashes = |node: &Node<'_>| node.cannot_serve() && node.blocker.is_none();
     if !is_edited || nodes().any(crashes) || pass.cluster.skips_checks() {
         return None;
     }
-    // The nodes of a larger rack get their pods only together with the template.
+    // If the rack has grown, ignore its new nodes: they get their pods only together with the new
+    // template.
     let pods = usize::try_from(set.spec.as_ref()?.replicas?).ok()?;
     let node =
         nodes().find(|node| node.ordinal < pods && !node.proven() && !node.waits_for_gate())?;
@@ -120,7 +126,8 @@ fn may_stop(pass: &Pass<'_>) -> Result<Vec<GivenUp>, Notice> {
     })
 }
 
-/// Why the ring may not stop yet. A node that is down is no obstacle: its volume stays as it is.
+/// Why the ring must not stop yet. A node that is down does not block hibernation: its volume stays
+/// as it is.
 fn obstacle(pass: &Pass<'_>) -> Option<Notice> {
     let (cluster, observed) = (pass.cluster, pass.observed);
     if !cluster.persistent() {
@@ -159,8 +166,8 @@ fn obstacle(pass: &Pass<'_>) -> Option<Notice> {
     ))
 }
 
-/// The set with another number of pods. Its template stays, so that a change of the spec never
-/// reaches all pods at once without its checks.
+/// The `StatefulSet` with another number of replicas. Its pod template is unchanged, so that a
+/// change of the spec never reaches all pods at once and unchecked.
 fn scaled(pass: &Pass<'_>, set: &StatefulSet, pods: usize) -> Object {
     let mut annotations = set.annotations().clone();
     let mark = if pods == 0 { STOPPED } else { WAKING };
@@ -213,7 +220,8 @@ mod tests {
     fn a_ring_comes_back_with_its_data_and_needs_no_person() {
         for (racks, nodes) in [(1, 1), (2, 1), (3, 2)] {
             let mut world = FakeCluster::settled(racks, nodes);
-            // Each node notes its last write as it stops. The last rack stops last, and has more.
+            // Each node records its last write as it stops. The last rack stops last, so it has
+            // more writes.
             let last_rack = &world.resource.spec.racks[racks - 1].name;
             for (name, life) in &mut world.lives {
                 life.keys = if name.starts_with(&format!("ring-{last_rack}")) {
@@ -293,7 +301,8 @@ mod tests {
         world
     }
 
-    /// Nodes that start together fail to copy each other, until the operator chooses the freshest.
+    /// Simulates nodes that start together: their warm-ups fail until the operator chooses the
+    /// freshest replica.
     fn fail_to_copy(world: &mut FakeCluster, outdated_settings: &[String]) {
         for _ in 0..8 {
             for report in world.observed.reports.values_mut() {

@@ -1,4 +1,5 @@
-//! What the operator can do to a ring. `steps` calls the capabilities, in an order of its own.
+//! What the operator can do to a ring. `steps` calls these capabilities, in another order than that
+//! of the table below.
 //!
 //! # Layers
 //!

@@ -1,4 +1,4 @@
-//! Deletes the racks that left the spec, once the declared racks have their data.
+//! Deletes the racks that were removed from the spec, once the remaining racks have their data.
 
 use dynomite_api::contract::Peer;
 use kube::ResourceExt;
@@ -50,7 +50,7 @@ pub(crate) fn retire(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// The Services of racks that are gone.
+/// Deletes the Services of removed racks.
 fn services(pass: &Pass<'_>, step: &mut Step) {
     for service in pass.observed.services.values() {
         let meta = &service.metadata;
@@ -61,7 +61,8 @@ fn services(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// The nodes of leaving racks that still run. They get all writes, because clients may still read from them.
+/// The nodes of removed racks that are still running, as peers. They get all writes, because
+/// clients may still read from them.
 ///
 /// Such a rack is listed with all its tokens. Otherwise the engines would give the range of a missing node to its
 /// neighbour, which would answer for keys that it does not own.
@@ -106,7 +107,7 @@ mod tests {
         world.settle();
         assert!(!world.observed.stateful_sets.contains_key("ring-c"));
         assert!(!world.observed.services.contains_key("ring-c"));
-        // Its volumes stay, and so do its tokens.
+        // The rack's volume claims are kept, and so are its entries in the token record.
         assert!(world.observed.claims.contains_key("data-ring-c-0"));
         let record = &world.observed.config_maps["ring-tokens"].data;
         assert!(record.as_ref().expect("data")["tokens.json"].contains("ring-c-1"));
@@ -151,7 +152,8 @@ mod tests {
         }
     }
 
-    /// Three racks shrink to rack `a`. The nodes have these writes of the coordinator `of`.
+    /// A ring of three racks that shrinks to rack `a`. `has` gives, for each node, the writes that
+    /// it has received from the coordinator `of`.
     fn only_a(of: &str, has: [Source; 3]) -> FakeCluster {
         let mut world = FakeCluster::settled(3, 1);
         let incarnation = format!("{}-engine", world.pod_uid(of));
@@ -234,7 +236,8 @@ mod tests {
         assert_eq!(world.losses(), [(LossReason::WritesDropped, 1)]);
     }
 
-    /// Rack `c` was cut off: it lacks a write of the majority, and has more writes of its own.
+    /// Rack `c` was partitioned off: it misses a write that the majority has, but has more writes
+    /// in total.
     fn only_a_after_a_partition() -> FakeCluster {
         let majority = || source(20, &[(4, 7)], None);
         let minority = source(20, &[(9, 9)], None);

@@ -69,7 +69,8 @@ pub(super) fn publish(
     step: &mut Step,
 ) -> bool {
     let name = SourceName::secret(cluster.app_secret());
-    // An open ring can do without the Secret, and its name may have been taken for years.
+    // A ring without a password and TLS works without this Secret, and another Secret may have had
+    // the name for years. So a problem is only a notice there.
     let is_open = !cluster.has_access();
     let weight = |usual| if is_open { Weight::Informs } else { usual };
     let planned = step.actions.len();

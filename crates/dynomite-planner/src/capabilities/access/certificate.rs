@@ -12,7 +12,7 @@ use crate::reason;
 use crate::spec::Cluster;
 use crate::wait::Notice;
 
-/// The longest common name that X.509 allows, bytes.
+/// The longest common name that X.509 allows, in bytes.
 const COMMON_NAME_LIMIT: usize = 64;
 
 pub(super) fn spec(cluster: &Cluster, tls: &TlsSpec, issuer: &IssuerRef) -> Value {
@@ -43,7 +43,8 @@ pub(super) fn spec(cluster: &Cluster, tls: &TlsSpec, issuer: &IssuerRef) -> Valu
     })
 }
 
-/// The names under which clients reach the ring: its Services, its pods, and the added names.
+/// The names under which clients reach the ring: its Services, its pods, and the extra host names
+/// in `spec.tls`.
 pub(super) fn host_names(cluster: &Cluster, tls: &TlsSpec) -> BTreeSet<String> {
     let racks = cluster.racks.iter().map(|it| cluster.rack_name(&it.name));
     let services = racks.chain([cluster.client_service()]);
@@ -54,7 +55,7 @@ pub(super) fn host_names(cluster: &Cluster, tls: &TlsSpec) -> BTreeSet<String> {
         names.insert(format!("{name}.{namespace}.svc.{domain}"));
         names.insert(format!("{name}.{namespace}.svc"));
         names.insert(format!("{name}.{namespace}"));
-        // Clients refuse a wildcard for a name of one label.
+        // Clients reject a wildcard that is followed by only one DNS label, such as `*.ring-nodes`.
         names.extend(Some(name).filter(|name| !name.starts_with('*')));
     }
     let canonical = |name: &String| match name.parse::<IpAddr>() {

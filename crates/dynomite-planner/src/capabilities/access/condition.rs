@@ -1,4 +1,5 @@
-//! The condition `Closed`, and the fields of the status that say what a ring demands.
+//! The condition `Closed`, and the status fields that show whether a ring requires a password and
+//! TLS.
 
 use std::collections::BTreeSet;
 
@@ -122,7 +123,8 @@ pub(crate) fn condition(
     if open.is_empty() {
         reason = reason::RIGHTS_OUTDATED;
     }
-    // The record catches up with the spec before a stopped ring has pods again.
+    // A hibernated ring is exempt: its access record is brought up to date with the spec before its
+    // pods start again.
     let is_stopped = cluster.spec.hibernated && ring.all().all(|node| node.pod.is_none());
     if !is_stopped && let Some((record, sources)) = record.zip(observed.access.as_ref()) {
         let (causes, users) = unapplied(cluster, ring, sources, record, now);
@@ -139,8 +141,9 @@ pub(crate) fn condition(
     (Some(false), reason, open.join("; "))
 }
 
-/// Why the record lacks changes of the spec or its Secrets, and the users that keep earlier rights.
-/// This does not rely on the step `access`, which does not run while the ring is paused or blocked.
+/// Returns why changes to the spec or its Secrets have not reached the access record, and which
+/// users therefore keep their old permissions. This does not rely on the step `access`, which does
+/// not run while the ring is paused or blocked.
 fn unapplied(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -148,7 +151,7 @@ fn unapplied(
     record: &AccessRecord,
     now: Timestamp,
 ) -> (Vec<String>, BTreeSet<String>) {
-    // The certificate that the nodes show gives nobody a right, so it counts as unchanged.
+    // The server certificate grants no permissions, so a change to it is ignored here.
     let unread = cluster.certificate_source().into_iter().collect();
     let read = goal::read(cluster, ring, sources, &unread, &record.goal, now);
     let (mut causes, mut users) = (Vec::new(), read.kept_users);

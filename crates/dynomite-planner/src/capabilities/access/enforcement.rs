@@ -1,4 +1,5 @@
-//! Finds and names the nodes and the links that do not enforce the recorded access yet.
+//! Reports the nodes and peer connections that do not enforce the recorded passwords and TLS
+//! settings yet.
 
 use crate::plan::{Pass, Step};
 use crate::reason;
@@ -6,7 +7,7 @@ use crate::ring::Ring;
 use crate::ring::access::{AccessRecord, Following};
 use crate::wait::Notice;
 
-/// A few of many names.
+/// Lists the first few names, and counts the rest.
 pub(super) fn some_of(names: &[String]) -> String {
     const SHOWN: usize = 4;
     match names.split_at_checked(SHOWN) {
@@ -17,7 +18,8 @@ pub(super) fn some_of(names: &[String]) -> String {
     }
 }
 
-/// Whether every node that may serve follows the record. Names the others.
+/// Whether every node that may serve has applied the access record. Reports the nodes that have
+/// not.
 pub(super) fn nodes_follow(pass: &Pass<'_>, record: &AccessRecord, step: &mut Step) -> bool {
     let (mut late, mut all_can) = (Vec::new(), true);
     for node in pass.ring.all() {
@@ -34,7 +36,8 @@ pub(super) fn nodes_follow(pass: &Pass<'_>, record: &AccessRecord, step: &mut St
         }
     }
     let follow = all_can && late.is_empty();
-    // A silent node has a wait of its own, and matters here only if the next step needs it.
+    // An unreachable node is reported elsewhere. List it here only if it blocks the next step of
+    // the access change.
     let is_needed =
         record.is_unpublished() || record.goal.peer_tls_required != record.peer_tls_required;
     late.retain(|node| is_needed || node.report.is_ok());
@@ -49,7 +52,7 @@ pub(super) fn nodes_follow(pass: &Pass<'_>, record: &AccessRecord, step: &mut St
     follow
 }
 
-/// The links without TLS, each as `node to peer`.
+/// The peer connections without TLS, each as `node to peer`.
 pub(super) fn clear_links(ring: &Ring<'_>) -> Vec<String> {
     let mut links = Vec::new();
     for node in ring.all() {

@@ -1,4 +1,4 @@
-//! The password and the certificate of a ring, if its spec names no Secret for them.
+//! Generates a ring's password and server certificate, if its spec refers to no Secret for them.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,8 @@ use crate::reason;
 use crate::spec::{Cluster, ObjectKind, SourceName};
 use crate::wait::{Notice, Wait, Weight};
 
-/// Generates what is missing or due. Returns the Secrets that are on their way.
+/// Generates the Secrets that are missing or due for renewal. Returns the Secrets that are not
+/// usable yet.
 pub(super) fn generate(
     pass: &Pass<'_>,
     sources: &AccessSources,
@@ -50,7 +51,7 @@ pub(super) fn generate(
                 });
                 coming.insert(name);
             }
-            // A person's own Secret of that name is used unchanged.
+            // If an administrator has created a Secret of that name, it is used unchanged.
             _ => {}
         }
     }
@@ -64,7 +65,8 @@ pub(super) fn generate(
     coming
 }
 
-/// Issues the certificate by the ring's CA. Returns its Secret while that is not usable.
+/// Issues the server certificate from the ring's own CA. Returns the name of its Secret until that
+/// Secret is usable.
 fn issue(
     pass: &Pass<'_>,
     sources: &AccessSources,
@@ -104,7 +106,8 @@ fn issue(
     Some(name)
 }
 
-/// Keeps cert-manager's Certificate as the spec says. Returns its Secret while that is missing.
+/// Reconciles cert-manager's Certificate with the spec. Returns the name of its Secret until
+/// cert-manager has written it.
 fn ask_cert_manager(
     cluster: &Cluster,
     sources: &AccessSources,

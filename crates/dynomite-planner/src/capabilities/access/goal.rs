@@ -1,4 +1,5 @@
-//! Reads the spec's access from its Secrets. A field with a problem keeps its earlier value.
+//! Reads the goal: the passwords, users and certificates that the spec asks for, loaded from its
+//! Secrets. A field whose Secret is unusable keeps its previous value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,28 +18,30 @@ use crate::ring::access::{Goal, ServerCertificate};
 use crate::spec::{Cluster, SourceName};
 use crate::wait::Notice;
 
-/// The longest password or token, bytes.
+/// The longest password or bearer token, in bytes.
 const MAX_PASSWORD: usize = 512;
 
-/// The goal of the spec, as far as it can be read.
+/// The access settings that the spec asks for, as far as its Secrets can be read.
 #[derive(Default)]
 pub(super) struct Reading {
     pub(crate) goal: Goal,
-    /// Each names its field and its remedy, and never quotes the content.
+    /// Each message names the field and how to fix it, and never quotes the Secret's content.
     problems: Vec<String>,
     /// The fields that keep their earlier values because of a problem.
     pub(super) kept_fields: Vec<String>,
-    /// The users that keep earlier rights because of a problem.
+    /// The users that keep their previous permissions because of a problem.
     pub(super) kept_users: BTreeSet<String>,
 }
 
-/// The overlap in the spec, or the earlier one for a ring that is being opened.
+/// How many seconds old credentials stay valid after a change. If `spec.access` was removed, the
+/// earlier value applies.
 pub(super) fn overlap_seconds(cluster: &Cluster, earlier: Option<u32>) -> u32 {
     let given = cluster.spec.access.as_ref().map(|it| it.overlap_seconds);
     given.or(earlier).unwrap_or(DEFAULT_OVERLAP_SECONDS)
 }
 
-/// Fields with a problem or with `coming` Secrets stay as in `earlier`.
+/// Reads the goal. A field keeps its value from `earlier` if it has a problem, or if its Secret is
+/// among those that are still being generated (`coming`).
 pub(super) fn read(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -97,7 +100,8 @@ pub(super) fn read(
             goal.client_authorities = read.unwrap_or_else(|| earlier.client_authorities.clone());
             goal.client_certificate_required =
                 asked.required && !goal.client_authorities.is_empty();
-            // The certificates may be meant to replace the passwords.
+            // The client certificates may be meant to replace the passwords. Keep the passwords
+            // until the certificates' CA can be read, or the ring would be left open.
             if asked.required && !goal.client_certificate_required && cluster.spec.access.is_none()
             {
                 goal.keep_logins_of(earlier);
@@ -134,7 +138,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Reads one field from its object; `None` after a problem, which is noted.
+    /// Reads one field from its Secret. On a problem, records it and returns `None`.
     fn field<T>(
         &mut self,
         field: &str,
@@ -153,8 +157,10 @@ impl Reader<'_> {
         outcome.map_err(note).ok()
     }
 
-    /// All CAs, and the CAs of each Secret. An unusable Secret keeps its `earlier` CAs. `None` if
-    /// those are unknown, because the Secret may be meant to replace another.
+    /// Returns the CAs of all peer Secrets together, and those of each Secret. An unusable Secret
+    /// keeps its `earlier` CAs. If it has no earlier CAs, the result is `None` and the caller keeps
+    /// the whole previous list, because the Secret may be meant to replace one that was just
+    /// removed from the spec.
     fn peer_authorities(
         &mut self,
         secrets: &[String],
@@ -177,12 +183,13 @@ impl Reader<'_> {
                 None => is_whole = false,
             }
         }
-        // Earlier CAs may no longer fit beside the others.
+        // Together with the CAs that were kept from before, the total may exceed the size limit.
         (is_whole && fits(all.len(), "").is_ok()).then_some((all, by_secret))
     }
 }
 
-/// A password or a token. `echo` and editors add a line end that nobody means.
+/// Reads a password or a bearer token. Trailing newlines are dropped, because `echo` and editors
+/// add them unintentionally.
 fn one_line(secret: &SourceObject, key: &str) -> Result<Hidden, String> {
     let text = entry(secret, key)?.trim_end_matches(['\r', '\n']);
     if text.is_empty() || text.len() > MAX_PASSWORD || text.contains(char::is_control) {
@@ -233,7 +240,7 @@ fn netflix_key(secret: &SourceObject) -> Result<Hidden, String> {
     Ok(key.into())
 }
 
-/// The goal of the spec, and whether every field of it could be read.
+/// Reads the goal and reports its problems. Also returns whether every field could be read.
 pub(super) fn read_goal(
     pass: &Pass<'_>,
     sources: &AccessSources,

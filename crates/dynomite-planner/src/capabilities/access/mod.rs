@@ -7,10 +7,15 @@
 //!                                    └─▶ `condition`
 //! ```
 //!
-//! Nodes and applications get only the values in the record, and this step advances the record.
-//! It also keeps the `network_policy`, and `writes` plans all its writes.
-//! `users` joins the files of users for the goal.
-//! `certificate` has the names that clients check. `links` gives access to other datacenters.
+//! The goal is the access that the spec asks for. The access record is a Secret that holds the
+//! access in force. Nodes and applications get only the values in the record, and this step moves
+//! the record towards the goal.
+//!
+//! - `users` merges the ACL files into the goal.
+//! - `certificate` has the host names that clients check.
+//! - `network_policy` reconciles the network policies.
+//! - `links` gives access to other datacenters.
+//! - `writes` plans the writes to Kubernetes for all of them.
 
 mod app_secret;
 mod certificate;
@@ -70,8 +75,8 @@ pub(crate) fn access(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// Writes the Secret for applications of an open ring. Such a ring is as declared without it, so this
-/// is a step of its own.
+/// Writes the Secret for applications of an open ring (one without a password and TLS). This is a
+/// separate step, because an open ring already matches its spec without that Secret.
 pub(crate) fn bind_open_ring(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     if let (Some(sources), RingAccess::Open) = (&pass.observed.access, &pass.ring.access) {
@@ -96,7 +101,7 @@ fn write_record(
     write(cluster, step, (&name, seen), content, why);
 }
 
-/// Writes the first record.
+/// Writes the ring's first access record.
 fn begin(pass: &Pass<'_>, sources: &AccessSources, coming: &BTreeSet<SourceName>, step: &mut Step) {
     let cluster = pass.cluster;
     let overlap = goal::overlap_seconds(cluster, None);
@@ -153,7 +158,7 @@ fn advance(
     check_host_name(cluster, sources, step);
 }
 
-/// Writes the Events for the new passwords and CAs that applications must learn.
+/// Emits Events about new passwords and CAs that applications must pick up.
 fn tell_changes(cluster: &Cluster, was: &AccessRecord, is: &AccessRecord, step: &mut Step) {
     let (secret, overlap) = (cluster.app_secret(), is.overlap_seconds);
     let why = "applications must follow";

@@ -1,4 +1,4 @@
-//! The `NetworkPolicy` of a ring's nodes, and that of its scratch pod.
+//! The `NetworkPolicy` of a ring's nodes, and that of its scratch pod, which works on backups.
 
 use std::collections::BTreeSet;
 
@@ -63,14 +63,16 @@ fn keep_one(
     }
 }
 
-/// A rule; `None` without a party, because Kubernetes reads an empty list as everybody.
+/// An ingress or egress rule. Returns `None` if `parties` is empty, because Kubernetes reads an
+/// empty list as "allow all".
 fn rule(direction: &str, parties: &Value, ports: &[u16]) -> Option<Value> {
     let ports: Vec<Value> = ports.iter().map(|port| port_of(*port, "TCP")).collect();
     let has_party = parties.as_array().is_some_and(|list| !list.is_empty());
     has_party.then(|| json!({direction: parties, "ports": ports}))
 }
 
-/// Without `peersFrom` the rule names no party: load balancers hide addresses, and mutual TLS guards the port.
+/// The rule for traffic between datacenters. Without `peersFrom` it allows every address: load
+/// balancers hide the real addresses, and mutual TLS guards the port.
 fn gateway_rule(direction: &str, settings: &NetworkPolicySettings, port: u16) -> Value {
     rule(direction, &json!(settings.peers_from), &[port])
         .unwrap_or_else(|| json!({"ports": [port_of(port, "TCP")]}))
@@ -91,7 +93,8 @@ fn spec(pass: &Pass<'_>, settings: &NetworkPolicySettings, operator_namespace: &
     let ring = json!([{"podSelector": pods}]);
     let operator = namespace(operator_namespace);
     let mesh = cluster.spec.mesh.and_then(Mesh::of);
-    // The tunnel leads to every port of the pod, so it stays closed for peers and monitoring.
+    // The service mesh's tunnel port gives access to every port of the pod, so it stays closed to
+    // `peersFrom` and `monitoringFrom`.
     let with_tunnel = |ports: [u16; 2]| -> Vec<u16> {
         ports
             .into_iter()
@@ -102,7 +105,8 @@ fn spec(pass: &Pass<'_>, settings: &NetworkPolicySettings, operator_namespace: &
     let clients = clients.map_or_else(|| json!([{"podSelector": {}}]), |list| json!(list));
     let ingress = [
         rule("from", &ring, &[PORT_PEER, PORT_SECURE]),
-        // The operator reads the plain port for a datacenter that follows this one.
+        // The operator also needs the plain port, which it reads on behalf of a datacenter that
+        // follows this one.
         rule("from", &operator, &with_tunnel([PORT_SECURE, PORT_PLAIN])),
         rule("from", &clients, &with_tunnel([PORT_CLIENT, PORT_PLAIN])),
         rule(
@@ -141,7 +145,8 @@ fn spec(pass: &Pass<'_>, settings: &NetworkPolicySettings, operator_namespace: &
     spec
 }
 
-/// The scratch pod takes orders from the operator, and reaches the bucket as the nodes do.
+/// The scratch pod accepts requests only from the operator, and has the nodes' extra egress rules
+/// to reach the bucket.
 fn scratch_spec(
     cluster: &Cluster,
     settings: &NetworkPolicySettings,

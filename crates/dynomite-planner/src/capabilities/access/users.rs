@@ -1,7 +1,9 @@
-//! Joins the files of users. An unusable file holds up only the users that may be in it.
+//! Merges the ACL files of `spec.access.users`. An unusable file blocks changes only to the users
+//! that it may define.
 //!
-//! A user goes or changes when its own file can be read or has left the spec, and no unusable file
-//! names the user. Every other user keeps its earlier line, and a message names it.
+//! A user is removed or changed only if its own file is valid or was removed from the spec, and no
+//! unusable file mentions the user. Every other user keeps its previous ACL line, and a message
+//! lists these users.
 
 use std::collections::BTreeSet;
 
@@ -15,14 +17,14 @@ use crate::ring::access::{UserLine, Users};
 use crate::ring::{Ring, databases};
 use crate::spec::{Cluster, SourceName};
 
-/// The user `default` takes one of an engine's places.
+/// The user `default` counts towards the engine's limit on users.
 const MAX_FURTHER_USERS: usize = MAX_USERS - 1;
 
 /// The users of all files together.
 #[derive(Default)]
 pub(super) struct Joined {
     pub(crate) users: Users,
-    /// The users that log in by their earlier line, because of a problem.
+    /// The users that still log in with their previous ACL line, because of a problem.
     pub(super) kept: BTreeSet<String>,
     pub(super) problems: Vec<String>,
 }
@@ -62,13 +64,14 @@ impl<'a> File<'a> {
         self.users.as_ref().is_ok_and(|it| it.contains_key(name))
     }
 
-    /// The earlier users that may be in this unusable file.
+    /// The users of `earlier` that this unusable file may define.
     fn may_have<'u>(&self, files: &[Self], earlier: &'u Users) -> Vec<&'u String> {
-        // A broken line has no reliable place for the name, so every word counts.
+        // In a broken line the user name may be anywhere, so treat every word as a possible name.
         let lines = self.text.unwrap_or_default().lines().map(str::trim_start);
         let lines = lines.filter(|line| !line.starts_with('#'));
         let words: BTreeSet<&str> = lines.flat_map(str::split_whitespace).collect();
-        // The spec may have a typo in the new name of a file.
+        // A file that is missing and has never defined a user may be a renamed file, with a typo in
+        // the spec.
         let may_be_renamed =
             self.text.is_none() && !earlier.values().any(|it| self.is_origin_of(it));
         let may_have = |(name, user): &(&String, &UserLine)| {
@@ -85,7 +88,8 @@ impl<'a> File<'a> {
     }
 }
 
-/// `is_old` says that some engines may not know rules for databases.
+/// Parses an ACL file. `is_old` means that some engines may be of an older release, which does not
+/// support ACL rules for databases.
 fn parse(text: &str, key: &str, id: &str, is_old: bool) -> Result<Users, String> {
     let mut users = Users::new();
     for mut user in parse_users(text).map_err(|error| format!("{key}, {error}"))? {
@@ -103,7 +107,8 @@ fn parse(text: &str, key: &str, id: &str, is_old: bool) -> Result<Users, String>
             user.replace_database_rules();
         }
         let line = user.to_string();
-        // The written line has the rules that the file leaves unsaid, and engines have the same limit.
+        // Check the line as the engines get it: it also spells out the default rules, and engines
+        // apply the same limit to it.
         if line.split(' ').count() > MAX_USER_WORDS {
             let name = shown_user(&user.name);
             return Err(format!(
@@ -121,7 +126,8 @@ fn parse(text: &str, key: &str, id: &str, is_old: bool) -> Result<Users, String>
     Ok(users)
 }
 
-/// The users of the spec's files, with the `earlier` lines of those that a problem holds up.
+/// The users of the spec's ACL files. A user that is affected by a problem keeps its line from
+/// `earlier`.
 pub(super) fn read(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -132,7 +138,8 @@ pub(super) fn read(
     let mut files: Vec<File<'_>> = files
         .map(|(source, key)| File::read(sources, source, key, databases::awaits_upgrade(ring)))
         .collect();
-    // Each round leaves out one more file: the file that has grown most.
+    // While the users exceed a limit, each round rejects one more file: the file that has grown
+    // most.
     loop {
         let joined = join(&files, earlier);
         let Err((why, size)) = check_limits(&joined.users) else {
@@ -150,7 +157,7 @@ pub(super) fn read(
     }
 }
 
-/// How much of a limit a user takes.
+/// How much a user counts towards a limit: 1 for the number of users, or its bytes.
 type Size = fn(&UserLine) -> usize;
 
 fn check_limits(users: &Users) -> Result<(), (String, Size)> {

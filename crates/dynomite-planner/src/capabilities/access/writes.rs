@@ -1,4 +1,5 @@
-//! Plans the writes to the objects that access is made from.
+//! Plans the writes to the Kubernetes objects behind access control: Secrets, Certificates and
+//! network policies.
 
 use dynomite_api::annotations::ANNOTATION_APPLIED_HASH;
 use serde_json::Value;
@@ -21,7 +22,8 @@ pub(super) fn write(
     let is_there = match (&content, seen) {
         (Content::Entries { entries, .. }, Some(seen)) => seen.entries == *entries,
         (Content::Spec(spec), _) => {
-            // Only the digest shows a field that the spec has lost.
+            // `holds` does not notice a field that was removed from the wanted spec. The digest
+            // does.
             let hash = objects::pairs([(ANNOTATION_APPLIED_HASH, &digest(spec))]);
             metadata.annotations = Some(hash);
             seen.is_some_and(|seen| {
@@ -42,8 +44,9 @@ pub(super) fn write(
     }
 }
 
-/// Whether `seen` says all that `wanted` says. The API server adds defaults and drops what is empty.
-/// Unlike in the objects of `provision`, no list is shared: one more rule is one more open door.
+/// Whether `seen` contains every value of `wanted`. The API server adds defaults and drops empty
+/// values, so the two need not be equal. Unlike in the objects of `provision`, a list must have no
+/// extra items, because an extra rule allows more traffic.
 fn holds(wanted: &Value, seen: &Value) -> bool {
     match wanted {
         Value::Object(fields) => fields.iter().all(|(key, field)| holds(field, &seen[key])),

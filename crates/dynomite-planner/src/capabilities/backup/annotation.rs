@@ -1,4 +1,5 @@
-//! Creates a backup for the cluster's annotation, and checks the name that a person gives a backup.
+//! Creates the backup that the cluster's annotation requests, and validates the backup names that
+//! users choose.
 
 use dynomite_api::annotations::ANNOTATION_BACKUP;
 use dynomite_api::contract::without_url_secrets;
@@ -9,13 +10,13 @@ use crate::plan::{Action, Step};
 use crate::reason;
 use crate::turns::backups::is_taken;
 
-/// The longest name that an annotation may give: a directory contains it.
+/// The longest backup name that an annotation may give. The name becomes part of a directory name.
 const NAME_MAX: usize = 200;
 pub(crate) const NAME_RULE: &str = "lower-case letters, digits, '-' and '.', with a letter or digit at both \
                          ends and on both sides of each '.'";
 
-/// The annotation names the object, so a repeated request creates one backup. The backup begins after
-/// the annotation is removed.
+/// Handles the backup annotation. Its value becomes the name of the `DynomiteBackup`, so a repeated
+/// request creates only one backup. The backup begins after the annotation is removed.
 pub(super) fn on_annotation(view: &BackupView<'_>, name: &str, step: &mut Step) {
     let event = if !is_name(name) {
         let message = format!(
@@ -41,7 +42,8 @@ pub(super) fn on_annotation(view: &BackupView<'_>, name: &str, step: &mut Step) 
     step.answer(ANNOTATION_BACKUP, name, event);
 }
 
-/// The refusal for a name that an ended backup has. The request is for the current data.
+/// The message for a request whose name belongs to a finished backup. That backup cannot satisfy
+/// the request, which is for the current data.
 pub(crate) fn name_taken(name: &str, there: &DynomiteBackup) -> String {
     let made = there.metadata.creation_timestamp.as_ref();
     let made = made.map_or_else(String::new, |at| format!(" of {}", at.0));

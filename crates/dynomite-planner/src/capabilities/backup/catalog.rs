@@ -1,11 +1,12 @@
-//! Imports stored backups: a `DynomiteBackup` describes one, and an annotation creates objects for all.
+//! Imports backups that already exist in a backup store. A `DynomiteBackup` with `spec.directory`
+//! imports one backup, and an annotation creates such an object for every stored backup.
 //!
 //! ```text
 //!  dynomite.io/catalog ──listing──▶ DynomiteBackup with spec.directory ──manifest──▶ Completed
 //!                                                                          └─ none, or unreadable ──▶ Failed
 //! ```
 //!
-//! The manifests are the truth, and nothing here writes to a store or deletes from it.
+//! The manifests are the source of truth. Nothing here writes to a backup store or deletes from it.
 
 use std::collections::BTreeSet;
 
@@ -139,7 +140,8 @@ fn fill(
     status.size = size(stored);
     status.keys = manifest.keys();
     status.time = manifest.backup.time.map_or_default(|it| it.to_string());
-    // Retention runs only after a backup that the ring has taken.
+    // An import must not trigger retention, which runs only after a backup that the ring has taken
+    // itself.
     status.retention_done = true;
 }
 
@@ -255,8 +257,8 @@ fn recorded_directories(
         .collect()
 }
 
-/// The `DynomiteBackup` for a directory. It has the directory's full name, so it is created once and
-/// collides with no other.
+/// The `DynomiteBackup` for a directory. It is named after the full name of the directory, so it is
+/// created only once and does not collide with another backup.
 fn object(view: &BackupView<'_>, store: &str, directory: &Directory) -> DynomiteBackup {
     let name: String = directory.id.to_string().chars().take(NAME_MAX).collect();
     let name = name.to_ascii_lowercase().replace('_', "-");
@@ -269,7 +271,8 @@ fn object(view: &BackupView<'_>, store: &str, directory: &Directory) -> Dynomite
     backup
 }
 
-/// The annotations that an ended backup still lacks.
+/// The annotations for a finished backup (its final phase and its directory), if any of them is
+/// missing or outdated.
 pub(crate) fn missing_annotations(backup: &DynomiteBackup) -> Option<Pairs> {
     let status = backup.status.as_ref()?;
     let phase = status.phase.filter(|phase| phase.is_final())?;

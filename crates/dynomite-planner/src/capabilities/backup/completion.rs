@@ -1,4 +1,5 @@
-//! The end of a backup: its manifest, the removal of failed attempts, its finalizer and its deletion.
+//! Finishes a backup: writes its manifest and removes the objects of failed attempts. Also handles
+//! its finalizer and its deletion.
 
 use std::fmt::Write as _;
 
@@ -23,14 +24,17 @@ use crate::ring::backup_store::{NoPlace, place_of};
 use crate::ring::hash_tag;
 use crate::turns::backups::{imported_directory, is_active};
 
-/// How long writing the manifest may fail. All data is stored by then, so refusals are retried too:
-/// credentials get replaced or corrected.
+/// How long writing the manifest is retried. All data is stored by then, so even a denied request
+/// is retried: somebody may still replace or correct the credentials.
 pub(super) const MANIFEST_PATIENCE: SignedDuration = SignedDuration::from_mins(30);
-/// How long the removal of failed attempts is retried. Retention finds their objects later.
+/// How long removing the objects of failed attempts is retried. After that, retention finds them
+/// later.
 const CLEANING_PATIENCE: SignedDuration = SignedDuration::from_mins(10);
-/// How long the bucket may delay a deletion. A namespace must remain deletable.
+/// How long the deletion of a `DynomiteBackup` waits for the bucket. It is limited so that the
+/// namespace can still be deleted.
 const DELETION_PATIENCE: SignedDuration = SignedDuration::from_mins(5);
-/// After this time, the status says that a deletion waits. Most deletions end sooner.
+/// After this time, the status reports that a deletion is waiting for the bucket. Most deletions
+/// finish sooner.
 const DELETION_NOTICE: SignedDuration = SignedDuration::from_secs(15);
 
 /// Writes the manifest once all tokens are done, and updates the status.
@@ -47,7 +51,7 @@ pub(crate) fn finish(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, s
     };
     let place = match place_of(view.cluster, view.observed, status) {
         Ok(place) => place,
-        // A missing Secret may come back.
+        // Keep waiting, because a missing Secret may be created again.
         Err(why @ NoPlace::Credentials(_)) => {
             let phase = BackupPhase::Writing;
             return set_phase(status, phase, why.reason(), &why.message(), now);
@@ -155,7 +159,7 @@ fn manifest(view: &BackupView<'_>, status: &DynomiteBackupStatus) -> Result<Mani
     })
 }
 
-/// Removes the objects in a backup's directory that its manifest does not name.
+/// Removes the objects in a backup's directory that its manifest does not list.
 pub(crate) fn clean(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, step: &mut Step) {
     let ended = status.conditions.iter().filter(|c| c.status == "True");
     let Some(since) = ended.map(|c| c.last_transition_time.0).max() else {
@@ -164,7 +168,8 @@ pub(crate) fn clean(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, st
     };
     let late = view.now.duration_since(since) > CLEANING_PATIENCE;
     let mut keep = Vec::new();
-    // A failed backup keeps nothing: its manifest may have been written although the answer was lost.
+    // Of a failed backup, delete even the manifest: it may have been written although the reply was
+    // lost.
     if status.phase == Some(BackupPhase::Completed) {
         let entries = status
             .tokens
@@ -177,7 +182,8 @@ pub(crate) fn clean(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, st
     status.cleaning = remove(view, status, keep, step).is_err() && !late;
 }
 
-/// Clears the recorded place once the backup has ended and is cleaned up.
+/// Clears `status.place` (where the backup is written) and `status.replay` once the backup has
+/// finished and is cleaned up.
 pub(crate) fn settle(status: &mut DynomiteBackupStatus) {
     if status.phase.is_some_and(BackupPhase::is_final) && !status.cleaning {
         status.place.clear();
@@ -201,8 +207,8 @@ fn remove(
     }
 }
 
-/// Handles a deleted `DynomiteBackup`. Its objects go if the policy says so or the backup is
-/// incomplete. Then the finalizer goes.
+/// Handles a deleted `DynomiteBackup`. Removes its objects from the bucket if the deletion policy
+/// says so or the backup is incomplete. Then removes the finalizer.
 pub(crate) fn deletion(view: &BackupView<'_>, backup: &DynomiteBackup, step: &mut Step) {
     let meta = &backup.metadata;
     if !has_finalizer(backup) {
@@ -253,8 +259,9 @@ pub(crate) fn has_finalizer(backup: &DynomiteBackup) -> bool {
     backup.finalizers().iter().any(|it| it == BACKUP_FINALIZER)
 }
 
-/// Whether a backup needs the finalizer: only while its deletion has work in the store. Without an
-/// operator, a finalizer blocks the deletion of the CRD and of the namespace.
+/// Whether a backup needs the finalizer: only while deleting it would have to remove objects from
+/// the bucket. If the operator is uninstalled, a finalizer blocks the deletion of the CRD and of
+/// the namespace.
 pub(crate) fn needs_finalizer(backup: &DynomiteBackup) -> bool {
     let goes_along = backup.spec.deletion_policy == BackupDeletionPolicy::Delete;
     // An imported backup does not own its objects.
@@ -262,11 +269,12 @@ pub(crate) fn needs_finalizer(backup: &DynomiteBackup) -> bool {
         && imported_directory(backup).is_none()
 }
 
-/// Sets the finalizer of a backup, or takes it off.
+/// Adds or removes the finalizer of a backup.
 pub(crate) fn set_finalizer(backup: &DynomiteBackup, step: &mut Step) {
     let name = backup.name_any();
     let present = needs_finalizer(backup);
-    // Another change would make this pass's status write conflict.
+    // If this pass writes the backup's status, wait for the next pass: the two writes would
+    // conflict.
     if has_finalizer(backup) == present || step.writes_backup(&name) {
         return;
     }

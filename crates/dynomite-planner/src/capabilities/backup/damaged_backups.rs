@@ -14,7 +14,8 @@ use crate::observed::Observed;
 use crate::reason;
 use crate::ring::backup_store::Pinned;
 
-/// The reasons with which a node rejects the objects of a backup.
+/// The failure reasons with which a node reports that the objects of a backup are corrupt or
+/// missing.
 pub(super) const DAMAGE: [&str; 4] = [
     FAILURE_DAMAGED,
     FAILURE_DIGEST_DIFFERS,
@@ -22,7 +23,8 @@ pub(super) const DAMAGE: [&str; 4] = [
     FAILURE_NOT_WHOLE,
 ];
 
-/// The reasons that prove damage. Other reasons mean that the verification has no result.
+/// The failure reasons of a verification that prove the backup damaged. Any other reason leaves the
+/// verification inconclusive.
 const REFUTES: [&str; 9] = [
     FAILURE_DAMAGED,
     FAILURE_DIGEST_DIFFERS,

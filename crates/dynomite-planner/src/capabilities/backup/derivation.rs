@@ -1,6 +1,7 @@
-//! A derived backup while it runs: the scratch pod replays the archived log, one token after the other.
+//! Runs a derived backup: a backup for a past time, computed from an older backup and the archived
+//! log. The scratch pod replays the log, one token after the other.
 //!
-//! No node of the ring takes a snapshot, so a derivation takes turns only for the scratch pod.
+//! No node of the ring takes a snapshot, so a derived backup queues only for the scratch pod.
 //! `derivation_base` has chosen what is replayed, and `completion` writes the manifest.
 
 use dynomite_api::contract::{
@@ -25,11 +26,11 @@ use crate::plan::{Step, retries};
 use crate::reason;
 use crate::ring::backup_store::place;
 
-/// After so many restarts of its sidecar a pod is replaced. Each restart begins the replay again,
-/// which looks like progress.
+/// The scratch pod is replaced after this many restarts of its sidecar. Each restart begins the
+/// replay again, which looks like progress, so the stall timeout would never fire.
 const RESTARTS_MAX: i32 = 3;
 
-/// One pass over the first token that is not done.
+/// Advances the replay of the first token that is not done.
 pub(super) fn run(
     view: &BackupView<'_>,
     backup: &DynomiteBackup,
@@ -67,7 +68,8 @@ pub(super) fn run(
     }
 }
 
-/// An error is the reason and message of an obstacle. `limits` ends a backup that is blocked for long.
+/// Advances one token's replay. An error gives the reason and message of what blocks it. `limits`
+/// fails a backup that is blocked for too long.
 fn advance(
     view: &BackupView<'_>,
     backup: &DynomiteBackup,
@@ -87,7 +89,7 @@ fn advance(
         again(token, reason::NODE_LOST, message, SignedDuration::ZERO, now);
         return Ok(());
     }
-    // The pod may still be busy with the attempt that was given up.
+    // Delete the pod, because it may still be busy with the abandoned attempt.
     let is_stuck = [reason::NODE_LOST, reason::NO_PROGRESS].contains(&token.reason.as_str());
     if let Some(pod) = pod.filter(|_| is_stuck) {
         scratch::end(pod, step);
@@ -185,7 +187,8 @@ fn replay(
             let why = format!("the scratch pod answered something else: {other:?}");
             again(token, reason::UNEXPECTED_ANSWER, &why, pause, now);
         }
-        // A replay outlasts its requests, so a missing answer is no failure.
+        // A replay keeps running after a request to the pod times out, so a missing reply is not a
+        // failure.
         TaskProgress::Failing(error, _) if error.origin != FailureOrigin::NoAnswer => {
             if error.is_transient() || error.is_denial() {
                 again(token, &error.reason, &error.message, pause, now);

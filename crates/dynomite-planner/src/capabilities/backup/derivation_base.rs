@@ -1,4 +1,5 @@
-//! The start of a derived backup: finds the backup and the chains that reach its time, and pins them.
+//! Starts a derived backup: finds the base backup and the chains of archived writes that reach the
+//! requested time, and records them in the status.
 
 use std::collections::BTreeMap;
 
@@ -21,17 +22,18 @@ use crate::plan::bucket_tasks::TaskProgress;
 use crate::reason;
 use crate::ring::backup_store::{NoPlace, named_or_first, source_prefix};
 
-/// How far a person's clock may be ahead of the operator's.
+/// How far a user's clock may be ahead of the operator's.
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(2);
-/// How long an upload may take beyond its interval.
+/// How much longer than the upload interval the next upload of the archive may take to arrive.
 const UPLOAD: SignedDuration = SignedDuration::from_secs(40);
 
-/// The content of `status.replay`. With it, a restarted operator gives the same orders.
+/// The content of `status.replay`. With it, a restarted operator requests the same replay.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Replay {
     pub(super) time: Timestamp,
     pub(super) base: Manifest,
-    /// For each token of the base, the key of its chain's head.
+    /// For each token of the base backup, the bucket key of the head that describes its chain of
+    /// archived writes.
     pub(super) heads: BTreeMap<u32, String>,
 }
 
@@ -43,9 +45,9 @@ impl Replay {
 
 enum NoBase {
     Searching,
-    /// The reason and message of a wait.
+    /// The backup waits, with this reason and message.
     Yet(&'static str, String),
-    /// The reason and message of the failure.
+    /// The backup fails, with this reason and message.
     Never(String, String),
 }
 
@@ -63,7 +65,7 @@ pub(super) fn choose(
         Err(NoBase::Searching) if status.phase.is_none() => {
             postpone(status, "", "searches the archive for the time", view.now);
         }
-        // The last obstacle stays in the status while the search is repeated.
+        // While the search is repeated, the status keeps the last reason for waiting.
         Ok(()) | Err(NoBase::Searching) => {}
         Err(NoBase::Yet(reason, why)) => postpone(status, reason, &why, view.now),
         Err(NoBase::Never(reason, why)) => fail(status, &reason, &why, view.now),
@@ -102,7 +104,7 @@ fn pin(
     Ok(())
 }
 
-/// `None` stands for the last archived moment.
+/// Parses `spec.time`. `None` stands for `latest`, the last archived moment.
 fn parse(view: &BackupView<'_>, text: &str) -> Result<Option<Timestamp>, NoBase> {
     if text == TIME_LATEST {
         return Ok(None);
@@ -168,8 +170,9 @@ fn search<'a>(
     })
 }
 
-/// Whether the next upload should bring a time that lies after the archive's end. This turns false as
-/// that end and the backup age, so the wait ends.
+/// Whether to wait for the next upload, because it should cover a `time` that lies after the
+/// archive's end. The wait is bounded: this turns false when no upload has arrived within the
+/// interval and its margin.
 fn is_due(
     view: &BackupView<'_>,
     backup: &DynomiteBackup,
@@ -178,7 +181,8 @@ fn is_due(
 ) -> bool {
     let log = view.cluster.spec.backup_log();
     let interval = SignedDuration::from_secs(log.map_or(0, |it| it.interval_seconds.into()));
-    // An idle ring writes its heads rarely, until it hears of this backup.
+    // An idle ring rarely uploads its heads, until it learns of this backup. So count the wait from
+    // the backup's creation.
     let may_have_rested = backup.spec.source_cluster.is_none()
         && view.cluster.status_windows.last().is_some_and(|it| it.open);
     let created = backup

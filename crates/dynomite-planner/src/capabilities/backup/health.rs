@@ -17,8 +17,8 @@ use crate::spec::Cluster;
 use crate::spec::cron::for_status;
 use crate::turns::backups::{imported_directory, is_derived, is_taken, phase};
 
-/// How long a backup may make no progress before the condition reports it. Its schedule is blocked
-/// meanwhile.
+/// How long a backup may make no progress before `BackupHealthy` reports it. Meanwhile its schedule
+/// starts no other backup.
 const STALLED: SignedDuration = SignedDuration::from_hours(1);
 
 /// `status.backup`; `None` where the spec has no stores.
@@ -36,7 +36,7 @@ pub(crate) fn cluster_status(
         .max_by_key(|(at, _)| *at);
     let proven = last_verified(&in_order(observed));
     let schedules = spec.schedules.iter().map(|schedule| {
-        // A new schedule does not make up for earlier times.
+        // A new schedule does not catch up on times before it was added.
         let last = last_handled(cluster, observed, schedule, now).unwrap_or(now);
         let (next, message) = for_status(due_of(cluster, schedule, last, now));
         ScheduleStatus {
@@ -83,7 +83,7 @@ fn stalled(observed: &Observed, now: Timestamp) -> Option<String> {
     let name = backup.metadata.name.as_deref().unwrap_or_default();
     let status = backup.status.as_ref();
     let of_tokens = status.into_iter().flat_map(|status| &status.tokens);
-    // A queued token is not the cause.
+    // Skip queued tokens: they wait for another token, which is the real cause.
     let of_tokens = of_tokens.filter(|token| token.reason != reason::QUEUED);
     let mut said = status
         .map(|status| &status.message)
@@ -102,7 +102,7 @@ fn completed(backup: &DynomiteBackup) -> Option<Timestamp> {
     done.then(|| status.completed_at.as_ref().map(|at| at.0))?
 }
 
-/// The backup that passed its verification last.
+/// The most recently verified backup.
 pub(super) fn last_verified<'a>(backups: &[&'a DynomiteBackup]) -> Option<&'a DynomiteBackup> {
     let right = backups
         .iter()
@@ -123,7 +123,8 @@ pub(crate) fn health(
     now: Timestamp,
 ) -> Option<(Option<bool>, &'static str, String)> {
     let status = cluster_status(cluster, observed, now)?;
-    // Credentials are checked when a store is declared, not by the first nightly backup.
+    // Report unusable credentials as soon as a backup store is declared, rather than when the first
+    // nightly backup fails.
     let mut opened = observed.store_credentials.iter();
     let closed = opened.find_map(|(store, seen)| match seen {
         Seen::Unknown(why) => Some(format!("store {store} cannot be opened: {why}")),

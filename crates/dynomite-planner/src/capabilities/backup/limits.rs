@@ -1,5 +1,5 @@
-//! The limits of a backup: how long it may take, and how many tokens are backed up at once. A
-//! blocked backup fails with its reason, and frees its place.
+//! The limits of a backup: its timeouts, and how many tokens are backed up at once. A backup that
+//! is blocked for too long fails with the reason, so that the next backup can run.
 
 use dynomite_api::Token;
 use dynomite_api::contract::BackupPlace;
@@ -17,12 +17,13 @@ use crate::reason;
 use crate::ring::Node;
 use crate::turns::backups::{imported_directory, is_taken};
 
-/// How long a backup waits for a store, a Secret or a key, and how long it may block a restore.
+/// How long a backup waits for a missing backup store, Secret or encryption key, and how long a
+/// blocked backup may delay a restore.
 pub(super) const SHORT: SignedDuration = SignedDuration::from_mins(5);
 /// How long a backup waits for anything else.
 const LONG: SignedDuration = SignedDuration::from_hours(1);
 
-/// Reasons that only a change of the spec or of a Secret removes.
+/// Reasons for waiting that only a change to the spec or to a Secret can fix.
 pub(super) const MISCONFIGURED: [&str; 6] = [
     "CredentialsMissing",
     reason::CREDENTIALS_UNKNOWN,
@@ -31,25 +32,27 @@ pub(super) const MISCONFIGURED: [&str; 6] = [
     reason::NO_SUCH_STORE,
     reason::UNNAMEABLE,
 ];
-/// Reasons that a healthy ring has while it does other work.
+/// Reasons for waiting that also occur in a healthy ring, while it does other work.
 const BUSY: [&str; 4] = [
     reason::NEVER_SERVED,
     reason::RING_MOVING,
     "StoreBusy",
     reason::WARM_UP_FIRST,
 ];
-/// How long a node may not report its snapshot before the next attempt begins.
+/// How long a node may go without reporting its snapshot before the next attempt begins.
 pub(super) const SILENCE: SignedDuration = SignedDuration::from_secs(60);
-/// How long a node may wait before it begins. Then the next node is tried.
+/// How long a node may take to begin its snapshot. Then the next node is tried.
 pub(super) const BEGIN: SignedDuration = SignedDuration::from_mins(10);
-/// How long a token may have no suitable node.
+/// How long a token waits for a node that can take its snapshot.
 pub(super) const NO_NODE: SignedDuration = SignedDuration::from_hours(1);
-/// How long a snapshot yields to copies and restarts. They may be stuck, so it begins afterwards.
+/// How long a snapshot waits for warm-ups and restarts of nodes. Then it begins anyway, because
+/// they may be stuck.
 const YIELD: SignedDuration = SignedDuration::from_mins(30);
-/// How long a running snapshot may read no byte. A large store saves its file for a long time.
+/// How long a running snapshot may go without reading a byte. This is long because a large store
+/// takes long to save its file first.
 pub(super) const STALL: SignedDuration = SignedDuration::from_hours(1);
 
-/// Notes since when a backup is blocked, and fails the backup after its time limit.
+/// Records since when a backup is blocked, and fails the backup after its timeout.
 pub(crate) fn enforce(
     view: &BackupView<'_>,
     backup: &DynomiteBackup,
@@ -67,7 +70,8 @@ pub(crate) fn enforce(
         status.waiting_since = None;
     }
     let since = wait_start(&mut status.waiting_since, view.now);
-    // The message is empty during the first attempt of a task, which may succeed.
+    // The message is empty during the first attempt of a task. Do not fail then, because the
+    // attempt may succeed.
     if view.now.duration_since(since) > limit && !message.is_empty() {
         let minutes = limit.as_mins();
         let message = format!(
@@ -77,14 +81,15 @@ pub(crate) fn enforce(
     }
 }
 
-/// Whether a new reason has the short limit and the previous reason had not. The clock restarts then,
-/// or one failed read of a Secret would end a long wait at once.
+/// Whether the new reason has the short timeout and the previous reason did not. The timer restarts
+/// in that case. Otherwise, after a long wait for something else, one failed read of a Secret would
+/// fail the backup at once.
 pub(super) fn shortens_limit(before: &str, now: &str) -> bool {
     MISCONFIGURED.contains(&now) && !MISCONFIGURED.contains(&before)
 }
 
-/// The reason and message of a backup's obstacle. Waiting in a queue does not count: the work ahead has
-/// its own limits.
+/// The reason and message of what blocks a backup. Waiting in a queue does not count, because the
+/// work ahead has its own timeouts.
 fn obstacle(status: &DynomiteBackupStatus) -> Option<(String, String)> {
     let uploads = |token: &BackupTokenStatus| {
         token.phase == BackupTokenPhase::Running && token.reason.is_empty()
@@ -113,7 +118,8 @@ fn limit(
         return Some(SHORT);
     }
     if status.phase == Some(BackupPhase::Writing) {
-        // The task times failed writes, so a restarted operator tries again first.
+        // While a node is trying to write the manifest, `finish` applies the timeout to the failed
+        // writes instead. That way a restarted operator tries again before it fails the backup.
         let mut nodes = view.ring.nodes.iter();
         let is_tried = reason == reason::MANIFEST_WAITS && nodes.any(Node::answers);
         return (!is_tried).then_some(MANIFEST_PATIENCE);
@@ -125,7 +131,7 @@ fn limit(
     })
 }
 
-/// The reason and message of the work that goes before a token's snapshot, for at most [`YIELD`].
+/// The reason and message of other work that a token's snapshot waits for, for at most [`YIELD`].
 pub(super) fn yields_to(
     view: &BackupView<'_>,
     token: Token,

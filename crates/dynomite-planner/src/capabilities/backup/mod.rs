@@ -1,4 +1,5 @@
-//! The life of a `DynomiteBackup`: its next status, from its last status and the reports of nodes.
+//! The lifecycle of a `DynomiteBackup`: computes its next status from its last status and the
+//! nodes' reports.
 //!
 //! ```text
 //!  Pending --id, directory, tokens--> Running --every token Done--> Writing --manifest--> Completed
@@ -11,12 +12,13 @@
 //!               +-- next attempt: lost, silent or failed; too often: Failed
 //! ```
 //!
-//! Progress lives only in the status and in the reports. An order goes out after the status has its
-//! attempt, so a restarted or a second operator gives the same order.
+//! Progress is kept only in the status and in the nodes' reports. A node is told to take a snapshot
+//! only after the status records that attempt, so a restarted or a second operator sends the same
+//! request.
 //!
-//! Read a backup's life in this order: `annotation` or `schedule`, `start`,
-//! `snapshot`, `completion`, then `verification` and `retention`. A backup with `spec.time` has
-//! `derivation_base` and `derivation` in place of `start` and `snapshot`.
+//! Read the modules in this order: `annotation` or `schedule`, `start`, `snapshot`, `completion`,
+//! then `verification` and `retention`. A backup with `spec.time` has `derivation_base` and
+//! `derivation` in place of `start` and `snapshot`.
 
 pub(crate) mod annotation;
 pub(crate) mod archive;
@@ -81,12 +83,12 @@ pub(crate) struct BackupView<'a> {
     pub(crate) ring: &'a Ring<'a>,
     pub(crate) underway: &'a Underway<'a>,
     pub(crate) now: Timestamp,
-    /// Whether another step takes nodes out. No snapshot begins then.
+    /// Whether another step is taking nodes out of service. No snapshot begins meanwhile.
     pub(crate) moving: bool,
 }
 
 impl<'a> BackupView<'a> {
-    /// The view of a ring in which no step takes nodes out.
+    /// Creates a view with `moving` set to false.
     pub(crate) fn new(
         cluster: &'a Cluster,
         observed: &'a Observed,
@@ -114,14 +116,14 @@ impl<'a> BackupView<'a> {
         )
     }
 
-    /// Orders a task through the nodes of the ring.
+    /// Has a node of the ring run a task against the bucket, and returns its progress.
     fn order(&self, place: &BackupPlace, task: BucketTask, step: &mut Step) -> TaskProgress<'a> {
         let carriers = bucket_tasks::carriers(self.cluster, self.ring, place);
         bucket_tasks::order(self.observed, &carriers, place, task, self.now, step)
     }
 }
 
-/// The capacity that earlier backups use.
+/// The snapshots that are already running. They count towards `spec.backup.parallelism`.
 #[derive(Default)]
 pub(crate) struct Busy {
     /// How many nodes take snapshots.
@@ -204,7 +206,7 @@ pub(crate) fn advance(
     status
 }
 
-/// One pass over the tokens of a backup that runs.
+/// Advances each token of a running backup.
 fn run(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, busy: &mut Busy, step: &mut Step) {
     let place = match place(view.cluster, view.observed, &status.store) {
         Ok(place) => Some(place),
@@ -215,7 +217,8 @@ fn run(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, busy: &mut Busy
         }
         Err(why) => return fail(status, why.reason(), &why.message(), view.now),
     };
-    // A handover waits for a backup, unless a stale read has hidden one from the other.
+    // A rescale does not hand over a key range during a backup. But after a stale read from the API
+    // server, each may have started without seeing the other.
     let (rescale, begun_with) = (&view.ring.rescale, status.tokens.iter().map(|it| it.token));
     if rescale.desired().is_some() && !begun_with.eq(rescale.ends(&view.ring.tokens)) {
         let message = "a range has moved during the backup: create another DynomiteBackup";
@@ -245,7 +248,7 @@ fn run(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, busy: &mut Busy
     }
 }
 
-/// Makes the backups that the annotation, the schedules and the archive ask for.
+/// Creates the backups that the annotation, the schedules and the archive ask for.
 pub(crate) fn triggers(view: &BackupView<'_>, step: &mut Step) {
     if let Some(name) = &view.cluster.backup_asked {
         on_annotation(view, name, step);

@@ -65,7 +65,7 @@ pub(super) fn summary(status: &DynomiteBackupStatus, manifest: &Manifest) -> Str
     }
 }
 
-/// Bytes for people, such as `1.5Gi`.
+/// Formats a size in human-readable form, such as `1.5Gi`.
 pub(super) fn size(bytes: u64) -> String {
     const UNITS: [&str; 5] = ["Ki", "Mi", "Gi", "Ti", "Pi"];
     let (mut tenths, mut unit) = (u128::from(bytes) * 10, "");
@@ -83,7 +83,7 @@ pub(super) fn size(bytes: u64) -> String {
     }
 }
 
-/// Says why a backup has not begun.
+/// Keeps a backup `Pending`, and records why it has not begun.
 pub(crate) fn postpone(status: &mut DynomiteBackupStatus, reason: &str, why: &str, now: Timestamp) {
     set_phase(status, BackupPhase::Pending, reason, why, now);
 }

@@ -1,7 +1,9 @@
-//! Orders retention after each completed backup, and deletes the `DynomiteBackup`s of backups that are gone.
+//! Runs retention after each completed backup, and deletes the `DynomiteBackup` objects whose data
+//! is gone from the bucket.
 //!
-//! [`dynomite_snapshot::retention`] decides which backups go, and deletes them from the bucket.
-//! Of the failed scheduled backups, the last few stay. An archive is also trimmed once an hour.
+//! [`dynomite_snapshot::retention`] decides which backups expire, and deletes them from the bucket.
+//! Of the failed scheduled backups, only the last few are kept. The archived log is also trimmed
+//! once an hour.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,10 +31,10 @@ use crate::ring::backup_store::{own_ring, place, sidecar_without, url};
 use crate::spec::ObjectKind;
 use crate::turns::backups::{imported_directory, is_active, is_derived};
 
-/// How many failed scheduled backups stay, so that people can read why they failed.
+/// How many failed scheduled backups are kept, so that you can read why they failed.
 const FAILED: usize = 3;
 
-/// How long retention is tried after a backup. It runs again after the next backup.
+/// How long retention is retried after a backup. It runs again after the next backup.
 const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
 
 /// The newest completed backup of each store, if retention has not run for it. `backups` is sorted
@@ -77,7 +79,8 @@ pub(crate) fn retain(view: &BackupView<'_>, backups: &[&DynomiteBackup], step: &
     trim_log(view, backups, step);
 }
 
-/// The archive ages between backups too. Failures are reported by the retention after the next backup.
+/// Trims the archived log hourly, because it also expires between backups. Failures are not
+/// reported here, but by the retention run after the next backup.
 fn trim_log(view: &BackupView<'_>, backups: &[&DynomiteBackup], step: &mut Step) {
     let Some(store) = view.cluster.spec.backup_log_store() else {
         return;
@@ -114,13 +117,13 @@ fn advance(
     let rules = spec.and_then(|spec| spec.retention.as_ref());
     let policy = rules.map(|rules| Policy {
         count: rules.count,
-        // An age that cannot be read keeps every backup.
+        // An age that cannot be parsed keeps every backup.
         age: rules
             .age
             .as_deref()
             .map(|age| period(age).unwrap_or(SignedDuration::MAX)),
     });
-    // An open restore may not have chosen its backup yet.
+    // Delete nothing during a restore, which may not have chosen its backup yet.
     let restoring = view.underway.restore().is_some();
     let place = place(view.cluster, view.observed, &status.store).ok();
     let progress = place.filter(|_| !restoring).and_then(|place| {
@@ -155,7 +158,8 @@ fn advance(
     status.retention = notice;
 }
 
-/// All facts from Kubernetes that protect a backup. When a fact changes, the task starts over.
+/// Builds the retention task, with all facts from Kubernetes that protect a backup from deletion.
+/// When a fact changes, the task starts over.
 fn order(
     view: &BackupView<'_>,
     backups: &[&DynomiteBackup],
@@ -195,8 +199,9 @@ fn order(
         }),
         None => None,
     };
-    // A backup in another bucket is missing here, and is not gone. The location has no endpoint, so
-    // two stores may share it.
+    // Only backups of this backup store count: a backup in another bucket is absent from the
+    // listing, but still exists. The store's name is compared too, because the location has no
+    // endpoint and two stores may share it.
     let location = url(place, &under);
     let is_older = |status: &DynomiteBackupStatus| {
         status.store == place.store
@@ -252,7 +257,7 @@ fn kept_by_bucket(report: &RetentionReport) -> Option<RetentionNotice> {
     })
 }
 
-/// Deletes the `DynomiteBackup` of a backup that is gone from the store.
+/// Deletes the `DynomiteBackup` of a backup that is gone from the bucket.
 fn forget(backups: &[&DynomiteBackup], directory: &Directory, step: &mut Step) {
     let text = directory.to_string();
     let is = |backup: &&&DynomiteBackup| {
@@ -277,7 +282,7 @@ fn remove_object(backup: &DynomiteBackup, why: &'static str, step: &mut Step) {
 }
 
 /// Deletes failed scheduled backups that are older than `newer`, except the last few. They have no
-/// objects in the store, so the task never finds them.
+/// objects in the bucket, so the retention task never finds them.
 fn forget_failed(backups: &[&DynomiteBackup], newer: &DynomiteBackup, step: &mut Step) {
     let before = backups
         .iter()
@@ -289,7 +294,8 @@ fn forget_failed(backups: &[&DynomiteBackup], newer: &DynomiteBackup, step: &mut
     }
 }
 
-/// Whether a scheduled backup, a base or a rehearsal has failed and is cleaned up.
+/// Whether a backup that the operator created (scheduled, base or rehearsal) has failed and is
+/// cleaned up.
 fn has_failed(backup: &DynomiteBackup) -> bool {
     let scheduled = backup.labels().contains_key(LABEL_SCHEDULE)
         || archive::is_base(backup)

@@ -1,4 +1,4 @@
-//! Scheduled backups: when a schedule is due, and whether it makes a backup.
+//! Scheduled backups: when a schedule is due, and whether it creates a backup.
 
 use dynomite_api::annotations::{ANNOTATION_SCHEDULED_FOR, LABEL_SCHEDULE};
 use dynomite_api::crd::{BackupSchedule, DynomiteBackup};
@@ -14,7 +14,7 @@ use crate::spec::Cluster;
 use crate::spec::cron::{Due, due};
 use crate::turns::backups::is_taken;
 
-/// Makes the backups that are due. A schedule has one unfinished backup at most.
+/// Creates the backups that are due. A schedule has at most one unfinished backup.
 pub(super) fn on_schedules(view: &BackupView<'_>, step: &mut Step) {
     let spec = view.cluster.spec.backup.iter();
     for schedule in spec.flat_map(|spec| &spec.schedules) {
@@ -23,13 +23,14 @@ pub(super) fn on_schedules(view: &BackupView<'_>, step: &mut Step) {
         let Some(last) = last_handled(view.cluster, view.observed, schedule, view.now) else {
             continue;
         };
-        // A waiting backup makes up for all missed times. Many backups of one moment would make
-        // retention delete the older states.
+        // An unfinished backup also stands for all the runs that are missed meanwhile. Queued
+        // backups would all run at nearly the same moment, and retention would then delete the
+        // older backups in their favour.
         if of_schedule(view.observed, schedule).any(is_taken) {
             continue;
         }
         match due_of(view.cluster, schedule, last, view.now) {
-            // A ring that never served has nothing to keep.
+            // A ring that has never served has no data to back up.
             Ok(Due::Now(at)) if view.ring.served_since.is_some() => {
                 let why = format!("schedule {} wants it", schedule.name);
                 step.act(
@@ -43,7 +44,8 @@ pub(super) fn on_schedules(view: &BackupView<'_>, step: &mut Step) {
     }
 }
 
-/// Warns of a last time in the future. The status of the same pass replaces that time.
+/// Warns if a schedule's last run is recorded in the future. The same pass corrects that time in
+/// the status.
 pub(crate) fn tell_reset(name: &str, last: Option<Timestamp>, now: Timestamp, step: &mut Step) {
     if let Some(last) = last.filter(|last| is_ahead(*last, now)) {
         let message = format!(
@@ -56,7 +58,8 @@ pub(crate) fn tell_reset(name: &str, last: Option<Timestamp>, now: Timestamp, st
     }
 }
 
-/// The backup of a schedule for one time. Its name has both, so it is created once.
+/// The backup of a schedule for one scheduled time. Its name contains the schedule and the time, so
+/// it is created only once.
 fn scheduled(cluster: &Cluster, schedule: &BackupSchedule, at: Timestamp) -> DynomiteBackup {
     let name = cluster.scheduled_name(&schedule.name, at);
     let mut backup = new_backup(cluster, &name);
@@ -88,8 +91,8 @@ fn of_schedule<'a>(
     all.filter(move |backup| backup.labels().get(LABEL_SCHEDULE) == Some(&schedule.name))
 }
 
-/// The last handled time of a schedule. The status remembers deleted backups, and a new backup may not
-/// be in the status yet.
+/// The last scheduled time that has been handled. Both the status and the backups are consulted:
+/// the status remembers backups that were deleted, and a new backup may not be in the status yet.
 pub(crate) fn last_handled(
     cluster: &Cluster,
     observed: &Observed,

@@ -1,6 +1,9 @@
-//! The ring's only scratch pod: which backup has it, its creation and its end.
+//! The scratch pod: a temporary pod whose store loads backups, to verify them or to replay the
+//! archived log. A ring has at most one. This module decides which backup uses it, and creates and
+//! deletes it.
 //!
-//! The pod is deleted unless a status needs it, so a crashed operator leaves no pod behind.
+//! The pod is deleted whenever no backup's status needs it, so a crash of the operator leaves no
+//! orphaned pod.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{RestorePart, TokenRange};
@@ -18,8 +21,8 @@ use crate::plan::{Action, Step};
 use crate::reason;
 use crate::turns::backups::{is_being_derived, phase};
 
-/// The backup that may use the pod. A derivation goes before a verification, because a person waits
-/// for its data.
+/// The backup that may use the pod. A derived backup has priority over a verification, because
+/// somebody is waiting for its data.
 fn user(observed: &Observed) -> Option<&DynomiteBackup> {
     let all = in_order(observed);
     let replays =
@@ -39,7 +42,7 @@ pub(super) fn queued(observed: &Observed, backup: &DynomiteBackup) -> Option<Str
     ))
 }
 
-/// The pod, if it belongs to this backup and stays.
+/// The scratch pod, if it belongs to this backup and has neither exited nor been deleted.
 pub(super) fn pod_of<'a>(observed: &'a Observed, backup: &DynomiteBackup) -> Option<&'a Pod> {
     let pod = &observed.scratch.as_ref()?.pod;
     let mut owners = pod.owner_references().iter();
@@ -68,7 +71,8 @@ pub(crate) fn end(pod: &Pod, step: &mut Step) {
     step.act(end, "its work is over");
 }
 
-/// The pod if it answers, or else the reason and message of the wait. Creates the pod if it is missing.
+/// Returns the scratch pod if it is reachable, or else the reason and message for waiting. Creates
+/// the pod if it is missing.
 pub(super) fn ready<'a>(
     view: &BackupView<'a>,
     backup: &DynomiteBackup,
@@ -116,7 +120,7 @@ pub(super) fn ready<'a>(
     })
 }
 
-/// A snapshot of the backup in `directory`, as the pod loads it.
+/// Describes a snapshot of the backup in `directory` for the scratch pod to load.
 pub(super) fn part(directory: &str, manifest: &Manifest, snapshot: &Snapshot) -> RestorePart {
     RestorePart {
         key: format!("{directory}{}", snapshot.object),

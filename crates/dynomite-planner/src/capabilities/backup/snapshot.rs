@@ -22,7 +22,7 @@ use crate::ring::{Node, write_order};
 use crate::spec::Cluster;
 use crate::turns::backups::is_active;
 
-/// How often progress goes into the status. Each update costs a write.
+/// How often progress is written to the status. Each update costs a write to the API server.
 const PROGRESS_PAUSE: SignedDuration = SignedDuration::from_secs(5);
 
 /// The status of a token before its first attempt.
@@ -63,13 +63,13 @@ pub(super) fn given_up(token: &BackupTokenStatus) -> String {
     format!("token {}{node}: {}", token.token, token.message)
 }
 
-/// Whether an attempt has come further than a mistake in the spec would allow.
+/// Whether this token's snapshot has got far enough to show that the backup's configuration works.
 pub(super) fn was_taken(token: &BackupTokenStatus) -> bool {
     token.phase == BackupTokenPhase::Done || token.stored_bytes > 0 || token.failures > 0
 }
 
-/// Copies the node's report into the status. `begun` says whether the store has accepted any data of
-/// this backup.
+/// Copies the node's report into the status. `begun` says whether the backup store has accepted any
+/// data of this backup.
 pub(super) fn follow(
     view: &BackupView<'_>,
     (backup, begun): (&str, bool),
@@ -101,8 +101,8 @@ pub(super) fn follow(
 
 fn heard(token: &mut BackupTokenStatus, report: &SnapshotReport, begun: bool, now: Timestamp) {
     let pause = retries::pause(token.failures);
-    // A refusal after accepted data may pass: credentials get replaced during a backup, and the
-    // operator reads the new Secret some seconds later.
+    // If the bucket denies access after it has accepted data, retry. The credentials may have been
+    // rotated during the backup, and the operator reads the new Secret some seconds later.
     let begun = begun || report.stored_bytes > 0;
     match &report.state {
         SnapshotState::Running => {
@@ -123,7 +123,8 @@ fn heard(token: &mut BackupTokenStatus, report: &SnapshotReport, begun: bool, no
         SnapshotState::Waiting { reason, message } => {
             wait(token, reason, message);
             let asked = token.started_at.as_ref().map_or(now, |at| at.0);
-            // An older sidecar notices a changed Secret only with a new attempt.
+            // Retry sooner for missing credentials: a sidecar of an older release notices a changed
+            // Secret only in a new attempt.
             let limit = if reason == "CredentialsMissing" {
                 SILENCE
             } else {
@@ -224,7 +225,8 @@ fn unheard(node: &Node<'_>, token: &mut BackupTokenStatus, now: Timestamp) {
     }
 }
 
-/// Ends an attempt. The next attempt writes its own object.
+/// Counts the attempt as failed, and schedules a retry unless too many have failed. Each attempt
+/// writes its own object.
 pub(super) fn again(
     token: &mut BackupTokenStatus,
     reason: &str,
@@ -265,13 +267,15 @@ pub(super) fn choose(view: &BackupView<'_>, token: &mut BackupTokenStatus) -> bo
             .iter()
             .rev()
             .position(|rack| rack.name == node.rack.name);
-        // A node that is cut off would wait in vain for the writes of its replicas.
+        // Avoid a node that is cut off from its replicas: it would wait in vain for their writes.
         let cut_off = sync.cut_off_from(&node.name).is_some()
             || node.follows_home() && sync.is_poor_donor(&node.name);
-        // During a roll of the store, only an older store writes what the whole ring can restore.
+        // During an upgrade of the store, prefer the older version: only its snapshot can be loaded
+        // by every node.
         let is_too_new = (node.release())
             .is_some_and(|own| view.ring.releases().any(|it| it.reads(own).is_err()));
-        // Only a follower's snapshot has a position in the log, which a replay needs.
+        // With an archive, prefer a follower: only its snapshot records a position in the log,
+        // which a replay needs.
         let lacks_position = view.cluster.spec.backup_log().is_some() && write_order::leads(node);
         (
             cut_off,
@@ -284,7 +288,8 @@ pub(super) fn choose(view: &BackupView<'_>, token: &mut BackupTokenStatus) -> bo
     let whole = |node: &&Node<'_>| node.ready() && sync.behind(&node.name).is_none();
     let mut nodes: Vec<&Node<'_>> = of_token().filter(whole).collect();
     if view.cluster.spec.backup_log().is_some() {
-        // A poor donor may have other data than its leader at the same position in the log.
+        // Skip nodes that may be out of sync: at the same position in the log, they may have other
+        // data than their leader.
         nodes.retain(|node| node.follows_home() || !sync.is_poor_donor(&node.name));
     }
     nodes.sort_by_key(rank);
@@ -308,7 +313,7 @@ pub(super) fn choose(view: &BackupView<'_>, token: &mut BackupTokenStatus) -> bo
     true
 }
 
-/// The snapshot order of a node, from the statuses of the backups.
+/// The snapshot that a node should be taking, according to the statuses of the backups.
 pub(crate) fn order(
     cluster: &Cluster,
     observed: &Observed,
@@ -334,7 +339,8 @@ pub(crate) fn order(
     None
 }
 
-/// The orders of ended snapshots that a node may still hold.
+/// The snapshot requests that may still be in a node's desired document, although their snapshots
+/// have finished.
 pub(crate) fn earlier_orders(
     cluster: &Cluster,
     observed: &Observed,
@@ -360,7 +366,8 @@ fn order_of(
     status: &DynomiteBackupStatus,
     (pod_uid, attempt): (&str, u32),
 ) -> Option<SnapshotOrder> {
-    // The id comes from the status, so that an unreadable Secret stops no snapshot.
+    // The id of the credentials comes from the status, so that an unreadable Secret does not stop a
+    // running snapshot.
     let credentials = status.credentials.clone();
     let now = place_with(cluster, &status.store, credentials.clone()).ok();
     let place = match begun_in(cluster, status) {

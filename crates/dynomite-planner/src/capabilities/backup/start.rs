@@ -1,5 +1,5 @@
-//! A backup begins once its pods can open its store and its ring has served.
-//! It queues behind a restore.
+//! Starts a backup, once the pods can access the backup store and the ring has served. A backup
+//! queues behind a restore.
 
 use dynomite_api::Token;
 use dynomite_api::contract::BackupPlace;
@@ -15,7 +15,7 @@ use crate::ring::backup_store::{awaited_roll, named_or_first, own_ring, url};
 use crate::turns::backups::suffix_of;
 use crate::turns::moves;
 
-/// Chooses the place of a backup and names its tokens.
+/// Chooses where a backup is stored, and lists its tokens.
 pub(super) fn begin(
     view: &BackupView<'_>,
     backup: &DynomiteBackup,
@@ -31,11 +31,13 @@ pub(super) fn begin(
     if let Some(message) = awaited_roll(cluster, view.ring, &place.store) {
         return Err((reason::RING_MOVING, message));
     }
-    // A snapshot leaves foreign keys out, so it may begin while a range is copied.
+    // Wait only while a rescale changes the owner of a range. A backup may begin while a range is
+    // being copied, because a snapshot omits the keys that its node does not own.
     if view.underway.changes_owners() {
         return Err((reason::RESCALING, moves::AWAITS_MOVE.to_owned()));
     }
-    // A manifest has only snapshots of ranges, so it would lack databases 1 to 15.
+    // During a rescale, the nodes that hold databases 1 to 15 may own no key range. A backup has
+    // only snapshots of key ranges, so it would miss these databases.
     let first_group = view.ring.databases.chosen_group();
     if first_group.is_some_and(|id| view.ring.rescale.token_of(id).is_none()) {
         let message = "waits until the nodes of databases 1 to 15 have a range again: let the \

@@ -1,5 +1,5 @@
-//! Secrets in the URLs of stores: the notice for the spec, and the cleanup of the statuses into
-//! which earlier operators copied them.
+//! Secrets in the URLs of backup stores: warns about them in the spec, and removes them from the
+//! statuses into which operators of older releases copied them.
 
 use dynomite_api::contract::{BackupPlace, ServiceUrl, without_url_secrets};
 use dynomite_api::crd::{
@@ -12,7 +12,8 @@ use crate::ring::backup_store::{Pinned, provider};
 use crate::spec::Cluster;
 use crate::wait::Notice;
 
-/// The notice only informs: earlier releases accepted such URLs, so their backups go on.
+/// Warns about secrets in the URLs of backup stores. Backups still run, because older releases
+/// accepted such URLs.
 pub(crate) fn notices(cluster: &Cluster) -> impl Iterator<Item = Notice> {
     let stores = cluster.spec.backup.iter().flat_map(|it| &it.stores);
     stores.filter_map(|store| {
@@ -27,7 +28,8 @@ pub(crate) fn notices(cluster: &Cluster) -> impl Iterator<Item = Notice> {
     })
 }
 
-/// Removes the secrets from a backup's status. Messages are cleaned once nothing writes them again.
+/// Removes the secrets from a backup's status. Messages are cleaned only after the work that writes
+/// them has finished.
 pub(crate) fn clean_backup(status: &mut DynomiteBackupStatus) {
     if may_have_secret(&status.place)
         && let Ok(place) = serde_json::from_str::<BackupPlace>(&status.place)
@@ -50,7 +52,8 @@ pub(crate) fn clean_backup(status: &mut DynomiteBackupStatus) {
     }
 }
 
-/// Like [`clean_backup`], for a restore. Its loads stay in its status for ever.
+/// Like [`clean_backup`], for a restore. Its status keeps each token's `load`, which contains the
+/// URLs, for ever.
 pub(crate) fn clean_restore(status: &mut DynomiteRestoreStatus) {
     for token in &mut status.tokens {
         if may_have_secret(&token.load)
@@ -80,7 +83,7 @@ fn clean_messages<'a>(
     }
 }
 
-/// A quick test, because every pass looks at every status.
+/// A cheap first check, because every pass examines every status.
 fn may_have_secret(text: &str) -> bool {
     text.contains("://") && text.contains(['@', '?', '#'])
 }

@@ -35,7 +35,7 @@ use crate::turns::backups;
 
 /// How long the scratch pod may be missing, or the bucket may fail.
 const MISSING: SignedDuration = SignedDuration::from_mins(30);
-/// How long one token may take: some hundred gigabytes.
+/// How long loading one token may take. This is enough for several hundred gigabytes.
 const LOADING: SignedDuration = SignedDuration::from_hours(8);
 
 /// The reason and message of a failed verification.
@@ -52,7 +52,7 @@ pub(crate) fn verification_of(backup: &DynomiteBackup) -> Option<&BackupVerifica
     backup.status.as_ref()?.verification.as_ref()
 }
 
-/// The ended verification of a backup, with its end time.
+/// The finished verification of a backup, with its end time.
 pub(super) fn verified(backup: &DynomiteBackup) -> Option<(Timestamp, &BackupVerification)> {
     let verification = verification_of(backup)?;
     let at = verification.finished_at.as_ref()?;
@@ -76,7 +76,7 @@ fn wanted<'a>(
             && verification_of(backup).is_none()
             && status.is_some_and(|status| status.cluster_uid == cluster.id.uid)
     };
-    // A person may also ask for the backup of another ring that was found in the store.
+    // With `spec.verify: true`, a user may also have an imported backup of another ring verified.
     let asked = |backup: &&DynomiteBackup| {
         is_completed(backup)
             && verification_of(backup).is_none()
@@ -166,8 +166,8 @@ fn begin(status: &mut DynomiteBackupStatus, now: Timestamp) {
     set_verified(&mut status.conditions, None, ("", message), now);
 }
 
-/// Writes the status, unless this pass writes it already. A second write would conflict, so the next
-/// pass repeats it.
+/// Writes the status, unless this pass already writes it. A second write would conflict, so the
+/// next pass makes the change instead. Returns whether the write was planned.
 fn write(backup: &DynomiteBackup, status: DynomiteBackupStatus, step: &mut Step) -> bool {
     let name = backup.metadata.name.as_deref().unwrap_or_default();
     if step.writes_backup(name) {
@@ -190,7 +190,7 @@ fn advance_one(
         return Ok(());
     }
     if verification.reason == reason::QUEUED {
-        // The time in the queue counts for no limit.
+        // The time in the queue does not count towards any timeout.
         (verification.updated_at, verification.missing_since) = (Time(view.now), None);
     }
     let place = match place(view.cluster, view.observed, &status.store) {
@@ -236,7 +236,7 @@ fn advance_one(
         verification.phase = VerificationPhase::Verified;
         return Ok(());
     };
-    // Earlier sidecars reject an entry with a position in the log.
+    // Sidecars of older releases reject an entry that has a position in the log.
     let entry = Snapshot {
         log: None,
         ..next.clone()
@@ -256,7 +256,7 @@ fn advance_one(
             waits(verification, "", String::new());
             return Ok(());
         }
-        // A load outlasts its requests, and has a limit of its own.
+        // A load keeps running after a request to the pod times out. Only `LOADING` limits it.
         TaskProgress::Failing(error, lasted) if error.origin == FailureOrigin::NoAnswer => {
             *lasted = SignedDuration::ZERO;
         }
@@ -272,8 +272,8 @@ fn advance_one(
     wait_or_fail(verification, progress, reason::LOADING, &object)
 }
 
-/// Handles a task that has not brought `object`. Retries are limited, because other backups wait
-/// for the scratch pod.
+/// Handles a task that has not delivered `object`: waits, or fails the verification. Retries are
+/// limited, because other backups wait for the scratch pod.
 fn wait_or_fail(
     verification: &mut BackupVerification,
     progress: TaskProgress<'_>,
@@ -325,7 +325,8 @@ fn read(text: &str, digest: &str) -> Result<Manifest, Rejection> {
     read.map_err(|why| Rejection(reason::MANIFEST_UNREADABLE.to_owned(), why.to_string()))
 }
 
-/// Records a wait. The last message stays until a new reason or message replaces it.
+/// Records why the verification waits. The last message stays until a new reason or message
+/// replaces it.
 fn waits(verification: &mut BackupVerification, reason: &str, message: String) {
     if verification.reason != reason || !message.is_empty() {
         reason.clone_into(&mut verification.reason);
@@ -348,7 +349,8 @@ fn missing(verification: &mut BackupVerification, now: Timestamp) -> Result<(), 
     Err(Rejection(reason.clone(), message))
 }
 
-/// The unpacked bytes of a backup's largest object, or of all objects if only their sum is known.
+/// The uncompressed size of a backup's largest object, or of all objects if only their sum is
+/// known.
 fn largest(status: &DynomiteBackupStatus) -> u64 {
     let entries = status
         .tokens

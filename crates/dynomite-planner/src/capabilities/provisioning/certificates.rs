@@ -47,14 +47,15 @@ pub(crate) fn certificates(pass: &Pass<'_>, step: &mut Step) {
     issue(pass, [known[0], known[1], known[2]], step);
 }
 
-/// Whether a Secret is of a deleted ring, and this ring has not inherited it.
+/// Whether a Secret belongs to a deleted ring of the same name, and this ring has not inherited it.
 pub(crate) fn is_of_earlier_ring(pass: &Pass<'_>, name: &str, facts: &SecretFacts) -> bool {
     let (owner, seen) = (facts.owner_uid.as_ref(), pass.observed.secrets.get(name));
     owner.is_some_and(|uid| *uid != pass.cluster.id.uid)
         || seen.is_some_and(|seen| is_left_over(pass, seen))
 }
 
-/// Issues what is missing, damaged or due, from the facts of the three Secrets.
+/// Issues the certificates that are missing, damaged or due for renewal. `known` describes the CA,
+/// node and admin Secrets.
 fn issue(pass: &Pass<'_>, known: [Option<&SecretFacts>; 3], step: &mut Step) {
     let cluster = pass.cluster;
     let [ca, node, admin] = known;
@@ -97,7 +98,8 @@ fn issue(pass: &Pass<'_>, known: [Option<&SecretFacts>; 3], step: &mut Step) {
     }
 }
 
-/// A new CA would lock out every client with a copy of the old CA, so a person decides.
+/// The notice for a damaged CA. The CA is not replaced automatically, because a new CA would lock
+/// out every client that has a copy of the old one.
 fn unreadable_ca(pass: &Pass<'_>) -> Notice {
     let (name, namespace) = (pass.cluster.ca_secret(), &pass.cluster.id.namespace);
     let message = format!(
@@ -106,7 +108,8 @@ fn unreadable_ca(pass: &Pass<'_>) -> Notice {
     Notice::asks_person(reason::CA_UNREADABLE, message)
 }
 
-/// Writes the Events for a new CA and for repairs. A first CA and a renewed certificate are no news.
+/// Emits the Events for a replaced CA and for repaired certificates. A ring's first CA and routine
+/// renewals get no Event.
 fn tell(
     pass: &Pass<'_>,
     known: [Option<&SecretFacts>; 3],
@@ -183,7 +186,7 @@ fn renew_at(facts: &SecretFacts) -> Option<Timestamp> {
     renewal_time(facts.not_before?, facts.not_after?)
 }
 
-/// When a certificate is renewed: after two thirds of its life.
+/// When a certificate is renewed: after two thirds of its validity period.
 pub fn renewal_time(from: Timestamp, until: Timestamp) -> Option<Timestamp> {
     let life = until.duration_since(from);
     let seconds = life.as_secs().max(0) / 3 * 2;

@@ -1,8 +1,10 @@
-//! Lets the generated password and CA live as long as the ring's volumes.
+//! Sets owner references so that the generated password and CA are kept for as long as the ring's
+//! volumes exist.
 //!
-//! Their Secrets belong to the ring, and to the first volume claim of each rack. Kubernetes deletes
-//! a Secret with its last owner. So a ring that is created again on its volumes keeps its clients,
-//! and a ring that begins empty gets a new CA, by which linked datacenters recognise it.
+//! Their Secrets are owned by the ring and by the first volume claim of each rack. Kubernetes
+//! deletes a Secret when its last owner is deleted. So a ring that is recreated on its old volumes
+//! keeps its credentials, and its clients still connect. A ring that is recreated without data gets
+//! a new CA, from which linked datacenters see that it is a new ring.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
@@ -14,7 +16,7 @@ use crate::spec::{ObjectKind, SourceName};
 
 const CLAIM: &str = "PersistentVolumeClaim";
 
-/// Adds the owners that the Secrets lack.
+/// Adds the missing owner references to the Secrets.
 pub(crate) fn complete(pass: &Pass<'_>) -> Step {
     let (cluster, observed) = (pass.cluster, pass.observed);
     let ca = observed.secrets.get(&cluster.ca_secret());
@@ -41,7 +43,8 @@ pub(crate) fn is_left_over(pass: &Pass<'_>, secret: &ObjectMeta) -> bool {
         && !has_volume(pass, secret)
 }
 
-/// `None` if no owner is missing, or if the Secret is a person's own.
+/// The Secret's new owner references. `None` if no owner is missing, or if a user has created the
+/// Secret.
 fn next_owners(pass: &Pass<'_>, secret: &ObjectMeta) -> Option<Vec<OwnerReference>> {
     let cluster = pass.cluster;
     let is_inherited = has_volume(pass, secret)

@@ -1,4 +1,4 @@
-//! The deletion of a cluster: its data stays, unless the spec says that volumes go with it.
+//! Handles the deletion of a cluster. Its volumes are kept, unless `storage.retention` is `Delete`.
 
 use dynomite_api::crd::Retention;
 use kube::ResourceExt;
@@ -17,7 +17,8 @@ pub(crate) fn clears_volumes(cluster: &Cluster) -> bool {
     cluster.has_volumes() && cluster.storage.retention == Retention::Delete
 }
 
-/// Deletes the objects without an owner, then removes the finalizer. Kubernetes collects the rest.
+/// Deletes the objects that have no owner reference, then removes the finalizer. Kubernetes'
+/// garbage collector deletes the rest.
 pub(crate) fn delete(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     if !pass.cluster.deleting {
@@ -33,7 +34,8 @@ pub(crate) fn delete(pass: &Pass<'_>) -> Step {
     if let Some(notice) = pending_writes(pass) {
         step.wait(notice);
         step.poll(pass.now);
-        // The nodes still get documents, which end local writes and bring a repaired link.
+        // Let the later steps run if they can: the nodes still need new configuration, which stops
+        // further local writes or delivers a repaired link.
         step.stop = pass.ring.tokens.problem.is_some() || pass.ring.rescale.is_outdated();
         return step;
     }
@@ -47,7 +49,8 @@ pub(crate) fn delete(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// The wait for local writes that only this ring has. It ends when Kubernetes takes the racks away, as with a namespace.
+/// Delays the deletion while this ring has local writes that have not reached the home datacenter.
+/// The wait ends when Kubernetes deletes the racks anyway, as when the namespace is deleted.
 fn pending_writes(pass: &Pass<'_>) -> Option<Notice> {
     let (cluster, ring) = (pass.cluster, pass.ring);
     let mut sets = ring.all().filter_map(|node| Some(&node.set?.metadata));
@@ -69,8 +72,8 @@ fn pending_writes(pass: &Pass<'_>) -> Option<Notice> {
     })
 }
 
-/// Takes the racks away, then their volumes and the token record: a
-/// `StatefulSet` that lives would make the claims again.
+/// Deletes the `StatefulSets`, then their volume claims and the token record. The order matters: a
+/// `StatefulSet` that still exists would recreate the claims. Returns whether all are gone.
 fn volumes_are_gone(pass: &Pass<'_>, step: &mut Step) -> bool {
     let mut pods = Vec::new();
     for set in pass.observed.stateful_sets.values() {
@@ -90,7 +93,8 @@ fn volumes_are_gone(pass: &Pass<'_>, step: &mut Step) -> bool {
     }
     let mut gone = true;
     for claim in pass.observed.claims.values() {
-        // Only claims made from our template: those carry its labels, and nothing controls them.
+        // Delete only claims created from our claim template: they carry its labels and have no
+        // controller.
         let from_template = selector(pass.cluster, None)
             .iter()
             .all(|(key, value)| claim.labels().get(key) == Some(value));

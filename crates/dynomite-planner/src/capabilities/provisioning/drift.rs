@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 use crate::helpers::quantity;
 
-/// A field of the operator that has another value in the observed object.
+/// A field that the operator sets, and that has another value in the observed object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldDifference {
     /// Its path, such as `spec.template.spec.containers[store].image`.
@@ -22,9 +22,9 @@ pub fn holds(ours: &impl Serialize, seen: &impl Serialize) -> bool {
 
 /// The fields of `ours` that have another value in `seen`.
 ///
-/// Fields that only `seen` has are defaults or belong to others. Lists with a merge key in
-/// server-side apply are compared element by element, because others may add elements. All other
-/// lists must be equal in length.
+/// Fields that only `seen` has are defaults or belong to other field managers. Lists with a merge
+/// key in server-side apply are matched by that key, because other managers may add elements. All
+/// other lists must be equal in length.
 pub fn differences(ours: &impl Serialize, seen: &impl Serialize) -> Vec<FieldDifference> {
     let mut found = Vec::new();
     // Objects of Kubernetes always serialise.
@@ -34,7 +34,7 @@ pub fn differences(ours: &impl Serialize, seen: &impl Serialize) -> Vec<FieldDif
     found
 }
 
-/// The path of a value. It is formatted only for a difference.
+/// The path of a value. It is formatted as text only when a difference is found.
 struct FieldPath<'a> {
     parent: Option<&'a FieldPath<'a>>,
     name: Segment<'a>,
@@ -42,7 +42,7 @@ struct FieldPath<'a> {
 
 enum Segment<'a> {
     Field(&'a str),
-    /// The element of a list, by its keys.
+    /// An element of a list, identified by its merge keys.
     Element(&'a Value, &'static [&'static str]),
     Index(usize),
 }
@@ -61,7 +61,7 @@ fn text_of(at: Option<&FieldPath<'_>>) -> String {
     }
 }
 
-/// A value in a few words.
+/// A value as short text for a message.
 fn shown(value: &Value) -> String {
     /// How many characters of a value are shown.
     const SHOWN: usize = 100;
@@ -95,7 +95,8 @@ fn collect_differences(
     };
     match (ours, there) {
         (Value::Object(ours), Value::Object(there)) => {
-            // Server-side apply replaces these as a whole: one more label selects other pods.
+            // Server-side apply replaces selectors atomically, and an extra label changes what they
+            // select. So extra keys count as a difference.
             let whole = matches!(field, "selector" | "matchLabels" | "nodeSelector");
             if whole && ours.len() != there.len() {
                 return differs();
@@ -128,7 +129,8 @@ fn object(
             parent: at,
             name: Segment::Field(key),
         };
-        // Within resources the keys are names of resources: the values are quantities.
+        // Under `limits` and `requests`, the keys are resource names. Keep the parent's field name,
+        // so that the values are compared as quantities.
         let field = if is_quantity(field) { field } else { key };
         collect_differences(Some(&here), field, value, seen.get(key), found);
     }
@@ -161,14 +163,15 @@ fn same_key(left: &Value, right: &Value, key: &str) -> bool {
     of(left) == of(right)
 }
 
-/// The keys by which server-side apply tells the elements of a list apart.
+/// The merge keys by which server-side apply identifies the elements of a list.
 fn keys_of(field: &str) -> Option<&'static [&'static str]> {
     Some(match field {
         "containers" | "initContainers" | "volumes" | "env" | "imagePullSecrets" => &["name"],
         "volumeMounts" => &["mountPath"],
         "ownerReferences" => &["uid"],
         "topologySpreadConstraints" => &["topologyKey", "whenUnsatisfiable"],
-        // The key differs between containers and Services; the name is in both.
+        // Containers and Services use different merge keys for ports, but both give each port a
+        // name.
         "ports" => &["name", "protocol"],
         _ => return None,
     })

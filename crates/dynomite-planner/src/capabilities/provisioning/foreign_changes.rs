@@ -1,4 +1,4 @@
-//! Applies an object, and handles fields that others write too.
+//! Applies an object, and handles fields that users or other controllers change too.
 //!
 //! ```text
 //! the wanted object has changed                 -> it is applied
@@ -21,7 +21,7 @@ use crate::reason;
 use crate::spec::{Cluster, ObjectKind};
 use crate::wait::Wait;
 
-/// Applies an object unless what is there already says the same, or is not ours.
+/// Applies an object, unless the existing object already matches or belongs to somebody else.
 pub(crate) fn ensure<T: Serialize + Resource>(
     pass: &Pass<'_>,
     step: &mut Step,
@@ -134,11 +134,12 @@ fn advice_for(cluster: &Cluster, object: &Object, difference: &FieldDifference) 
     )
 }
 
-/// The volume claims that a `StatefulSet` may have made for nodes that the ring does not have.
+/// Advice on deleting the volume claims that may be left after somebody scaled a `StatefulSet` up
+/// by hand. Empty if there are none.
 fn surplus_claims(cluster: &Cluster, object: &Object, difference: &FieldDifference) -> String {
     let count = |text: &str| text.parse::<usize>().unwrap_or_default();
     let (ours, theirs) = (count(&difference.ours), count(&difference.seen));
-    // Name at most eight claims.
+    // List at most eight claims.
     let names: Vec<String> = (ours..theirs.min(ours + 8))
         .map(|ordinal| Cluster::claim_name(&Cluster::pod_of_set(object.name(), ordinal)))
         .collect();
@@ -212,7 +213,7 @@ mod tests {
         }
     }
 
-    /// A policy that gives the engine other requests than we do, whatever is written.
+    /// Simulates an admission policy that always overrides the engine's CPU request.
     fn policy(world: &mut FakeCluster) {
         let template = &mut set(world).spec.as_mut().expect("a spec").template;
         let pod = template.spec.as_mut().expect("a pod");
@@ -245,7 +246,7 @@ mod tests {
         world.observed.replies.written_events.insert(digest);
         assert!(world.plan().actions.is_empty(), "it is told once");
         assert!(world.reasons().is_empty(), "the ring is as declared");
-        // Another change of the spec arrives all the same.
+        // Other changes to the spec still reach the pods.
         let before = world.uids();
         world.edit(|spec| spec.store.image = "store:2".to_owned());
         for _ in 0..40 {

@@ -32,7 +32,7 @@ use recreation::orphan_if_outdated;
 use stale_spec::nodes_with_newer_spec;
 use volume_claims::{clear_unbound, foreign_volume};
 
-/// Makes what is missing and repairs what differs.
+/// Creates missing objects, and updates objects that differ from the spec.
 pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     for node in nodes_with_newer_spec(pass) {
@@ -51,7 +51,7 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
         .or_else(|| store_kind::conflict(cluster, observed))
         .or_else(|| pass.ring.tokens.problem.clone())
     {
-        // Nothing may start while the ring's kind or tokens are in doubt.
+        // Nothing may start while the ring's kind of store or its tokens are uncertain.
         step.wait(problem);
         step.stop = true;
         return step;
@@ -60,8 +60,8 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     certificates(pass, &mut step);
 
     if token_record(pass, &mut step) && recreated_ring::ignores_old_record(cluster, observed) {
-        // Rewrite the record first: once a StatefulSet exists, the earlier ring's entries would
-        // count again.
+        // The record is left from a deleted ring of the same name. Rewrite it before creating
+        // anything else: once a StatefulSet exists, the record's old entries would be trusted.
         return step;
     }
     for service in objects::services(cluster) {
@@ -134,16 +134,19 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// Keeps the token record. Returns whether an existing record is rewritten.
+/// Reconciles the token record, the `ConfigMap` that stores each node's token. Returns whether an
+/// existing record is rewritten.
 fn token_record(pass: &Pass<'_>, step: &mut Step) -> bool {
     let (cluster, observed) = (pass.cluster, pass.observed);
     if pass.ring.rescale.is_outdated() {
-        // Only the nodes can tell the ring map: see `rescale::rebuild`.
+        // The record is outdated, and only the nodes know the current ring map. `rescale::rebuild`
+        // rebuilds it from them.
         return false;
     }
     let exists = tokens::has_record(cluster, observed);
-    // Nodes become ready only after the record says that the ring serves. So this view of the
-    // record is stale, and a rewrite would remove that mark.
+    // Nodes become ready only after the record says that the ring has served. If nodes serve and
+    // our copy of the record does not say so, the copy is stale, and rewriting it would erase that
+    // fact.
     if exists && pass.ring.served_since.is_none() && pass.ring.serves() {
         return false;
     }
@@ -164,8 +167,8 @@ fn token_record(pass: &Pass<'_>, step: &mut Step) -> bool {
     exists && step.actions.len() > before
 }
 
-/// Creates the wanted budgets before it deletes others. Two budgets for a pod only block its
-/// eviction, while no budget would allow every eviction.
+/// Creates the wanted disruption budgets before it deletes obsolete ones. A pod that briefly has
+/// two budgets merely cannot be evicted, while without a budget every eviction would be allowed.
 fn disruption_budgets(pass: &Pass<'_>, step: &mut Step) {
     let seen = &pass.observed.pod_disruption_budgets;
 
@@ -387,7 +390,7 @@ mod tests {
         let mut world = FakeCluster::settled(3, 1);
         assert_eq!(issued(&world), None);
         let made = world.observed.admin_secret.clone();
-        // As an earlier operator left it.
+        // An operator of an older release created no admin Secret.
         world.observed.admin_secret = Seen::Known(None);
         let what = issued(&world).expect("it is missing");
         assert!(what.new_admin && !what.new_node && !what.new_ca);
@@ -453,7 +456,7 @@ mod tests {
         assert_eq!(size, Some(Quantity("20Gi".to_owned())));
     }
 
-    /// The claims of a new ring that get no volumes.
+    /// Leaves all claims `Pending`, as in a new ring that gets no volumes.
     fn unbound(world: &mut FakeCluster) {
         for claim in world.observed.claims.values_mut() {
             claim.status.get_or_insert_default().phase = Some("Pending".to_owned());
@@ -469,7 +472,7 @@ mod tests {
 
     #[test]
     fn unbound_claims_are_recreated_when_the_spec_is_corrected() {
-        // The class and the size, and the class alone.
+        // First both the class and the size are wrong, then only the class.
         for size in ["10Pi", "10Gi"] {
             let mut world = FakeCluster::new(resource(3, 2));
             world.edit(|spec| {
@@ -558,7 +561,7 @@ mod tests {
     #[test]
     fn an_outdated_budget_is_deleted_and_foreign_budgets_stay() {
         let mut world = FakeCluster::settled(2, 1);
-        // A budget of an earlier operator, and a foreign budget.
+        // Add a budget from an operator of an older release, and a budget with another owner.
         let mut old = world.observed.pod_disruption_budgets["ring-token-0"].clone();
         old.metadata.name = Some("ring".to_owned());
         let mut strange = old.clone();

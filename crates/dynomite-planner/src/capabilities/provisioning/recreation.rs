@@ -1,4 +1,4 @@
-//! Decides when a `StatefulSet` is recreated, while its pods stay.
+//! Decides when a `StatefulSet` is recreated. Its pods keep running meanwhile.
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 

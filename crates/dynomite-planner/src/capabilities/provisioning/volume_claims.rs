@@ -1,5 +1,5 @@
-//! A ring's volume claims: each is annotated with its token and grown. Claims of another ring are
-//! refused, and the claims of a rack that never got a volume are deleted.
+//! A ring's volume claims: annotates each with its token, and expands it to the declared size.
+//! Claims of another ring are refused, and claims that were never bound to a volume are deleted.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ use crate::reason;
 use crate::spec::{Cluster, DeclaredRack, ObjectKind};
 use crate::wait::{Notice, Wait};
 
-/// Marks each claim with its node's token and lets it grow to the declared size.
+/// Annotates each claim with its node's token, and expands it to the declared size.
 pub(crate) fn assign_tokens(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     for node in &pass.ring.nodes {
@@ -32,7 +32,8 @@ pub(crate) fn assign_tokens(pass: &Pass<'_>) -> Step {
         }
         let size = volume_size::wanted(seen, &pass.cluster.storage.size);
         let wanted = marked(pass, size, node.token.to_string(), seen);
-        // `holds` ignores annotations that only the seen claim has.
+        // `holds` ignores annotations that only the observed claim has, so check for a leftover
+        // hash tag here.
         let has_tag = seen.annotations().contains_key(ANNOTATION_HASH_TAG);
         let has_stale_tag = has_tag && pass.ring.tokens.hash_tag.is_none();
         if has_stale_tag || !drift::holds(&wanted, seen) {
@@ -52,7 +53,8 @@ pub(crate) fn assign_tokens(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// Asks for larger volumes, unless they are on their way.
+/// Asks an administrator for larger volumes if a node refuses writes because its volume is nearly
+/// full, unless that volume is already being expanded.
 fn lack_of_room(pass: &Pass<'_>) -> Option<Notice> {
     let declared = quantity::parse(&pass.cluster.storage.size.0);
     let grows = |claim: &PersistentVolumeClaim| {
@@ -67,8 +69,8 @@ fn lack_of_room(pass: &Pass<'_>) -> Option<Notice> {
     Some(Notice::asks_person(FINDING_VOLUME_FULL, message))
 }
 
-/// The claims of removed racks stay for the case that the rack comes back, so Argo CD must not
-/// prune them either. Their token and size stay as they are.
+/// Protects the claims of removed racks from pruning by Argo CD, because they are kept in case the
+/// rack is added again. Their token and size are unchanged.
 fn protect_spare_claims(pass: &Pass<'_>, step: &mut Step) {
     for (name, seen) in &pass.observed.claims {
         let metadata = &seen.metadata;
@@ -128,7 +130,7 @@ fn marked(
     }
 }
 
-/// From what size a volume grows, and to which.
+/// The current and the requested size of a volume that is being expanded.
 fn growing(claim: &PersistentVolumeClaim) -> Option<(String, String)> {
     let (has, asks) = (
         pod_status::claim_capacity(claim)?,
@@ -138,7 +140,7 @@ fn growing(claim: &PersistentVolumeClaim) -> Option<(String, String)> {
     smaller.then(|| (has.0.clone(), asks.0.clone()))
 }
 
-/// Kubernetes' message about a growing volume; empty if there is none.
+/// Kubernetes' message about the expansion of a volume, or a placeholder if there is none.
 fn said(claim: &PersistentVolumeClaim) -> String {
     let conditions = claim.status.as_ref().and_then(|s| s.conditions.as_ref());
     let said = conditions.into_iter().flatten().find_map(|c| {
@@ -148,8 +150,8 @@ fn said(claim: &PersistentVolumeClaim) -> String {
     said.unwrap_or_else(|| "Kubernetes has not said how far it is".to_owned())
 }
 
-/// A wait if another ring's claim has a name that this rack needs. A `StatefulSet` adopts claims by
-/// name alone.
+/// Blocks the rack if another ring's claim has a name that the rack needs. A `StatefulSet` adopts
+/// claims by name alone, so it would mount the other ring's data.
 pub(super) fn foreign_volume(pass: &Pass<'_>, rack: &DeclaredRack) -> Option<Wait> {
     let cluster = pass.cluster;
     let mut nodes = pass

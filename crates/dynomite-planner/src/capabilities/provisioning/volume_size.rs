@@ -9,9 +9,10 @@ use crate::helpers::quantity;
 use crate::observed::pod_status::{self, claim_capacity, claim_request};
 use crate::ring::Ring;
 
-/// The last declared size that a volume has reached; `before` is what the status said last.
+/// The last declared size that a volume has reached. `before` is the value in the previous status.
 ///
-/// A provisioner may give more than was declared, and the spec must be able to return to its size.
+/// This is not simply the volume's size: a provisioner may allocate more than was declared, and you
+/// must be able to set the spec back to the size that it declared.
 pub(crate) fn reached(
     ring: &Ring<'_>,
     declared: &Quantity,
@@ -37,7 +38,8 @@ fn recorded_size(claim: &PersistentVolumeClaim) -> Option<&String> {
     same.then_some(noted)
 }
 
-/// The size annotation for a claim that will request `size`; `None` if a person chose the size.
+/// The annotation that records `size` as the operator's own request. `None` if an administrator set
+/// that size on the claim.
 pub(crate) fn note<'a>(claim: &'a PersistentVolumeClaim, size: &'a Quantity) -> Option<&'a String> {
     let asks = claim_request(claim).and_then(|asks| quantity::parse(&asks.0));
     if asks == quantity::parse(&size.0) {
@@ -49,9 +51,10 @@ pub(crate) fn note<'a>(claim: &'a PersistentVolumeClaim, size: &'a Quantity) -> 
 
 /// The size that a claim should request for the `declared` size.
 ///
-/// Volumes never shrink, a volume that a person enlarged stays large, and only a bound claim can
-/// grow. If the operator's own request was never granted, it is lowered to the least that
-/// Kubernetes accepts: one byte more than the volume has.
+/// Volumes never shrink, a volume that an administrator enlarged stays large, and only a bound
+/// claim can grow. If the operator's own request was never granted and the spec was lowered since,
+/// the request is lowered too, at most to the least that Kubernetes accepts: one byte more than the
+/// volume has.
 pub(crate) fn wanted(claim: &PersistentVolumeClaim, declared: &Quantity) -> Quantity {
     let size = |of: &Quantity| quantity::parse(&of.0);
     let Some(asks) = claim_request(claim) else {
@@ -104,7 +107,7 @@ mod tests {
                 "10Gi",
                 "10737418241",
             ),
-            // A person asked for it, or it has come.
+            // The request stays if an administrator made it, or if the volume has already grown.
             ("10Gi", "30Gi", None, "10Gi", "30Gi"),
             ("20Gi", "20Gi", Some("20Gi"), "10Gi", "20Gi"),
         ] {

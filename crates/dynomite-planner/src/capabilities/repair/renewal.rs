@@ -1,11 +1,13 @@
-//! Renews nodes that missed writes, one rack at a time: they give up their proof and copy a replica.
+//! Renews nodes that missed writes, one rack at a time. A renewal is a full resync: the node
+//! discards its proof of complete data, and copies a replica. The operator requests it with
+//! `distrust` in the node's desired document.
 //!
 //! ```text
 //! behind, and may be spared -> distrust in its document -> out of the endpoints -> copies -> in sync
 //! ```
 //!
-//! If no replica of a token has all writes, a copy would lose writes for good. So the keys are
-//! compared first.
+//! If no replica of a token has all writes, copying any one of them would lose writes for good. So
+//! the replicas' keys are compared and repaired first.
 //!
 //! `node_documents` sends the document and writes the Event; this step reports the waits.
 
@@ -18,14 +20,15 @@ use crate::ring::{Node, write_order};
 use crate::wait::{LeaveRefusal, Notice, Wait, Weight};
 use crate::{reason, safety};
 
-/// Waits for nodes that are behind or cut off, and records the writes that are lost before any renewal.
+/// Reports the nodes that are behind or partitioned off. Also records writes that are lost in other
+/// ways than by a renewal.
 pub(crate) fn renew(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     for node in &pass.ring.nodes {
         if let Some(behind) = pass.ring.sync.behind(&node.name) {
             step.wait(wait_for_copy(node, behind, verdict(pass, node).err()));
         } else if let Some(other) = pass.ring.sync.cut_off_from(&node.name)
-            // An open repair has its own finding, and the network is not its cause.
+            // A repair of rejected writes has its own finding. The network is not the cause then.
             && !node.rejections().is_some_and(|it| it.repairing)
         {
             step.wait(wait_for_contact(pass, node, other));
@@ -70,8 +73,9 @@ fn wait_for_copy(node: &Node<'_>, behind: &Behind, refusal: Option<LeaveRefusal>
             .into();
     }
     let when = refusal.map_or_else(String::new, |refusal| format!("; not yet: {refusal}"));
-    // No finding and no alert: every ring with data passes through this when its order begins.
-    // A ring that is behind its home has the condition `DatacentersLevel`.
+    // This raises no finding and no alert: every ring with data passes through this state when it
+    // switches to leader-based replication. A ring that is behind its home datacenter is reported
+    // by the condition `DatacentersLevel`.
     Notice::waits(reason::NODE_BEHIND, behind.describe(&node.name) + &when).into()
 }
 
@@ -92,20 +96,24 @@ fn wait_for_contact(pass: &Pass<'_>, node: &Node<'_>, other: &str) -> Wait {
         .into()
 }
 
-/// The order that ends a node's proof, if it is the node's turn. Nodes of leaving racks are not
-/// renewed, because the declared nodes would have to wait for them.
+/// The instruction to discard the proof and copy a replica, if the node is behind and it is its
+/// turn. Nodes of removed racks are not renewed, because the remaining nodes would have to wait for
+/// them.
 pub(crate) fn distrust(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> Option<Distrust> {
     if pass.ring.is_leaving(node) {
         return None;
     }
     let behind = pass.ring.sync.behind(&node.name)?;
-    // The node would give up entries that it has confirmed, and an order that ends may never bring them back.
+    // Do not renew while leader-based replication is being switched off: the node would discard log
+    // entries that it has acknowledged, and might never get them back.
     if behind.other_base && !write_order::is_wanted(pass.cluster, pass.ring) {
         return None;
     }
     verdict(pass, node).ok()?;
     let is_counted = !pass.ring.sync.is_ordered(&node.name) && behind.lacks > 0;
-    // The gate does not count on approximate numbers, but the node compares its donor with them.
+    // After a crash, a node's write numbers are only approximate. The safety check ignores such
+    // numbers, but the node still compares them with its donor's. So count the writes to be dropped
+    // from the raw numbers.
     let drops = if node.is_approximate() {
         let reference = pass.ring.all().find(|it| it.name == behind.reference);
         let theirs = reference.and_then(|it| it.engine()?.received.as_ref());
@@ -126,7 +134,7 @@ pub(crate) fn distrust(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) ->
     })
 }
 
-/// Whether it is the turn of a node that is behind. Among the racks that can be spared, the first
+/// Whether a node that is behind may be renewed now. Among the racks that can be spared, the first
 /// by name goes first, with at most `maxParallel` nodes at once.
 fn verdict(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     may_renew(pass, node)?;
@@ -147,7 +155,8 @@ fn verdict(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
         .iter()
         .filter(|other| other.name != node.name)
         .partition(|other| other.rack.name == node.rack.name);
-    // A rack under renewal keeps its turn. If late documents cause two such racks, the first wins.
+    // A rack that is being renewed finishes first. If delayed documents have started renewals in
+    // two racks, the first by name wins.
     let has_order = node.is_to_renew();
     let rivals = |other: &&Node<'_>| match (has_order, other.is_to_renew()) {
         (true, false) => false,
@@ -157,7 +166,8 @@ fn verdict(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     if let Some(other) = elsewhere.into_iter().find(rivals) {
         return refused(other);
     }
-    // A node that gave up its proof and then queued for a copy would serve nobody meanwhile.
+    // Wait for a free slot within `maxParallel`. A node that discarded its proof and then had to
+    // queue for its copy would serve no clients meanwhile.
     let copies = |other: &Node<'_>| {
         other.warming_up() || other.is_to_renew() || is_to_copy(pass.ring, other)
     };
@@ -172,8 +182,8 @@ fn may_renew(pass: &Pass<'_>, node: &Node<'_>) -> safety::Verdict {
     safety::may_renew(pass.cluster, pass.ring, node, pass.now)
 }
 
-/// The record and the Event of a renewal. They must follow the document directly, because an Event belongs to the
-/// previous action.
+/// Records the writes that a renewal loses, and emits its Event. Call this directly after planning
+/// the node's document, because an Event belongs to the action before it.
 pub(crate) fn tell(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     step.give_up_by_order(pass, node, may_renew(pass, node).unwrap_or_default());
     let behind = pass.ring.sync.behind(&node.name);
@@ -214,7 +224,8 @@ mod tests {
     use crate::observed::Seen;
     use crate::plan::{Plan, StepName};
 
-    /// A settled ring in which each node has all writes of one coordinator but these.
+    /// A settled ring in which each node has all writes of one coordinator, except the ranges in
+    /// `missing`.
     fn world(racks: usize, nodes: u32, missing: &[(&str, (u64, u64))]) -> FakeCluster {
         let mut world = FakeCluster::settled(racks, nodes);
         for (name, life) in &mut world.lives {
@@ -230,7 +241,7 @@ mod tests {
         world
     }
 
-    /// The nodes that a plan distrusts.
+    /// The nodes that a plan tells to discard their proof and copy a replica.
     fn distrusted(plan: &Plan) -> Vec<String> {
         let assigned = plan.actions.iter().filter_map(|p| match &p.action {
             Action::Assign { node, desired, .. } => desired.distrust.as_ref().map(|_| node.clone()),
@@ -254,7 +265,7 @@ mod tests {
         assert!(life.desired.as_ref().is_some_and(|d| d.distrust.is_none()));
     }
 
-    /// The document that ends a proof, and all that follows it in its step.
+    /// The action that tells a node to discard its proof, and all later actions of the same step.
     fn told(plan: &Plan) -> Vec<String> {
         let actions = plan
             .actions
@@ -266,8 +277,8 @@ mod tests {
 
     #[test]
     fn a_node_keeps_its_turn_until_it_drops_the_renewal_order() {
-        // The node of rack b was told, and asks for a donor, when that of rack a
-        // falls behind.
+        // The node of rack b has been told to renew and is looking for a donor. Then the node of
+        // rack a falls behind.
         let mut world = world(3, 1, &[("ring-a-0", (1, 2)), ("ring-b-0", (3, 4))]);
         world.edit(|spec| spec.consistency = ConsistencySpec::default());
         world.misses_writes("ring-b-0");
@@ -434,8 +445,8 @@ mod tests {
         assert!(level.windows(2).all(|pair| pair[0] == pair[1]));
     }
 
-    /// Each node lacks a write that the two others have, and they compare their keys
-    /// when they are told to.
+    /// A ring in which each node misses a write that the two others have. The nodes compare their
+    /// keys when they are told to.
     fn scattered() -> FakeCluster {
         let gaps = [
             ("ring-a-0", (1, 1)),

@@ -5,10 +5,11 @@
 //!    --nothing moves, all ready and in sync--> ordered (one token at a time) --finished--> withdrawn
 //! ```
 //!
-//! The round numbers come from the nodes' reports, so a restarted operator continues the current
-//! round.
+//! A round is one comparison of one token. The round numbers come from the nodes' reports, so a
+//! restarted operator continues the current round.
 //!
-//! If the gate finds that a renewal or a removal would lose writes of a majority, the token is compared first.
+//! If the safety check finds that renewing a node or removing a rack would lose writes that a
+//! majority had, the token is compared first.
 //!
 //! ```text
 //!  writes at risk --its voters are ready--> ordered --ended well, nothing missed since--> the step goes on
@@ -30,18 +31,19 @@ use crate::turns::Underway;
 /// How long the replicas of a token must run without a restart before they are compared.
 const CALM: SignedDuration = SignedDuration::from_secs(60);
 
-/// When a comparison that was broken off is tried again.
+/// The backoff before an interrupted comparison is retried.
 pub(super) const AGAIN: SignedDuration = SignedDuration::from_mins(5);
 
-/// The first pause between two comparisons for which nodes wait. It triples with each failed attempt.
+/// The first backoff before a failed comparison is retried, when a renewal or removal waits for it.
+/// It triples with each failed attempt.
 const SOON: SignedDuration = SignedDuration::from_secs(3);
 
-/// Reasons with which a change of the ring ends a round early. The round is retried, and other
-/// steps report the cause.
+/// Reasons for which a round ends early because the ring is changing. They do not count as
+/// failures: the round is retried, and other steps report the cause.
 const PASSING: [&str; 3] = [comparisons::WITHDRAWN, "ReplicaAway", "StoreAway"];
 
-/// The replicas of a token that can be compared, in the order in which their
-/// values count; the first leads.
+/// The replicas of a token that can be compared, in the order of precedence of their values. The
+/// first replica leads the comparison.
 pub(super) struct Replicas<'r, 'a> {
     pub(crate) token: Token,
     pub(crate) nodes: Vec<&'r Node<'a>>,
@@ -96,8 +98,8 @@ pub(super) fn choose(
     of.round(ordered.fold(after, u64::max))
 }
 
-/// Whether a comparison may go on: nobody copies, leaves, or is behind, and no
-/// backup is taken. All of these go before it.
+/// Whether a routine comparison may run. Warm-ups, rack removals, rescales, nodes that are behind,
+/// backups and restores all take priority.
 fn is_quiet(cluster: &Cluster, underway: &Underway<'_>, ring: &Ring<'_>) -> bool {
     let sync = &ring.sync;
     cluster.spec.compare.enabled
@@ -106,7 +108,8 @@ fn is_quiet(cluster: &Cluster, underway: &Underway<'_>, ring: &Ring<'_>) -> bool
         && ring.leaving.is_empty()
         && ring.rescale.is_swept()
         && ring.nodes.iter().all(Node::ready)
-        // Without the home, replicas stop at different entries, and no repair can be written.
+        // While the home datacenter is unreachable, the replicas stop at different log entries, and
+        // no repair can be written.
         && ring.nodes.iter().all(|it| !it.follows_home() || it.reaches_home())
         && sync.all_behind().next().is_none()
         && sync.all_cut_off().next().is_none()
@@ -133,7 +136,7 @@ fn replicas<'r, 'a>(
 }
 
 impl Replicas<'_, '_> {
-    /// The round that the leader has received and not ended.
+    /// The round that the leading replica was told to run and has not finished.
     fn under_way(&self) -> Option<u64> {
         let leader = self.said.first()?;
         let ordered = leader.ordered?;
@@ -158,8 +161,9 @@ impl Replicas<'_, '_> {
         self.said.first()?.last.as_ref()
     }
 
-    /// Identifies the replicas' incarnations, or, before a renewal, the missed writes and the
-    /// attempt.
+    /// The basis of a round: a digest of the replicas' pods, processes and proofs, which changes
+    /// when any of them restarts. For a round before a renewal, it identifies the missed writes and
+    /// the attempt instead.
     fn basis(&self) -> String {
         if let Some(gaps) = self.gaps {
             return comparisons::next_basis(gaps, self.last());
@@ -214,8 +218,8 @@ impl Replicas<'_, '_> {
         }
     }
 
-    /// Whether the replicas can be compared although nodes are behind: all take writes,
-    /// and there is no partition, backup or restore.
+    /// Whether the replicas can be compared although nodes are behind: all accept writes, and there
+    /// is no partition, backup or restore.
     fn are_at_rest(&self, underway: &Underway<'_>, ring: &Ring<'_>) -> bool {
         let mut nodes = self.nodes.iter();
         nodes.all(|node| !node.refuses_writes())
@@ -224,7 +228,7 @@ impl Replicas<'_, '_> {
             && underway.restore_at_nodes().is_none()
     }
 
-    /// When a round before a renewal is due: at once, or after a pause if the last round failed.
+    /// When a round before a renewal is due: at once, or after a backoff if the last round failed.
     fn due_before_renewal(&self, interval: SignedDuration) -> Timestamp {
         let Some(last) = self
             .last()
@@ -248,7 +252,8 @@ pub(super) fn after(at: Timestamp, pause: SignedDuration) -> Timestamp {
     at.checked_add(pause).unwrap_or(Timestamp::MAX)
 }
 
-/// The comparison order for a node.
+/// The instruction to compare keys for a node's desired document, if the node takes part in the
+/// current round.
 pub(crate) fn order(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -273,7 +278,7 @@ pub(crate) fn order(
     })
 }
 
-/// The last comparison that a node has led to its end.
+/// The last comparison that a node has led, if it has finished.
 pub(crate) fn ended<'n>(node: &'n Node<'_>) -> Option<&'n CompareRound> {
     let last = node.comparison()?.last.as_ref()?;
     last.finished_at.is_some().then_some(last)
@@ -288,8 +293,10 @@ pub(crate) fn failed<'n>(node: &'n Node<'_>) -> Option<&'n str> {
     (!PASSING.contains(&broken.reason.as_str())).then_some(&broken.message)
 }
 
-/// Schedules the comparisons that the gate asks for. Their nodes stay behind until the comparison has ended, so it
-/// waits only for the state of its own token.
+/// Schedules the comparisons that the safety check requires before a renewal or the removal of a
+/// rack. Unlike a routine comparison, these cannot wait until the whole ring is in sync, because
+/// the nodes stay behind until the comparison has finished. So only the state of their own token
+/// counts.
 fn before_renewal(
     cluster: &Cluster,
     underway: &Underway<'_>,
@@ -317,7 +324,8 @@ fn before_renewal(
     choose(cluster, &all, now)
 }
 
-/// The end of a sentence on the keys that the last comparisons have skipped, if any.
+/// A suffix for a message, which says how many keys the last comparisons skipped and why. `None` if
+/// they skipped no key.
 pub(crate) fn skipped_keys(ring: &Ring<'_>) -> Option<String> {
     let sum = |count: fn(&CompareTally) -> u64| {
         let rounds = ring.nodes.iter().filter_map(ended);

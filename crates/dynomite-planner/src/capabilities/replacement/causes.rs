@@ -1,6 +1,6 @@
 //! The causes of a replacement: a machine or volume that is lost for good, or the annotation
-//! `dynomite.io/replace`. A node that is only silent is not replaced: after a while a person is
-//! asked.
+//! `dynomite.io/replace`. A node that is merely unreachable is not replaced: after a while, an
+//! administrator is asked to decide.
 
 use dynomite_api::annotations::ANNOTATION_REPLACE;
 use jiff::{SignedDuration, Timestamp};
@@ -15,14 +15,16 @@ use crate::safety::{self, Cause};
 use crate::turns::replacements;
 use crate::wait::Wait;
 
-/// How old a pod must be before an unlisted Kubernetes node counts as gone: the watches of pods and
-/// nodes may lag. Also how long a deleted pod may be overdue.
+/// How old a pod must be before its Kubernetes node counts as deleted when it is not listed,
+/// because the watches of pods and nodes may lag. Also how long a terminating pod may outlast its
+/// grace period.
 pub(super) const HOST_GRACE: SignedDuration = SignedDuration::from_secs(60);
 
-/// How long a node may be silent before a person is asked.
+/// How long a node may be unreachable before an administrator is asked.
 pub(super) const SILENCE: SignedDuration = SignedDuration::from_mins(5);
 
-/// The Kubernetes node a pod ran on, if that is gone for good and nobody hears the pod.
+/// The Kubernetes node that a pod ran on, if that node is deleted or out of service and the pod is
+/// unreachable.
 pub(super) fn lost_host(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
     let pod = node.pod?;
     let host = pod_status::host(pod)?;
@@ -70,7 +72,7 @@ pub(super) fn cause(pass: &Pass<'_>, node: &Node<'_>) -> Option<Cause> {
     claim_is_gone(pass, node, pod).then_some(Cause::ClaimGone)
 }
 
-/// The command by which a person has a node replaced.
+/// The `kubectl` command with which an administrator has a node replaced.
 pub(super) fn command(pass: &Pass<'_>, node: &Node<'_>, forced: bool) -> String {
     let value = format!(
         "{}{}",
@@ -104,7 +106,7 @@ pub(super) fn ask_about_silence(pass: &Pass<'_>, node: &Node<'_>, step: &mut Ste
     }
 }
 
-/// Whether a replica of a node is not ready, but may become ready without a loss.
+/// Whether another replica of the node's token is not ready, but may still come back with its data.
 pub(super) fn replica_may_return(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     let stays_silent = |peer: &Node<'_>| {
         let since = peer.pod.and_then(not_ready_since);

@@ -1,7 +1,8 @@
-//! Replaces a pod if its store or engine has ended and the kubelet does not restart it.
+//! Replaces a pod if its store or engine has exited and the kubelet does not restart it.
 //!
 //! After its own restart, the kubelet of Kubernetes 1.35.0 to 1.35.3 restarts no container of a pod
-//! that has a sidecar with a startup probe. This step goes by the symptom, not by the version.
+//! that has a sidecar with a startup probe. This step detects the symptom, and does not check the
+//! version.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::ContainerStatus;
@@ -14,14 +15,14 @@ use crate::spec::ObjectKind;
 use crate::wait::Notice;
 use crate::{reason, safety};
 
-/// The kubelet's first pause before a restart, seconds. It doubles with each restart.
+/// The kubelet's first backoff before a restart, in seconds. It doubles with each restart.
 const BACKOFF_FIRST: i64 = 10;
-/// The kubelet's longest pause, seconds.
+/// The kubelet's longest backoff, in seconds.
 const BACKOFF_MAX: i64 = 300;
-/// Extra time for a busy kubelet, seconds.
+/// Extra time for a busy kubelet, in seconds.
 const MARGIN: i64 = 60;
 
-/// Deletes at most one such pod in a pass. Its volume stays.
+/// Deletes at most one pod with a dead container in each pass. The pod's volume is kept.
 pub(crate) fn revive(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     for node in pass.ring.all() {
@@ -63,8 +64,8 @@ pub(crate) fn revive(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// A container that has ended, and when its restart is overdue. The sidecar must confirm the end,
-/// because a pod's status may be stale.
+/// A container that has exited, and the time at which its restart is overdue. The sidecar must
+/// confirm that the process is not running, because a pod's status may be stale.
 fn dead_container(node: &Node<'_>) -> Option<(&'static str, Timestamp)> {
     let report = node.heard()?;
     let pod = node.pod.filter(|_| !node.terminating())?;

@@ -1,4 +1,5 @@
-//! Replaces nodes that are lost for good with a new pod and, if needed, a fresh volume, once that loses no data.
+//! Gives a node that is lost for good a new pod and, if needed, a fresh volume, as soon as that
+//! loses no data.
 //!
 //! ```text
 //! Kubernetes node gone or out of service -> the pod goes at once
@@ -7,7 +8,8 @@
 //! ```
 //!
 //! On a dead machine that Kubernetes still lists, a deleted pod never finishes terminating. With
-//! the annotation, such a pod is force-deleted once it is overdue and silent.
+//! the annotation, such a pod is force-deleted once its grace period has passed and it is
+//! unreachable.
 //!
 //! The claim is deleted first, and so records the decision. Kubernetes keeps it until its pod is
 //! gone, so a restarted operator finds a terminating claim and continues. The `StatefulSet`
@@ -39,8 +41,8 @@ impl Cause {
     }
 }
 
-/// Replaces at most one node in a pass. Nodes of racks that leave are not replaced,
-/// but a person may have to decide about them as well.
+/// Replaces at most one node in a pass. Nodes of removed racks are not replaced, but an
+/// administrator is still asked about them if they stay unreachable.
 pub(crate) fn replace(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     let mut acted = pass.is_moving();
@@ -89,14 +91,15 @@ fn wait_for(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause, refusal: LeaveRefus
     }
 }
 
-/// Whether no wait can end a refusal.
+/// Whether waiting cannot resolve a refusal, so that only a forced replacement helps.
 fn needs_force(pass: &Pass<'_>, node: &Node<'_>, refusal: &LeaveRefusal) -> bool {
     let is_given_up = |node: &Node<'_>| {
         !node.ready() && matches!(cause(pass, node), Some(Cause::Asked { forced: false }))
     };
     match refusal {
         LeaveRefusal::OnlyCopy => !replica_may_return(pass, node),
-        // Two such replicas wait for each other.
+        // Two replicas that are both down and both annotated for replacement would wait for each
+        // other for ever.
         LeaveRefusal::OtherNodeDown { other, .. } => {
             is_given_up(node) && pass.ring.node(other).is_some_and(is_given_up)
         }
@@ -121,7 +124,8 @@ fn successor_and_budgets_allow(
         && eviction::budgets_allow_attempt(pass, step, node)
 }
 
-/// The reason of a temporary refusal. Its message offers no command that loses data.
+/// The reason to report if a refusal will clear by itself. The message for such a refusal suggests
+/// no command that loses data.
 fn heals(pass: &Pass<'_>, refusal: &LeaveRefusal) -> Option<&'static str> {
     match refusal {
         LeaveRefusal::PeerWarmingUp { .. } => Some(reason::PEER_WARMING_UP),
@@ -132,7 +136,8 @@ fn heals(pass: &Pass<'_>, refusal: &LeaveRefusal) -> Option<&'static str> {
     }
 }
 
-/// The deletion of a node's pod, forced if no kubelet can end the pod.
+/// The action that deletes a node's pod. It is a force-delete if no kubelet is left to terminate
+/// the pod.
 fn pod_goes(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause) -> Option<Action> {
     let pod = node.pod?;
     let asked = matches!(cause, Cause::Asked { .. });
@@ -151,7 +156,7 @@ fn pod_goes(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause) -> Option<Action> {
     delete_seen(ObjectKind::Pod, &pod.metadata, true)
 }
 
-/// Whether a pod that was deleted should have ended by now, and its sidecar is silent.
+/// Whether a deleted pod should have terminated by now, and its sidecar is unreachable.
 fn hangs(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     let metadata = node.pod.map(|pod| &pod.metadata);
     // `deletionTimestamp` is the end of the grace period.
@@ -236,7 +241,7 @@ mod tests {
         }
     }
 
-    /// A node's Kubernetes node is gone, and its pod is not heard any more.
+    /// Deletes a node's Kubernetes node, and makes its pod unreachable.
     fn lose_host(world: &mut FakeCluster, node: &str) {
         hosts(world).remove(&format!("host-of-{node}"));
         silence(world, node);
@@ -296,7 +301,7 @@ mod tests {
         );
         let at_once = |p: &Planned| matches!(p.action, Action::DeleteAtOnce { .. });
         assert!(plan.actions.iter().any(at_once));
-        // A pod that was just made may be on a node that the watch does not show yet.
+        // A pod that was just created may be on a Kubernetes node that the watch does not show yet.
         let pod = world
             .observed
             .pods
@@ -546,7 +551,7 @@ mod tests {
                 matches!(goes(&world)[..], [Action::Delete { .. }]),
                 "it serves nobody"
             );
-            // The kubelet that would end it is dead.
+            // The kubelet that would terminate the pod is dead.
             let now = world.now;
             let deleted = |world: &mut FakeCluster, ago: i64| {
                 let pod = world.observed.pods.get_mut("ring-a-0");
@@ -557,7 +562,7 @@ mod tests {
             assert!(goes(&world).is_empty(), "it may be about to end");
             deleted(&mut world, 10);
             assert!(matches!(goes(&world)[..], [Action::DeleteAtOnce { .. }]));
-            // A pod that answers is not gone, and a silent pod needs the annotation.
+            // A pod is force-deleted only if it has the annotation and is unreachable.
             say(&mut world, "ring-a-0", "another");
             assert!(goes(&world).is_empty());
             say(&mut world, "ring-a-0", &uid);

@@ -1,7 +1,8 @@
-//! Estimates whether the data fits into the stores and volumes of another size.
+//! Estimates whether the data will fit into the nodes' memory and volumes after a rescale.
 //!
-//! It assumes that a group's data is spread evenly over its range, and that the keys of all databases
-//! have the same mean size. If that is wrong and a target fills up, the move is abandoned.
+//! The estimate assumes that the data of a group (the replicas of one token) is spread evenly over
+//! its range, and that the keys of all databases have the same mean size. If that is wrong and a
+//! receiving node fills up, the move is abandoned.
 
 use std::collections::BTreeMap;
 
@@ -17,16 +18,18 @@ use crate::plan::Pass;
 use crate::ring::rescale::pieces::cut;
 use crate::ring::write_order;
 
-/// The part of `maxmemory` that the data may fill afterwards. The alert for full stores fires above it.
+/// The percentage of `maxmemory` that the data may fill after the rescale. The alert for full
+/// stores fires above it.
 const FILL_PERCENT: u64 = 90;
-/// A store keeps its old file until it has written the new file.
+/// The volume must hold the data twice, because a store keeps its old file until it has written the
+/// new file.
 const COPIES_ON_VOLUME: u64 = 2;
 
-/// The bytes of a group's store.
+/// The memory that a group's store uses, in bytes.
 #[derive(Clone, Copy, Default)]
 struct Usage {
     all: u64,
-    /// The part in databases 1 to 15, which no move carries.
+    /// The part in databases 1 to 15, which a rescale does not move.
     fixed: u128,
 }
 
@@ -52,11 +55,12 @@ pub(super) fn obstacle(pass: &Pass<'_>, present: &Owners, goal: &Owners) -> Opti
         .iter()
         .filter(|id| ring.rescale.owns_keys(**id));
     let used: BTreeMap<_, _> = groups.map(|id| (Token(id.0), used(*id))).collect();
-    // On the way, a group may hold more than at the end.
+    // Check the state after every move, because a group may hold more in between than at the end.
     let data = route(present, goal)
         .map(|it| largest_share(present, &it, &used))
         .max()?;
-    // A full ring must be able to grow.
+    // Allow the rescale if no group gets fuller than the fullest is now. Otherwise a full ring
+    // could never grow.
     if used.values().any(|it| it.all >= data) {
         return None;
     }
@@ -107,7 +111,8 @@ pub(super) fn obstacle(pass: &Pass<'_>, present: &Owners, goal: &Owners) -> Opti
     })
 }
 
-/// The bytes of the fullest group of `later`, given the bytes that each present group has.
+/// How many bytes the fullest group would hold with the owners `later`, given the bytes that each
+/// group has now.
 fn largest_share(present: &Owners, later: &Owners, used: &BTreeMap<Token, Usage>) -> u64 {
     let widths: BTreeMap<_, _> = cut(present, present)
         .iter()
@@ -125,7 +130,7 @@ fn largest_share(present: &Owners, later: &Owners, used: &BTreeMap<Token, Usage>
         .map_or(0, |it| it.try_into().unwrap_or(u64::MAX))
 }
 
-/// Rounds up to two digits, so that a message does not change with every write.
+/// Rounds up to two significant digits, so that a message does not change with every write.
 fn rounded(bytes: u64) -> String {
     let (amount, unit) = if bytes < 10 << 30 {
         (bytes.div_ceil(1 << 20), "Mi")

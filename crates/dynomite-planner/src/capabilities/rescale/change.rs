@@ -1,4 +1,5 @@
-//! The rescale step: decides the next version of the record, or says what it waits for.
+//! The rescale step: decides the next version of the token record, which stores the rescale's
+//! progress, or reports what it waits for.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,8 @@ use crate::ring::rescale::{Change, Groups, Record, pieces};
 use crate::wait::Notice;
 use crate::{objects, reason};
 
-/// The Event about a decision, if it deserves one, or the reason why nothing is decided yet.
+/// The outcome of a decision: an optional Event about it, or the reason why nothing can be decided
+/// yet.
 pub(super) type Decided = Result<Option<Action>, Notice>;
 
 pub(crate) fn rescale(pass: &Pass<'_>) -> Step {
@@ -59,7 +61,8 @@ pub(crate) fn rescale(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// The state before a ring's first change. It is written only together with an accepted goal.
+/// The initial record for a ring's first rescale. It is written only once the checks have accepted
+/// the new size.
 fn first_record(pass: &Pass<'_>) -> Option<Record> {
     let ids = &pass.ring.tokens.by_ordinal;
     let is_due = ids.len() != pass.cluster.tokens.len()
@@ -104,7 +107,9 @@ fn decide(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> Decided {
     {
         return Ok(Some(event));
     }
-    // New pods that cannot start would hold up the sweep, so going back does not wait for it.
+    // When the spec goes back to the old size, remove the new groups without waiting for the sweep
+    // (the deletion of keys that nodes do not own). New pods that cannot start would block the
+    // sweep for ever.
     if goal.is_some() && !is_paused(pass) && removal::is_due(pass, record) {
         return removal::retire(pass, record);
     }
@@ -135,7 +140,8 @@ pub(super) fn is_paused(pass: &Pass<'_>) -> bool {
         .is_some_and(|it| it.paused)
 }
 
-/// Records the goal for the spec, unless the checks refuse it.
+/// Records the goal (the final owners of the ranges) for the size in the spec, unless the checks
+/// refuse it.
 fn choose_goal(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> Option<Action> {
     let start = record.owners().clone();
     let goal = goal::of_spec(pass.cluster, &start, &record.groups)?;
@@ -162,12 +168,13 @@ fn choose_goal(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> Option<
     Some(Action::normal(reason::RESCALE_STARTED, message))
 }
 
-/// Adds the new groups, begins the next move, or ends the change.
+/// Adds the new groups, begins the next move, or completes the rescale.
 fn approach(pass: &Pass<'_>, record: &mut Record, goal: &Owners) -> Decided {
     let new = record.groups.missing(goal);
     if !new.is_empty() {
         no_foreign_claim(pass)?;
-        // An engine without the map would take the id of a new group for the end of a range.
+        // All engines need the ring map first. Without it, an engine would mistake the id of a new
+        // group for a token that ends a range.
         have_map(pass.ring.all(), &record.desired.map)?;
         has_turn(pass, record)?;
         record.change_groups(|groups| groups.ids.extend(new));
@@ -185,7 +192,8 @@ fn approach(pass: &Pass<'_>, record: &mut Record, goal: &Owners) -> Decided {
     Ok(Some(Action::normal(reason::RESCALE_COMPLETED, message)))
 }
 
-/// Ends a finished sweep, or asks for another: old files may have brought back keys that had moved.
+/// Between rescales: clears a finished sweep task, or requests another sweep if a node has loaded
+/// old files, which may contain keys that have moved away.
 fn rest(pass: &Pass<'_>, record: &mut Record) {
     let may_sweep = pass.cluster.spec.consistency.order != Some(WriteOrder::Classical)
         && pass.ring.all().all(Node::ready)

@@ -1,10 +1,10 @@
-//! The checks before a change of size begins. A refusal leaves the ring as it is.
+//! The checks before a rescale begins. A refusal leaves the ring as it is.
 //!
 //! ```text
 //! can this ring move keys? -> do all nodes answer? -> consent -> memory, volumes -> quota, placement
 //! ```
 //!
-//! The last two are estimates, so a person can skip them.
+//! The last two checks are estimates, so an administrator can skip them.
 
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::crd::WriteOrder;
@@ -23,11 +23,12 @@ use crate::spec::Cluster;
 use crate::wait::Notice;
 use crate::{objects, reason};
 
-/// How long the result of a trial holds. Other pods take and free room meanwhile.
+/// How long the result of a dry run of the new pods stays valid. Other pods use and free resources
+/// meanwhile.
 const TRIAL_HOLDS: SignedDuration = SignedDuration::from_secs(30);
 const BY_BACKUP: &str = "stop the writes, take a backup, and start a ring of the new size from it";
 
-/// Whether the ring may set out for `goal`. If not, the step says why.
+/// Whether the rescale to `goal` may begin. If not, the step reports why.
 pub(super) fn allows(pass: &Pass<'_>, present: &Owners, goal: &Owners, step: &mut Step) -> bool {
     let nodes = goal.list().len();
     let notice = unsupported(pass)
@@ -47,7 +48,8 @@ pub(super) fn allows(pass: &Pass<'_>, present: &Owners, goal: &Owners, step: &mu
     notice.map(|it| step.wait(it)).is_none()
 }
 
-/// Says whether the ring could grow to the size in its annotation. Linked rings must know that before they part.
+/// Reports whether the ring could grow to the size in its annotation, without changing anything.
+/// Linked rings must know that before they are unlinked for the rescale.
 pub(super) fn rehearse(pass: &Pass<'_>, step: &mut Step) {
     let present = pass.ring.tokens.by_ordinal.len();
     let asked = pass.cluster.size_to_check.map(usize::from);
@@ -134,7 +136,8 @@ fn unsupported(pass: &Pass<'_>) -> Option<Obstacle> {
     })
 }
 
-/// A ring that has followed a home keeps the home's first group, which may have any ordinal here.
+/// Refuses a shrink that would remove the group with databases 1 to 15. In a ring that has followed
+/// a home datacenter, that is the home's first group, which may have any ordinal here.
 fn loss_of_first_group(pass: &Pass<'_>, goal: &Owners) -> Option<Obstacle> {
     let group = pass.ring.databases.chosen_group()?;
     let ordinal = pass.ring.replicas(group).next()?.ordinal;
@@ -149,7 +152,8 @@ fn loss_of_first_group(pass: &Pass<'_>, goal: &Owners) -> Option<Obstacle> {
     })
 }
 
-/// Nodes without keys do not count, so that a ring whose new pods never start can go back.
+/// Waits until every node that owns keys serves. Nodes without keys are ignored, so that a ring
+/// whose new pods never start can return to its old size.
 fn unknown_node(pass: &Pass<'_>, nodes: usize) -> Option<Notice> {
     let node = pass.ring.nodes.iter().find(|node| {
         let is_known = node.proven() && node.engine().is_some() && node.store().is_some();
@@ -162,7 +166,9 @@ fn unknown_node(pass: &Pass<'_>, nodes: usize) -> Option<Notice> {
     Some(Notice::waits(reason::CHECKING_SIZE, message))
 }
 
-/// A count of zero needs consent too: it misses rare jobs, and keys that a script does not declare.
+/// Asks for consent before a ring grows beyond one node per rack, because multi-key requests may
+/// then fail. Consent is needed even if the engines have counted no such request: the count misses
+/// rare jobs, and keys that a script does not declare.
 fn request_for_consent(pass: &Pass<'_>, present: usize, nodes: usize) -> Option<Notice> {
     let Cluster { id, spec, .. } = pass.cluster;
     let has_consent = spec
@@ -248,7 +254,7 @@ fn lack_of_room(
     refused.or_else(|| Some(Notice::waits(reason::CHECKING_SIZE, message)))
 }
 
-/// `None` if the goal needs no new pods.
+/// The new pods and claims that the new size needs, for a dry run. `None` if it needs no new pods.
 fn growth(pass: &Pass<'_>, nodes: usize) -> Option<Growth> {
     let Pass {
         cluster,
@@ -271,7 +277,8 @@ fn growth(pass: &Pass<'_>, nodes: usize) -> Option<Growth> {
             .collect(),
         claims: new_nodes.filter(needs_claim).count(),
         claim_bytes: quantity::bytes(&cluster.storage.size.0).unwrap_or(0),
-        // A claim also names the default class, which the spec leaves out.
+        // Read the class from an existing claim, which has it even if the spec relies on the
+        // default class.
         storage_class: first_nodes()
             .find_map(|node| node.claim?.spec.as_ref()?.storage_class_name.clone()),
         ordinals: ordinals.clone(),

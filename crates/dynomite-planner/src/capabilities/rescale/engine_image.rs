@@ -1,4 +1,5 @@
-//! Keeps an engine that may be outdated away from a rescaled ring, and from keys in databases 1 to 15.
+//! Blocks an engine image that may be too old, if the ring has been rescaled or has keys in
+//! databases 1 to 15. An old engine supports neither.
 
 use crate::objects::Images;
 use crate::plan::{Pass, Step};
@@ -7,8 +8,9 @@ use crate::ring::{Node, Ring};
 use crate::spec::DeclaredRack;
 use crate::wait::Notice;
 
-/// Whether a rack may get the engine of the spec: the sidecar's own, an engine that the ring has
-/// already, or an engine that a person vouches for. If not, the step says why.
+/// Whether a rack may get the engine image of the spec. In such a ring, it must be the sidecar's
+/// own image or one that the ring already runs, unless an administrator skips the checks. If not,
+/// the step reports why.
 pub(crate) fn accepts_engine(pass: &Pass<'_>, rack: &DeclaredRack, step: &mut Step) -> bool {
     let cluster = pass.cluster;
     let Some(risk) = risk_of_outdated_engine(pass.ring).filter(|_| !cluster.skips_checks()) else {

@@ -1,10 +1,12 @@
-//! A following ring moves no keys. It takes the home's ring map, and its groups get their keys from the home.
+//! Rescales a ring that follows a home datacenter. It moves no keys itself: it adopts the home's
+//! ring map, and its groups get their keys from the home.
 //!
 //! ```text
 //! goal -> groups that the home lacks leave -> new groups copy the home -> the home's map -> all groups get links
 //! ```
 //!
-//! The earlier groups have no links until the end, so they keep the keys that the new groups have yet to copy.
+//! The old groups stay disconnected from the home until the end. So they keep the keys that the new
+//! groups have not copied yet.
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
@@ -21,7 +23,8 @@ use crate::ring::rescale::{Change, Record};
 use crate::wait::Notice;
 
 pub(super) fn decide(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> Decided {
-    // Only leaders sweep, and the home's deletions arrive with its log.
+    // A following ring runs no sweep of its own. The home's leaders delete the moved keys, and
+    // those deletions arrive through replication.
     if record.swept_at.is_none() && placement::has_caught_up(pass.cluster, pass.ring) {
         record.swept_at = Some(pass.now);
     }
@@ -52,7 +55,8 @@ pub(super) fn decide(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> D
     }
 }
 
-/// A rebuilt record does not say whether the ring was on its way to another map.
+/// Waits until the home confirms the ring map, because a rebuilt record does not show whether the
+/// ring was in the middle of adopting another map.
 fn confirm_rebuilt(pass: &Pass<'_>, record: &mut Record) -> Decided {
     if pass.ring.home.owners() != Some(record.owners()) {
         return Err(until(
@@ -107,7 +111,8 @@ fn approach(pass: &Pass<'_>, record: &mut Record, goal: Owners) -> Decided {
     )))
 }
 
-/// Such writes exist only if the home has dropped this ring before it was detached.
+/// Waits while local writes have not reached the home. That happens only if the home removed this
+/// ring before this ring was detached from it.
 fn no_pending_writes(pass: &Pass<'_>) -> Result<(), Notice> {
     let command = journals::missing_consent(pass.cluster)
         .filter(|_| journals::has_pending(pass.cluster, pass.ring));
@@ -123,7 +128,8 @@ fn no_pending_writes(pass: &Pass<'_>) -> Result<(), Notice> {
     }
 }
 
-/// Takes the ranges of all groups after the first `kept`, and then retires those groups. A node cannot change its group.
+/// Removes all groups after the first `kept`: first takes their ranges away, then retires them. A
+/// node cannot change its group, so its pod and volume have to be replaced.
 fn drop_groups(pass: &Pass<'_>, record: &mut Record, kept: usize) -> Decided {
     let mut owners = record.owners().list().to_vec();
     owners.retain(|it| record.groups.ids[..kept].contains(&Token(it.group.0)));
@@ -137,7 +143,8 @@ fn drop_groups(pass: &Pass<'_>, record: &mut Record, kept: usize) -> Decided {
     Ok(None)
 }
 
-/// The consent to a join promises that nodes keep their files aside, but these nodes lose their volumes.
+/// Asks for separate consent before volumes with keys are deleted. The usual consent to a join is
+/// not enough, because it promises that nodes keep their old files.
 fn may_erase(pass: &Pass<'_>, kept: usize) -> Result<(), Notice> {
     let cluster = pass.cluster;
     let consent = format!("erase-own-keys-{}", cluster.id.uid);

@@ -1,4 +1,5 @@
-//! Chooses the owners at the end of a change: even ranges, placed so that little data moves.
+//! Chooses the goal of a rescale: which group owns which range at the end. The ranges are even, and
+//! placed so that little data moves.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,9 +12,10 @@ use crate::ring::rescale::Groups;
 use crate::ring::rescale::pieces::{self, RING};
 use crate::spec::Cluster;
 
-/// Differences of so many hashes come from rounding, and are not worth a move.
+/// Tokens that are closer together than this many hash values differ only by rounding. That is not
+/// worth a move.
 const ROUNDING: u32 = 1 << 12;
-/// How many rotations of the even tokens are compared.
+/// How many rotations of the evenly spaced tokens around the hash ring are compared.
 const ROTATIONS: usize = 16;
 
 /// The goal for the size and the tokens in the spec.
@@ -35,7 +37,8 @@ fn declared(cluster: &Cluster) -> BTreeSet<Token> {
     cluster.tokens.iter().map(|it| Token(it.0)).collect()
 }
 
-/// The rotation that needs the least memory on the way, and then moves the least data.
+/// Evenly spaced tokens, in the rotation that needs the least peak memory during the rescale. Ties
+/// go to the rotation that moves the least data.
 fn even(present: &Owners, ids: &[Token], size: usize) -> Option<Owners> {
     let anchors = present
         .list()
@@ -75,10 +78,12 @@ fn even_tokens(present: &Owners, anchor: Token, size: usize) -> BTreeSet<Token> 
     offsets.map(token).collect()
 }
 
-/// Gives each token to a group: first to the staying group that has most of its range already.
+/// Assigns each token to a group, preferably to the remaining group that already has most of its
+/// range.
 ///
-/// A staying group that gets no token in this way lies wholly within the ranges of groups that did.
-/// They empty it, and then it is free to begin anywhere. So a next move always exists.
+/// If a remaining group gets no token in this way, its present range lies entirely within the new
+/// ranges of groups that did. Those groups take over all its keys, after which it can take a range
+/// anywhere. So a next move always exists.
 fn assign(present: &Owners, ids: &[Token], tokens: &BTreeSet<Token>) -> Option<Owners> {
     let mut free: Vec<Token> = ids.iter().copied().take(tokens.len()).collect();
     let mut overlaps = pieces::cut(present, &Owners::of_ids(tokens.iter().copied()).ok()?);
@@ -120,7 +125,8 @@ mod tests {
         (Owners::of_ids(ids.clone()).unwrap(), ids)
     }
 
-    /// The route, which must reach the goal by single moves, and move no hash twice.
+    /// Returns the route after checking it: it must reach the goal by single moves, and move no
+    /// hash twice.
     fn checked_route(present: &Owners, goal: &Owners) -> Vec<Owners> {
         let route: Vec<Owners> = route(present, goal).collect();
         assert_eq!(distance(route.last().unwrap(), goal), (0, 0));
@@ -141,7 +147,7 @@ mod tests {
         );
     }
 
-    /// The guide for datacenters names these cases.
+    /// `docs/guides/datacenters.md` describes these cases.
     #[test]
     fn only_the_first_small_growth_leaves_each_range_at_its_token() {
         for (from, to, stays) in [(1, 2, true), (1, 3, true), (2, 3, false), (3, 2, false)] {

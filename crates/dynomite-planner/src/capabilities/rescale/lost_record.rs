@@ -1,7 +1,9 @@
-//! Rebuilds the record of a rescaled ring from the desired states that its nodes have saved.
+//! Rebuilds the lost or outdated token record of a rescaled ring, from the desired states that its
+//! nodes have saved.
 //!
-//! A handover needs the task on every node. So any node knows the present owners, or has the handover
-//! that led to them, and the engines find its outcome again.
+//! A range changes its owner only after every node has the handover task. So every node has saved
+//! either the current owners, or the handover that led to them. In the second case, the engines
+//! work out that handover's outcome again.
 
 use dynomite_protocol::ring_map::RingMap;
 
@@ -13,7 +15,8 @@ use crate::ring::rescale::{Change, Groups, Record, latest_saved, saved};
 use crate::spec::Cluster;
 use crate::wait::Notice;
 
-/// Ends the pass while the record is outdated. If it was only read late, the write is refused.
+/// Rebuilds an outdated record, and stops the pass until then. If the record only looked outdated
+/// because of a stale read, the API server rejects the write.
 pub(crate) fn rebuild(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     if !pass.ring.rescale.is_outdated() {
@@ -48,7 +51,8 @@ fn from_nodes(pass: &Pass<'_>) -> Result<Record, Notice> {
         .groups
         .clone()
         .unwrap_or_else(|| Groups::first(&ring.tokens.by_ordinal));
-    // A single volume may be from a snapshot, or from a rack that was away for many moves.
+    // Wait for a majority of nodes. A single node's map may be old: its volume may come from a
+    // snapshot, or its rack may have been down for many moves.
     let is_known_by_most = 2 * ring.all().filter_map(saved).count() > ring.all().count();
     if let Some(node) = ring
         .all()
@@ -62,7 +66,8 @@ fn from_nodes(pass: &Pass<'_>) -> Result<Record, Notice> {
         return Err(Notice::waits(reason::RING_MAP_UNKNOWN, message));
     }
     let Some(desired) = latest_saved(ring.all()) else {
-        // No key has moved yet, or no key is left.
+        // No node has saved a map. The initial map is safe only if no key has moved yet, or if the
+        // ring has no persistence and so no key is left.
         let is_harmless =
             !cluster.persistent() || groups.epoch == 0 && ring.all().all(Node::proven);
         let owners = groups
@@ -84,7 +89,8 @@ fn from_nodes(pass: &Pass<'_>) -> Result<Record, Notice> {
             record.desired = desired.clone();
             Ok(record)
         }
-        // An epoch that begins with other groups has the owners of the epoch before.
+        // The groups are one epoch ahead of the saved map. Adding or removing groups starts an
+        // epoch without changing the owners, so the saved owners still apply.
         1 => Ok(Record::new(groups, desired.map.abandoned())),
         _ => Err(unknown_map(cluster)),
     }

@@ -1,13 +1,18 @@
-//! Changes the number of nodes in each rack while the ring serves.
+//! Rescaling (resharding): changes the number of nodes in each rack while the ring serves.
+//!
+//! A *group* is the set of nodes with the same ordinal in all racks: the replicas of one shard. The
+//! *ring map* says which group owns which range of key hashes, and the *goal* is that assignment at
+//! the end of the rescale. A *move* copies one range to another group and then hands over its
+//! ownership. A *sweep* deletes the keys that a group does not own.
 //!
 //! ```text
 //! the spec names another size -> checks -> goal -> new groups
 //!   -> sweep -> copy -> hand over -> sweep -> ... -> emptied groups leave -> last sweep
 //! ```
 //!
-//! Each decision is one write of the token record, by compare-and-set. Pods and desired documents
-//! follow from the record in a later pass, so a decision on a stale read has no effect.
-//! `docs/internals/rescale.md` has the engines' part.
+//! Each decision is one compare-and-set write of the token record. Pods and desired documents are
+//! derived from the record in a later pass, so a decision based on a stale read has no effect.
+//! `docs/internals/rescale.md` describes the engines' part.
 //!
 //! | part | files |
 //! |---|---|

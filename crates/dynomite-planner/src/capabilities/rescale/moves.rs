@@ -1,4 +1,5 @@
-//! One move, within one epoch.
+//! Moves one range of keys from one group to another. A move takes place within one epoch (version)
+//! of the ring map.
 //!
 //! ```text
 //! all nodes have the map -> Sweep -> Copy -> HandOver -> the engines report the next map
@@ -22,7 +23,8 @@ use crate::ring::rescale::{Record, Setback};
 use crate::ring::{Node, Ring};
 use crate::wait::Notice;
 
-/// Orders the sweep of this epoch, and succeeds once every group has finished it.
+/// Requests this epoch's sweep, in which each group deletes the keys that it does not own. Succeeds
+/// once every group has finished.
 pub(super) fn sweep(ring: &Ring<'_>, record: &mut Record) -> Result<(), Notice> {
     if record.desired.task.is_none() {
         have_map(ring.all(), &record.desired.map)?;
@@ -40,7 +42,7 @@ fn await_sweep() -> Notice {
     until("each leader has deleted the keys that its nodes do not own")
 }
 
-/// The term of a group's latest leader, once that leader has swept.
+/// The election term of a group's latest leader, once that leader has finished its sweep.
 fn swept_term(ring: &Ring<'_>, map: &RingMap, id: Token) -> Result<Term, Notice> {
     let leader = ring
         .holders(id)
@@ -55,7 +57,8 @@ fn swept_term(ring: &Ring<'_>, map: &RingMap, id: Token) -> Result<Term, Notice>
 pub(super) fn begin(pass: &Pass<'_>, record: &mut Record, owners: Owners) -> Decided {
     let setback = record.setback.as_ref();
     if let Some(notice) = setback.and_then(|it| it.pause(pass.cluster, pass.now)) {
-        // Mixed stores may be why the move has failed.
+        // If the store image is being changed, report that instead of the backoff: mixed store
+        // versions may be why the move failed.
         no_store_roll(pass)?;
         return Err(notice);
     }
@@ -74,7 +77,8 @@ pub(super) fn begin(pass: &Pass<'_>, record: &mut Record, owners: Owners) -> Dec
     Ok(None)
 }
 
-/// Abandons a copy, or orders its handover.
+/// Monitors the copy of a range: abandons it if necessary, or requests the handover once it is
+/// complete.
 pub(super) fn follow_copy(pass: &Pass<'_>, record: &mut Record, copy: Move) -> Decided {
     let ring = pass.ring;
     let leaders_stay = |(source, target): &(Token, Token)| {
@@ -120,7 +124,8 @@ pub(super) fn follow_copy(pass: &Pass<'_>, record: &mut Record, copy: Move) -> D
     Ok(None)
 }
 
-/// A leader that is only silent keeps its copy, until another leader is elected.
+/// Whether the leader of `term` may still be in office. A leader that is merely unreachable keeps
+/// its copy running, until another leader is elected.
 fn may_still_lead(ring: &Ring<'_>, id: Token, term: Term) -> bool {
     let may_lead_unheard = |node: &Node<'_>| node.engine().is_none() && node.pod_ready();
     match ring.holders(id).filter_map(|node| facts(node)?.term).max() {
@@ -159,7 +164,8 @@ fn copied_epoch(ring: &Ring<'_>) -> Option<u64> {
         .then_some(map.epoch)
 }
 
-/// The order to a replica of the target to bring the copied range to its disk.
+/// Tells a replica of the receiving group to save the copied range to disk. The value is the epoch
+/// of the move.
 pub(crate) fn save_copy(ring: &Ring<'_>, node: &Node<'_>) -> Option<u64> {
     ring.rescale
         .moving()
@@ -175,7 +181,8 @@ pub(super) fn await_outcome(ring: &Ring<'_>) -> Notice {
     Notice::waits(reason::RESCALING, message)
 }
 
-/// The outcome of a handover, if an engine knows it.
+/// A ring map that is newer than the recorded one, if an engine reports it. It is the outcome of a
+/// handover.
 pub(super) fn later_map<'a>(ring: &Ring<'a>, record: &Record) -> Option<&'a RingMap> {
     let maps = ring.all().filter_map(|node| facts(node)?.map.as_ref());
     maps.max_by_key(|it| it.rank())
@@ -204,7 +211,8 @@ fn reported_failure<'a>(ring: &Ring<'a>, record: &Record) -> Option<&'a MoveFail
     failures.find(|it| it.epoch == record.desired.map.epoch)
 }
 
-/// Records why the move has failed, in the engine's words if it has any, and returns the Event.
+/// Records why the move has failed, with the engine's message if there is one, and returns the
+/// Event.
 fn note_failure(pass: &Pass<'_>, record: &mut Record, otherwise: &str) -> Action {
     let failure = reported_failure(pass.ring, record)
         .cloned()

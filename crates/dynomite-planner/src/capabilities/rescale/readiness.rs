@@ -1,8 +1,9 @@
-//! What must hold before a change of size goes on, and how it takes turns with other work.
+//! The preconditions for each step of a rescale, and its priority relative to other work.
 //!
-//! Repairs and recovery never wait for a move. Comparisons and rolls wait for the current move, and go
-//! before the next. A backup and a handover exclude each other. A restore or the removal
-//! of a rack ends a copy. A roll of the store goes first even while it waits for a maintenance window.
+//! Repairs and recovery never wait for a move. Comparisons and rolls wait for the current move, and
+//! run before the next move. A backup and a handover exclude each other. A restore or the removal
+//! of a rack aborts a running copy. A roll to a new store image runs first, even if it has to wait
+//! for a maintenance window.
 
 use dynomite_api::crd::BackupPhase;
 use dynomite_protocol::rescale::RescaleFacts;
@@ -37,7 +38,8 @@ pub(super) fn facts_under<'a>(node: &Node<'a>, map: &RingMap) -> Option<&'a Resc
     facts(node).filter(|it| it.map.as_ref() == Some(map))
 }
 
-/// Each of these nodes routes by the map, and would do so after a restart.
+/// Succeeds if each of these nodes routes by the map, and has saved it so that it would still do so
+/// after a restart.
 pub(super) fn have_map<'n, 'a: 'n>(
     mut nodes: impl Iterator<Item = &'n Node<'a>>,
     map: &RingMap,
@@ -52,7 +54,8 @@ pub(super) fn have_map<'n, 'a: 'n>(
     }
 }
 
-/// All nodes serve in one order, and have their group's data in memory and on disk.
+/// Succeeds if all nodes serve with leader-based replication, and have their group's data in memory
+/// and on disk.
 pub(super) fn healthy(pass: &Pass<'_>) -> Result<(), Notice> {
     no_rack_leaves(pass)?;
     have_all(pass.cluster, pass.ring).map_err(|gap| {
@@ -108,7 +111,7 @@ pub(super) fn no_rack_leaves(pass: &Pass<'_>) -> Result<(), Notice> {
     }
 }
 
-/// No backup runs, and none begins in this pass.
+/// Succeeds if no backup is running, and no backup begins in this pass.
 pub(super) fn no_backup(pass: &Pass<'_>) -> Result<(), Notice> {
     let running = pass.underway.backup();
     let beginning = pass.earlier.actions.iter().find_map(|it| match &it.action {
@@ -133,7 +136,8 @@ pub(super) fn no_restore(pass: &Pass<'_>) -> Result<(), Notice> {
     }
 }
 
-/// New groups would get the new store at once, and an older store cannot take all their keys or backups.
+/// Waits for a pending change of the store image. New groups would start with the new version at
+/// once, and an older store cannot load all of their keys or backups.
 pub(super) fn no_store_roll(pass: &Pass<'_>) -> Result<(), Notice> {
     if pass.cluster.skips_checks() {
         return Ok(());
@@ -151,7 +155,7 @@ pub(super) fn no_store_roll(pass: &Pass<'_>) -> Result<(), Notice> {
     Ok(())
 }
 
-/// No other work is due, so a move or a new group may begin.
+/// Succeeds if no other work is due, so that a move may begin or a new group may be added.
 pub(super) fn has_turn(pass: &Pass<'_>, record: &Record) -> Result<(), Notice> {
     use crate::plan::StepName::{AssignTokens, Provision, Resize, Roll};
     no_restore(pass)?;

@@ -1,10 +1,10 @@
-//! Removes the last groups once they have no range.
+//! Removes the groups with the highest ordinals when the ring shrinks, once they own no range.
 //!
 //! ```text
 //! retired in the record -> fewer replicas -> the pods drain -> their claims are deleted -> forgotten
 //! ```
 //!
-//! No move begins meanwhile, so a draining node routes its last requests by the right owners.
+//! No move begins meanwhile, so a draining node's ring map stays correct for its last requests.
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_TOKEN;
@@ -21,10 +21,12 @@ use crate::ring::tokens::{node_of_claim, ordinal_of};
 use crate::spec::ObjectKind;
 use crate::wait::Notice;
 
-/// Twice the longest pause between another operator's requests for this ring's description.
+/// How long other datacenters get to learn the new tokens: twice the longest interval at which
+/// their operators poll this ring's description.
 const REMOTE_NOTICE: SignedDuration = SignedDuration::from_mins(2);
 
-/// Whether the groups beyond the spec's size are vacant, and either swept or unable to sweep.
+/// Whether the surplus groups can be removed: they own no range, and they have either deleted their
+/// moved keys or have a node down and so cannot.
 pub(super) fn is_due(pass: &Pass<'_>, record: &Record) -> bool {
     let ring = pass.ring;
     let surplus = record
@@ -52,10 +54,12 @@ pub(super) fn retire(pass: &Pass<'_>, record: &mut Record) -> Decided {
     Ok(None)
 }
 
-/// An emptied node passes on the writes of other datacenters, until they know the new owners.
+/// Waits until the other datacenters know the new owners. Until then they send writes to the
+/// emptied nodes, which must stay to forward them.
 fn remotes_know(pass: &Pass<'_>, record: &Record) -> Result<(), Notice> {
     let cluster = pass.cluster;
-    // A datacenter with only a link Secret gets its link after the change.
+    // A datacenter that is connected only by a link Secret needs no wait: it is linked again after
+    // the rescale.
     let remotes = cluster.spec.remote_datacenters.iter();
     let remotes: Vec<_> = remotes
         .filter(|it| it.describe.is_some() || !it.seeds.is_empty())
@@ -63,7 +67,8 @@ fn remotes_know(pass: &Pass<'_>, record: &Record) -> Result<(), Notice> {
     if remotes.is_empty() || cluster.skips_checks() {
         return Ok(());
     }
-    // Datacenters that this ring knows by fixed seeds probably know this ring in the same way.
+    // If this ring lists another datacenter by fixed seeds, that datacenter probably has fixed
+    // seeds for this ring too. An administrator must then update them.
     let all_ask = remotes.iter().all(|it| it.describe.is_some());
     match record.swept_at.filter(|_| all_ask) {
         Some(at) if pass.now.duration_since(at) >= REMOTE_NOTICE => Ok(()),
@@ -81,7 +86,7 @@ fn remotes_know(pass: &Pass<'_>, record: &Record) -> Result<(), Notice> {
     }
 }
 
-/// The id of a node, if its group is retired.
+/// The id of a node's group, if that group is being removed.
 fn retired_id(pass: &Pass<'_>, node: &str) -> Option<Token> {
     let groups = &pass.ring.rescale.record()?.groups;
     let index = ordinal_of(pass.cluster, node)?.checked_sub(groups.ids.len())?;
@@ -136,7 +141,8 @@ pub(super) fn clear(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> De
     Ok(None)
 }
 
-/// The retired nodes that still run. They stay in the seeds, because their clients have not left yet.
+/// The nodes of removed groups that are still running. They stay in the seeds, because they may
+/// still have clients.
 pub(crate) fn draining_peers(pass: &Pass<'_>) -> Vec<Peer> {
     let cluster = pass.cluster;
     let peers = pass.observed.pods.iter().filter_map(|(name, pod)| {

@@ -1,7 +1,8 @@
-//! Creates restores for the cluster's annotation.
+//! Creates the restore that the cluster's annotation requests.
 //!
 //! A repeated restore would destroy the writes since the first. So a restore begins only after the
-//! annotation is removed, and an annotation that is present has never been carried out.
+//! annotation is removed. If the annotation is still present, its restore has certainly not run
+//! yet.
 
 use dynomite_api::annotations::ANNOTATION_RESTORE;
 use dynomite_api::contract::without_url_secrets;
@@ -22,7 +23,7 @@ use crate::turns::restores::{is_open, phase};
 /// How many characters of the value go into a name, beside the cluster's name and a number.
 const VALUE_MAX: usize = 150;
 
-/// How many characters of an invalid value an Event repeats. An Event has little room.
+/// How many characters of an invalid value an Event quotes. The length of an Event is limited.
 const QUOTE_MAX: usize = 100;
 
 /// Creates the restore that the annotation asks for, then removes the annotation.
@@ -50,11 +51,11 @@ pub(crate) fn on_annotation(cluster: &Cluster, observed: &Observed, step: &mut S
 
 pub(crate) enum Response {
     Make(Box<DynomiteRestore>),
-    /// The name of an open restore that matches the request.
+    /// The name of an unfinished restore that matches the request.
     There(String),
 }
 
-/// Responds to a request to restore `value`. An error is the refusal.
+/// Responds to a request to restore `value`. An error says why the request is refused.
 pub(crate) fn answer(
     cluster: &Cluster,
     observed: &Observed,
@@ -74,7 +75,8 @@ pub(crate) fn answer(
     if let Some(there) = same.iter().find(|restore| !goes_back(restore)) {
         return Ok(Response::There(there.name_any()));
     }
-    // A new restore could undo a person's decision to abort this restore.
+    // The matching restore is being aborted. A new restore could undo an administrator's decision
+    // to abort it.
     if let Some(given_up) = same.first() {
         let name = given_up.name_any();
         return Err(format!(
@@ -85,7 +87,7 @@ pub(crate) fn answer(
     Ok(Response::Make(Box::new(new_restore(cluster, name, spec))))
 }
 
-/// Parses a value. Also returns the text for the restore's name.
+/// Parses the annotation's value. Also returns the text for the restore's name.
 fn read(observed: &Observed, value: &str) -> Result<(RestoreFrom, String), String> {
     let mut from = RestoreFrom::default();
     let mut text = value.to_owned();
@@ -108,8 +110,8 @@ fn read(observed: &Observed, value: &str) -> Result<(RestoreFrom, String), Strin
     Ok((from, text))
 }
 
-/// A time in RFC 3339, cut to whole seconds as in Kubernetes objects. A date alone is rejected: its
-/// first and its last hour differ by a day of writes.
+/// Parses a time in RFC 3339, truncated to whole seconds as in Kubernetes objects. A date alone is
+/// rejected as ambiguous: its start and its end differ by a day of writes.
 fn time(value: &str) -> Option<Timestamp> {
     let fine = |byte: u8| byte.is_ascii_digit() || b"TtZz+-:.".contains(&byte);
     let plain = value.contains(':') && value.bytes().all(fine);
@@ -126,18 +128,19 @@ fn wants(restore: &DynomiteRestore, spec: &DynomiteRestoreSpec) -> bool {
     wanted == *spec
 }
 
-/// Whether an open restore is expected to end without the new data.
+/// Whether an unfinished restore is expected to end without the new data, because it is aborted or
+/// rolling back.
 fn goes_back(restore: &DynomiteRestore) -> bool {
     match phase(restore) {
         RestorePhase::RollingBack => true,
-        // From the commit on there is no way back.
+        // After the commit point, a restore cannot be rolled back.
         RestorePhase::Leveling => false,
         _ => is_given_up(restore),
     }
 }
 
-/// The name of a new restore. It counts the earlier restores of the value, so a request keeps its name
-/// until its restore has ended.
+/// The name of a new restore. It ends with the number of earlier restores of the same value, so a
+/// retried request gets the same name.
 fn free_name(cluster: &Cluster, observed: &Observed, text: &str) -> String {
     let fine = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let lower = text.chars().map(|c| c.to_ascii_lowercase());

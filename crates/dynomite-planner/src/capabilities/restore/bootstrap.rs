@@ -1,9 +1,9 @@
 //! Decides when the restore for `spec.bootstrap` is created.
 //!
-//! A ring that begins with a backup takes the backup's hash tag.
+//! A ring that is bootstrapped from a backup adopts the backup's hash tag.
 //!
 //! Only a node can read the manifest, so the pods exist before the tag is known. Engines read the
-//! tag at their start: `roll` replaces their pods, which have no data yet.
+//! tag only when they start, so `roll` then replaces the pods, which have no data yet.
 
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreSpec};
 
@@ -15,9 +15,9 @@ use crate::plan::{Object, Step};
 use crate::ring::{Node, Ring, hash_tag, home};
 use crate::spec::Cluster;
 
-/// The restore to create for `spec.bootstrap`. The ring owns it. After a failure it stays until a
-/// person deletes it, and is then created again. A ring that was copied without its data also begins
-/// with it.
+/// The restore to create for `spec.bootstrap`. The ring owns it. If it fails, it stays until an
+/// administrator deletes it, and is then created again. It is also created for a ring whose
+/// Kubernetes objects were copied without the data.
 pub(crate) fn first(
     cluster: &Cluster,
     observed: &Observed,
@@ -44,7 +44,7 @@ pub(crate) fn first(
     Some(new_restore(cluster, name, spec))
 }
 
-/// Records the tag, and waits until the engines run with it.
+/// Records the backup's hash tag in the token record, and waits until the engines run with it.
 pub(super) fn take_hash_tag(
     view: &RestoreView<'_>,
     tag: Option<&str>,
@@ -61,9 +61,9 @@ pub(super) fn take_hash_tag(
         let message = "the ring takes the hash tag of the backup";
         return Err(NoSource::TakesHashTag(message.to_owned()));
     }
-    // A node reports this name while its engine runs with another tag.
+    // A node lists this setting in `restart_required` while its engine runs with another tag.
     let setting = format!("dynomite.{}", hash_tag::SETTING);
-    // A silent node is not waited for: it gets no clients while its engine has another tag.
+    // Do not wait for an unreachable node: it gets no clients while its engine has another tag.
     let lags = |node: &&Node<'_>| {
         node.heard().is_some_and(|report| {
             let restarts = report.restart_required.contains(&setting);

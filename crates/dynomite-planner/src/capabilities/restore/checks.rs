@@ -1,4 +1,5 @@
-//! The phase Checking: a restore waits for its store and for earlier backups, or fails untouched.
+//! The phase Checking: a restore finds its backup, and waits for the backup store and for running
+//! backups. If it fails here, no data was changed.
 //!
 //! A `DynomiteBackup` is restored only if it is complete and its manifest is unchanged.
 
@@ -24,7 +25,8 @@ use crate::turns::moves;
 use crate::turns::restore_mark::{is_marked, uid};
 use crate::turns::restores::earlier_backup;
 
-/// Enters this phase once the restore has its finalizer and its mark.
+/// Enters the phase Checking, once the restore has its finalizer and the annotation that marks it
+/// as begun.
 pub(super) fn begin(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -73,7 +75,8 @@ pub(super) fn check(
             view.now,
         );
     }
-    // It waits for no sweep, because a ring that has lost data cannot sweep.
+    // Wait for a rescale's move, but not for its sweep of moved keys: a ring that has lost data
+    // cannot sweep, so the restore would never start.
     if view.underway.moves_range() || view.underway.changes_owners() {
         let message = moves::AWAITS_MOVE;
         return status.set_phase(RestorePhase::Checking, reason::RESCALING, message, view.now);
@@ -127,14 +130,15 @@ fn missing_ability(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Option<
     ))
 }
 
-/// Finds the source of a restore, or writes the obstacle into the status.
+/// Finds the data to restore. If it is not available, writes the reason into the status.
 fn found(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
     status: &mut DynomiteRestoreStatus,
     step: &mut Step,
 ) -> Option<Source> {
-    // No pod rolls once the restore stages.
+    // Wait for a roll that the backup store needs, because no pod is replaced once the restore is
+    // staging.
     if let Ok(store) = store_of(view.cluster, view.observed, restore)
         && let Some(why) = awaited_roll(view.cluster, view.ring, &store)
     {
@@ -189,7 +193,7 @@ fn found(
     None
 }
 
-/// Says what the check waits for, and ends the restore if that has lasted too long.
+/// Records what the check waits for, and fails the restore if the wait has lasted too long.
 fn wait_or_fail(
     view: &RestoreView<'_>,
     status: &mut DynomiteRestoreStatus,
@@ -213,7 +217,7 @@ fn wait_or_fail(
     }
 }
 
-/// The backup of a `DynomiteBackup`.
+/// Reads and checks the manifest of the `DynomiteBackup` with this name.
 pub(super) fn named(
     view: &RestoreView<'_>,
     place: &BackupPlace,

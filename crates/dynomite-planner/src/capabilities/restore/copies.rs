@@ -1,4 +1,5 @@
-//! A restore after its commit: all nodes get the new data.
+//! The phase Leveling, after the commit: the other replicas copy the restored data from the nodes
+//! that loaded it.
 
 use dynomite_api::annotations::{ANNOTATION_ACCEPT_LOSS, ANNOTATION_LOAD_AGAIN};
 use dynomite_api::contract::{Awaiting, NodePhase, NodeReport};
@@ -42,7 +43,8 @@ pub(super) fn synchronize(
     count(status);
     let behind = nodes_behind(view, restore, status);
     let mut copies = view.ring.nodes.iter().filter_map(Node::warm_up);
-    // A large ring copies for hours. A copy that stands still fails by its own time limit.
+    // A large ring copies for hours, so no timeout applies while a copy is in its first attempt. A
+    // stalled copy fails by its own timeout.
     let goes_well = copies.any(|copy| copy.attempt <= 1);
     if goes_well {
         status.waiting_since = None;
@@ -87,7 +89,8 @@ pub(super) fn synchronize(
     status.set_phase(RestorePhase::Leveling, "", &message, view.now);
 }
 
-/// The id of a derived backup has the time of its replay, so a restore to a time names the chosen time.
+/// What was restored, for a message. A point-in-time restore shows the chosen time, because the id
+/// of its derived backup has the time at which the replay ran.
 fn origin(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -126,8 +129,9 @@ fn end_late(
     gives_up
 }
 
-/// Handles a token that has lost its new data. If the token has served, a second load would silently
-/// undo the writes of clients, so a person decides. Otherwise it is loaded again.
+/// Handles a token that has lost its restored data. If the token has served since, loading the
+/// backup again would silently undo clients' writes, so an administrator decides. Otherwise the
+/// backup is loaded again.
 fn bring_back(view: &RestoreView<'_>, restore: &DynomiteRestore, token: &mut RestoreTokenStatus) {
     let word = format!("{}-{}", token.token, token.attempt + 1);
     match token.state() {
@@ -144,7 +148,7 @@ fn bring_back(view: &RestoreView<'_>, restore: &DynomiteRestore, token: &mut Res
     }
 }
 
-/// Whether a person has approved this attempt in the annotation.
+/// Whether an administrator has approved this attempt in the annotation.
 fn is_approved(restore: &DynomiteRestore, word: &str) -> bool {
     let value = restore.annotations().get(ANNOTATION_LOAD_AGAIN);
     value.is_some_and(|value| value.split(',').any(|one| one.trim() == word))
@@ -174,7 +178,7 @@ fn lost(
     );
 }
 
-/// Loads a token again, on its node or on the next node that answers.
+/// Loads a token again, on the same node if that is reachable, or else on another replica.
 fn load_again(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) {
     let nodes = || view.ring.replicas(token.token).filter(|it| it.answers());
     let kept = nodes().find(|node| node.name == token.node);
@@ -201,10 +205,12 @@ fn nodes_behind(
             (Data::Old, _) => "it has the data of before".to_owned(),
             (Data::Unknown, Err(why)) => format!("it does not answer: {why}"),
             (Data::Unknown, Ok(_)) => "it has just started".to_owned(),
-            // A later pod starts without a proof.
+            // The node has no running pod, and its next pod starts without a proof, so it cannot
+            // serve old data.
             (Data::None, Err(_)) => return None,
             (Data::New, _) if !served || node.proven() => return None,
-            // The node's own message would ask for a replica that is not missing.
+            // Replace the node's own message, which would wrongly suggest that a replica is
+            // missing.
             (Data::None, Ok(report)) if awaits_donor(report) => {
                 "it waits to copy the restored data from a replica".to_owned()
             }
@@ -212,7 +218,7 @@ fn nodes_behind(
         };
         Some(format!("node {} ({why})", node.name))
     };
-    // A leaving node counts only if it may still serve old data.
+    // A node of a removed rack counts only if it may still serve old data.
     let leaving = view.ring.leaving.iter();
     let leaving = leaving.filter(|node| may_be_old(status, node));
     let all = view.ring.nodes.iter().chain(leaving);

@@ -1,7 +1,9 @@
-//! Whether a restore gives databases 1 to 15 to the first group.
+//! Decides whether a restore loads all keys of databases 1 to 15 into the first group, instead of
+//! spreading them by token.
 //!
-//! The check decides this once for all tokens. One node of each token loads and its replicas copy it, so
-//! replicas never differ. An earlier sidecar would ignore the decision, so it must not load.
+//! The phase Checking decides this once for all tokens. One node of each token loads and its
+//! replicas copy it, so replicas never differ. A sidecar of an older release would ignore the
+//! decision, so it must not be the one that loads.
 
 use dynomite_api::contract::DesiredLog;
 use dynomite_api::crd::RestoreTokenStatus;
@@ -12,7 +14,8 @@ use super::RestoreView;
 use crate::ring::backup_store::Pinned;
 use crate::ring::{Node, Ring};
 
-/// `None` if the ring restores as earlier releases did.
+/// The group that gets databases 1 to 15. `None` if the keys of all databases are placed by token,
+/// as in older releases.
 pub(super) fn first_group(ring: &Ring<'_>) -> Option<FirstGroup> {
     let id = ring.databases.chosen_group()?;
     if ring.all().any(has_earlier_sidecar) {
@@ -33,12 +36,14 @@ fn are_ordered(token: &RestoreTokenStatus) -> bool {
     serde_json::from_str::<Pinned>(&token.load).is_ok_and(|it| it.databases.is_some())
 }
 
-/// Whether the chosen node would place the keys of all databases by token, against its order.
+/// Whether the chosen node's sidecar is too old to obey the decision, and would place the keys of
+/// all databases by token.
 pub(super) fn are_ignored(view: &RestoreView<'_>, token: &RestoreTokenStatus) -> bool {
     view.chosen_node(token).is_some_and(has_earlier_sidecar) && are_ordered(token)
 }
 
-/// The note about keys that no client finds; empty if there are none.
+/// A note about restored keys in databases that clients cannot reach. Empty if there are no such
+/// keys.
 pub(super) fn unreachable_note(token: &RestoreTokenStatus, keys: u64) -> String {
     if keys == 0 {
         return String::new();

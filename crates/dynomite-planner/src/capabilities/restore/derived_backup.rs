@@ -1,4 +1,5 @@
-//! The derived backup of a restore with `from.time`: creates it, waits for it and cancels it.
+//! A point-in-time restore (`from.time`) first derives a backup for that time from the archive.
+//! This module creates that backup, waits for it and cancels it.
 
 use dynomite_api::crd::{BackupPhase, DynomiteRestore};
 use kube::{Resource, ResourceExt};
@@ -15,12 +16,14 @@ use crate::spec::{Cluster, ObjectKind};
 use crate::turns::restore_mark::uid;
 use crate::turns::{backups, restores};
 
-/// A restore that is created again has another UID, and so never gets an earlier result.
+/// The name of the derived backup. It depends on the restore's UID, so a recreated restore never
+/// reuses an earlier result.
 fn name(cluster: &Cluster, restore: &DynomiteRestore) -> String {
     cluster.derived_backup(&digest(&uid(restore)))
 }
 
-/// The time to which a restore goes back, also if it has asked for the latest.
+/// The point in time that a restore goes back to. For `latest`, this is the time that the derived
+/// backup has chosen.
 pub(super) fn time(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Option<String> {
     let asked = restore.spec.from.time.as_ref()?;
     let backup = view.observed.backups.get(&name(view.cluster, restore));
@@ -45,7 +48,8 @@ pub(super) fn completed(
         return Err(NoSource::never(reason::BACKUP_GONE, why));
     }
     let Some(status) = backup.map(status_of) else {
-        // A mistake in the restore's nodes or tokens should not cost a whole replay.
+        // Check the restore's nodes and tokens first, so that a mistake there does not waste a
+        // whole replay.
         let ring = target_ring(view, restore)?;
         if let Some(token) = ring.only.iter().find(|it| !ring.tokens.contains(it)) {
             let why = format!(

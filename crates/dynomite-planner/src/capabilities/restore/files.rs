@@ -5,7 +5,7 @@
 //!  from.manager ──listing, one state───┴─▶ keys ──────────────────▶ status.files ─────────────▶ loads
 //! ```
 //!
-//! Nodes check each file and its checksums while they stage it, before any data is touched.
+//! Nodes verify each file and its checksums while they download it, before any data is changed.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{BackupPlace, RestorePart};
@@ -25,7 +25,7 @@ use crate::plan::Step;
 use crate::reason;
 
 pub(super) enum FileSource<'a> {
-    /// The keys of files from any Redis or Valkey.
+    /// The bucket keys of RDB files from any Redis or Valkey.
     Plain(Vec<&'a str>),
     Manager(&'a ManagerBackup),
 }
@@ -46,7 +46,8 @@ impl<'a> FileSource<'a> {
         (!keys.is_empty()).then_some(Self::Plain(keys))
     }
 
-    /// No key that the nodes can read has two slashes in a row.
+    /// Whether a URL was given in place of a bucket key. No key that the nodes can read has two
+    /// slashes in a row.
     fn has_url(&self) -> bool {
         match self {
             Self::Plain(keys) => keys.iter().any(|key| key.contains("://")),
@@ -64,7 +65,7 @@ pub(super) fn source(
     step: &mut Step,
 ) -> Result<Source, NoSource> {
     if named.has_url() {
-        // The text is not repeated: a URL may hold a password or a signature.
+        // Do not quote the value: a URL may contain a password or a signature.
         let why = "spec.from has a URL in place of a key: give the key within the bucket, such as \
                    moved/dump.rdb. The bucket belongs in spec.backup.stores of the cluster, and its \
                    keys in that store's credentialsSecret";
@@ -124,7 +125,7 @@ fn name(named: &FileSource<'_>, files: &[RestoreFileStatus]) -> String {
     }
 }
 
-/// The task that finds the files and reads their heads.
+/// The task that finds the files and reads their headers.
 fn task(view: &RestoreView<'_>, named: &FileSource<'_>) -> Result<BucketTask, NoSource> {
     let manager = match named {
         FileSource::Plain(keys) => {

@@ -1,5 +1,5 @@
-//! The last message of a restore: expired keys, skipped backups, and the alternative to a damaged
-//! backup.
+//! The final message of a restore. It mentions expired keys and skipped backups, and suggests
+//! another backup if this one is damaged.
 
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
 

@@ -1,4 +1,5 @@
-//! Holds the ring before the load: waits until no node serves, writes or copies.
+//! The phase Holding: stops client traffic before the load, and waits until no node serves, writes
+//! or copies.
 
 use dynomite_api::contract::{EngineState, NodePhase, NodeReport};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
@@ -12,10 +13,12 @@ use crate::plan::{Step, wait_start};
 use crate::reason;
 use crate::ring::Node;
 
-/// How long the ring may take to come to rest: once for the hold, and again for the commit.
+/// How long the nodes may take to stop all activity. It applies once before the load, and again
+/// before the commit.
 pub(super) const HOLD_PATIENCE: SignedDuration = SignedDuration::from_mins(3);
 
-/// Waits until no node serves or changes data, then records the proof of every node.
+/// Waits until no node serves or changes data. Then records every node's proof, by which its old
+/// data is recognised later.
 pub(super) fn hold(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -108,13 +111,13 @@ fn activity(
     node: &Node<'_>,
 ) -> Option<String> {
     if node.pod.is_none() || (node.address().is_none() && node.report.is_err()) {
-        // A later pod starts without a proof.
+        // No pod is running, and the next pod starts without a proof, so it cannot serve.
         return None;
     }
     let loads = status.phase == Some(RestorePhase::Loading);
     let report = match &node.report {
-        // The pod was at rest when the load began. A terminating pod gets no new orders, and its
-        // successor has no proof.
+        // The pod was idle when the load began. A terminating pod gets no new instructions, and its
+        // replacement starts without a proof.
         Err(_) if loads && node.terminating() => return None,
         Err(why) => return Some(format!("it does not answer: {why}")),
         Ok(_) if node.terminating() => return Some("it leaves".to_owned()),
@@ -129,7 +132,8 @@ fn activity(
     if data(status, node) == Data::Unknown {
         return Some("it has just started, and has not checked its data yet".to_owned());
     }
-    // The engine of an unproven node cannot reach its store, in any state.
+    // Only a node with a proof must be in standby. Without a proof, the engine cannot reach its
+    // store anyway.
     let is_on_standby = report.phase == NodePhase::Held && stands_by(report);
     (node.has_proof() && !is_on_standby).then(|| match report.phase {
         NodePhase::Held => "its engine is not in standby yet".to_owned(),
@@ -152,8 +156,8 @@ pub(super) fn stays_out(
     let token = tokens.find(|token| token.token == node.token);
     match phase {
         RestorePhase::Holding | RestorePhase::Loading => true,
-        // A ring that has never served copies while it is held. A token that has lost its new data
-        // waits for it.
+        // A ring that has never served stays held (closed to clients) until the copies are done. So
+        // does a token that has lost its restored data, until it has the data again.
         RestorePhase::Leveling => {
             view.ring.served_since.is_none()
                 || token.is_some_and(|t| t.state() != TokenState::Loaded)

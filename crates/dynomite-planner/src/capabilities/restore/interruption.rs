@@ -1,4 +1,5 @@
-//! What interrupts a restore: an abort, its deletion, another home, or a new cluster of the same name.
+//! What interrupts a restore: an abort, its deletion, a move of the home to another datacenter, or
+//! a new cluster of the same name.
 
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, missing_finished};
 use jiff::Timestamp;
@@ -17,7 +18,7 @@ pub(super) enum AbortEffect {
     RollsBack,
 }
 
-/// The effect of an abort or a deletion, if there is any. From the commit on, both come too late.
+/// The effect of an abort or a deletion, if there is any. After the commit, neither has an effect.
 pub(super) fn abort_effect(restore: &DynomiteRestore) -> Option<AbortEffect> {
     match phase(restore) {
         _ if !is_given_up(restore) => None,
@@ -27,7 +28,7 @@ pub(super) fn abort_effect(restore: &DynomiteRestore) -> Option<AbortEffect> {
     }
 }
 
-/// Whether a person has aborted or deleted a restore.
+/// Whether a user has aborted or deleted a restore.
 pub(super) fn is_given_up(restore: &DynomiteRestore) -> bool {
     restore.spec.abort || restore.metadata.deletion_timestamp.is_some()
 }
@@ -38,8 +39,8 @@ pub(crate) fn abort(status: &mut DynomiteRestoreStatus, now: Timestamp) {
     status.end(RestorePhase::Aborted, reason::ABORTED, message, now);
 }
 
-/// Ends a restore in a ring that follows. The home may have moved at any phase, because the other datacenter asks
-/// for that.
+/// Ends a restore in a ring that follows another datacenter. The home may move during any phase of
+/// the restore, because the other datacenter initiates the move.
 pub(super) fn yield_to_home(
     phase: RestorePhase,
     status: &mut DynomiteRestoreStatus,
@@ -62,8 +63,9 @@ pub(super) fn yield_to_home(
     status.fail(reason::NOT_THE_HOME, &message, now);
 }
 
-/// The new status of a restore that began in an earlier cluster of this name, or that an older
-/// operator has ended without the condition Finished or with a secret in its status.
+/// A corrected status, in two cases. A restore that began in a deleted cluster of the same name
+/// fails. A restore that an older operator has finished gets the missing condition Finished, and
+/// has secrets removed from its status.
 pub(crate) fn close(
     cluster: &Cluster,
     restore: &DynomiteRestore,
@@ -91,7 +93,7 @@ pub(crate) fn close(
     Some(status)
 }
 
-/// The warning for a restore that loses its cluster after nodes began to load.
+/// The warning for a restore whose cluster was deleted after nodes began to load.
 pub(crate) fn left_behind(restore: &DynomiteRestore) -> &'static str {
     if phase(restore) >= RestorePhase::Loading {
         " while its data was exchanged, so its volumes may hold both old and restored data"

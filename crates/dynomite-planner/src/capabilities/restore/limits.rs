@@ -1,7 +1,8 @@
-//! Time limits of a restore that makes no progress.
+//! The timeouts of a restore that makes no progress.
 //!
-//! Until the commit a limit ends the restore, and the ring keeps its data. Afterwards, and on the way
-//! back, a restore ends only when no node can serve the wrong data; until then it asks a person.
+//! Before the commit, a timeout ends the restore and the ring keeps its data. After the commit, and
+//! during a rollback, a restore ends only when no node can serve the wrong data. Until then, a
+//! timeout only asks an administrator for help.
 
 use dynomite_api::contract::RestoreReport;
 use dynomite_api::crd::{DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
@@ -13,23 +14,25 @@ use super::token_state::{Stateful, TokenState};
 use crate::plan::wait_start;
 use crate::reason;
 
-/// How long a Secret, a key, the bucket or the answer of a node may be missing.
+/// How long a restore waits for a missing Secret or key, or for a reply from the bucket or a node.
 pub(super) const MISSING: SignedDuration = SignedDuration::from_mins(5);
-/// How long a download may stand still.
+/// How long a download may make no progress.
 const DOWNLOAD: SignedDuration = SignedDuration::from_mins(10);
 /// How long nodes may take to come back.
 pub(super) const NODES: SignedDuration = SignedDuration::from_mins(30);
-/// How long a store may save or load without a new byte: it also rewrites its files in this time.
+/// How long a store may save or load without visible progress. This is long because the store also
+/// rewrites its files meanwhile.
 const STORE: SignedDuration = SignedDuration::from_hours(1);
 /// How long a new ring waits for anything: its machines and volumes may not exist yet.
 const NEW_RING: SignedDuration = SignedDuration::from_hours(1);
-/// In how many steps progress is written to the status: each step costs a write.
+/// Progress is written to the status in this many steps, because each update costs a write to the
+/// API server.
 const PROGRESS_STEPS: u128 = 20;
-/// How often slower progress is written.
+/// How often progress is written to the status if it has not reached the next step.
 const PROGRESS_PAUSE: SignedDuration = SignedDuration::from_mins(1);
-/// The reasons of a restore that waits for a person's decision.
+/// The reasons of a restore that waits for an administrator's decision.
 const NEEDS_PERSON: [&str; 2] = [reason::DATA_LOST, reason::NO_WAY_BACK];
-/// How long rejected credentials are retried. They may be about to be replaced.
+/// How long rejected credentials are retried, because they may be in the middle of a rotation.
 pub(super) const DENIED: SignedDuration = SignedDuration::from_mins(2);
 
 /// `limit`, or the longer limit of a ring that has never served.
@@ -37,18 +40,19 @@ pub(super) fn for_ring(view: &RestoreView<'_>, limit: SignedDuration) -> SignedD
     view.ring.served_since.map_or(NEW_RING, |_| limit)
 }
 
-/// Starts the clock unless it runs, and returns whether the limit has passed.
+/// Starts the timer unless it is running, and returns whether the limit has passed.
 pub(super) fn has_passed(since: &mut Option<Time>, limit: SignedDuration, now: Timestamp) -> bool {
     now.duration_since(wait_start(since, now)) > limit
 }
 
-/// Records the bytes that a node has processed. Returns whether it has fewer than before.
+/// Records the bytes that a node has processed. Returns whether the count went down, which means
+/// that the node has started over.
 pub(super) fn progress(
     token: &mut RestoreTokenStatus,
     report: &RestoreReport,
     now: Timestamp,
 ) -> bool {
-    // Without a running clock the recorded bytes belong to an earlier state or attempt.
+    // If the timer is not running, the recorded bytes belong to an earlier state or attempt.
     let is_first = token.waiting_since.is_none();
     let fell_back = !is_first && report.bytes < token.bytes;
     let step =
@@ -81,7 +85,8 @@ pub(super) fn stalled(token: &mut RestoreTokenStatus, now: Timestamp) -> Option<
     })
 }
 
-/// Whether a restore has copied or rolled back for so long that a person must look at it.
+/// Whether a restore has been copying or rolling back for so long that an administrator must step
+/// in.
 pub(super) fn is_overdue(status: &DynomiteRestoreStatus, now: Timestamp) -> bool {
     let cannot_fail = matches!(
         status.phase,
@@ -91,7 +96,7 @@ pub(super) fn is_overdue(status: &DynomiteRestoreStatus, now: Timestamp) -> bool
     cannot_fail && since.is_some_and(|since| now.duration_since(since.0) > NODES)
 }
 
-/// The advice for the nodes that an overdue restore waits for.
+/// Advice on what to do about the nodes that an overdue restore waits for.
 pub(super) fn remedy(view: &RestoreView<'_>) -> String {
     format!(
         "The restore cannot end without these nodes. Bring them back, or delete their pods (kubectl \
@@ -101,7 +106,7 @@ pub(super) fn remedy(view: &RestoreView<'_>) -> String {
     )
 }
 
-/// Whether a running restore needs a person to act on its message.
+/// Whether a running restore needs an administrator to act on its message.
 pub(crate) fn waits_for_person(status: &DynomiteRestoreStatus, now: Timestamp) -> bool {
     let over = status.phase.is_some_and(RestorePhase::is_final);
     !over && NEEDS_PERSON.contains(&status.reason.as_str()) || is_overdue(status, now)

@@ -1,4 +1,5 @@
-//! Loading, token by token. Decides whether the restore commits, waits, or gives up and rolls back.
+//! The phase Loading: one node of each token loads the backup. Decides whether the restore commits,
+//! waits, or rolls back.
 
 use dynomite_api::contract::{RestoreReport, RestoreState};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
@@ -19,10 +20,10 @@ use crate::reason;
 use crate::ring::Node;
 use crate::turns::restore_mark::uid;
 
-/// How often a token may fail to be loaded.
+/// How many attempts to load a token may fail before the restore rolls back.
 const LOAD_FAILURES: u32 = 3;
 
-/// How long a node that loads may be silent, or without a store.
+/// How long the node that loads may be unreachable, or have no running store.
 const SILENCE: SignedDuration = SignedDuration::from_mins(2);
 
 /// One node of each token loads. The restore commits when all tokens are loaded.
@@ -31,7 +32,8 @@ pub(super) fn load(
     restore: &DynomiteRestore,
     status: &mut DynomiteRestoreStatus,
 ) {
-    // A new ring may download only now, and has no clients yet.
+    // A new ring gets more attempts: it may be downloading the backup only now, and no clients are
+    // waiting.
     let failures = match view.ring.served_since {
         Some(_) => LOAD_FAILURES,
         None => FAILURES_MAX,
@@ -44,7 +46,7 @@ pub(super) fn load(
     count(status);
     let active_nodes = active_nodes(view, restore, status);
     let loaded = all_are(status, TokenState::Loaded);
-    // The proof decides, not the report of the load.
+    // Go by the node's proof to decide whether it has the new data, not by its report of the load.
     let is_new = |token: &&RestoreTokenStatus| {
         let mut nodes = view.ring.nodes.iter();
         nodes.any(|node| chosen_is(token, node) && data(status, node) == Data::New)
@@ -52,7 +54,7 @@ pub(super) fn load(
     let unproven = status.tokens.iter().filter(|token| !is_new(token));
     let unproven: Vec<&str> = unproven.map(|token| token.node.as_str()).collect();
     if loaded && unproven.is_empty() && active_nodes.is_empty() {
-        // Every proof of a node that has not loaded is a proof of old data.
+        // Record the proofs of all nodes that have not loaded: their data is old.
         for node in view.ring.all() {
             if concerns(restore, status, node) && chosen(status, node).is_none() {
                 record_as_old(status, node);
@@ -97,7 +99,7 @@ fn wait_for_loader(
     Err(format!("node {node} did not come to its load: {why}"))
 }
 
-/// Follows the load of one token. An error says why the token is given up.
+/// Tracks the load of one token. An error says why the load has failed for good.
 pub(super) fn follow(
     view: &RestoreView<'_>,
     restore: &str,
@@ -115,11 +117,12 @@ pub(super) fn follow(
     let report = report_of(view, restore, token);
     let begins = report.is_some_and(|report| matches!(report.state, RestoreState::Staged { .. }));
     if begins && !has_store {
-        // The ring is held meanwhile.
+        // Wait only briefly for the store, because the ring serves no clients meanwhile.
         return wait_for_loader(token, node.lacks(), view.now);
     }
     let failed = report.is_some_and(|report| matches!(report.state, RestoreState::Failed { .. }));
-    // A store that crashes or hangs again and again gets no extra time.
+    // Reset the timer only once the load is under way, so that a store that keeps crashing or
+    // hanging gets no extra time.
     if !failed && !begins {
         token.not_before = None;
     }
@@ -139,7 +142,8 @@ pub(super) fn follow(
     Err(about(token, &format!("{stalled}: {why}")))
 }
 
-/// Copies a node's report of its load into the status; an error says why the token is given up.
+/// Copies a node's report of its load into the status. An error says why the load has failed for
+/// good.
 fn loading(
     view: &RestoreView<'_>,
     token: &mut RestoreTokenStatus,
@@ -163,7 +167,8 @@ fn loading(
                 return Err(message);
             }
             token.enter(TokenState::Waiting);
-            // The bucket may recover, so a new ring pauses. A held ring cannot wait.
+            // A new ring backs off, because the bucket may recover. A ring that has served retries
+            // at once, because its clients are locked out meanwhile.
             let due = token
                 .not_before
                 .get_or_insert(retries::end_of_pause(token.failures, view.now));
@@ -210,8 +215,8 @@ fn loading(
     Ok(())
 }
 
-/// All tokens are loaded, and the wait for the commit has timed out. The ring rolls back, unless a
-/// token would have no data afterwards.
+/// Handles a timeout of the wait for the commit, when all tokens are loaded. The ring rolls back,
+/// unless a token would have no data afterwards.
 fn roll_back_or_wait(
     view: &RestoreView<'_>,
     status: &mut DynomiteRestoreStatus,
@@ -221,7 +226,8 @@ fn roll_back_or_wait(
     let lost = status.tokens.iter();
     let lost = lost.filter(|token| !has_way_back(view, status, token));
     let lost: Vec<String> = lost.map(|token| token.token.to_string()).collect();
-    // When every node answers, waiting cannot bring the old data back.
+    // If every node is reachable, waiting cannot bring the old data back. So roll back after the
+    // timeout anyway.
     let limit = limits::for_ring(view, limits::NODES);
     if lost.is_empty()
         || active_nodes.is_empty() && limits::has_passed(&mut status.loaded_at, limit, view.now)
@@ -254,8 +260,8 @@ fn roll_back_or_wait(
     );
 }
 
-/// Whether the old data of a token is available: on a node that answers, or saved by the node that has
-/// loaded.
+/// Whether the old data of a token is still available: on a reachable node, or in the copy that the
+/// loading node saved first.
 fn has_way_back(
     view: &RestoreView<'_>,
     status: &DynomiteRestoreStatus,
@@ -273,7 +279,8 @@ pub(super) fn begin_roll_back(
     now: Timestamp,
 ) {
     for token in &mut status.tokens {
-        // A new attempt keeps reports of the load apart from reports of the roll-back.
+        // Start a new attempt, so that reports of the load are not mistaken for reports of the
+        // rollback.
         token.attempt += 1;
         token.not_before = None;
         token.enter(TokenState::Waiting);

@@ -1,4 +1,5 @@
-//! The life of a `DynomiteRestore`: its next status, from its last status and the reports of nodes.
+//! The lifecycle of a `DynomiteRestore`: computes its next status from its last status and the
+//! nodes' reports.
 //!
 //! ```text
 //!  Pending -> Checking -> Staging -> Holding -> Loading ==> Leveling -> Completed
@@ -7,13 +8,17 @@
 //!     +----------+-----------+----------+--> Failed(why), or Aborted: nothing was touched
 //! ```
 //!
-//! The status is written before nodes act on it, so a restarted operator gives the same orders.
-//! `node_data` says which nodes have old and which have new data. After the commit, nodes with old data
-//! copy the restored nodes. A roll-back is the reverse.
+//! One node of each token downloads the backup (Staging). The ring then stops serving (Holding),
+//! and those nodes load the backup (Loading). After the commit, the nodes with old data copy the
+//! restored nodes (Leveling). A rollback is the reverse. `node_data` says which nodes have old and
+//! which have new data.
 //!
-//! Read the phases in this order: `queue`, `checks`, `staging`,
-//! `hold`, `loading`, then `copies` or `rollback`.
-//! `terms` turns the status into orders. `annotation`, `bootstrap` and `refresh` create restores.
+//! The status is written before nodes act on it, so a restarted operator sends the same
+//! instructions.
+//!
+//! Read the phases in this order: `queue`, `checks`, `staging`, `hold`, `loading`, then `copies` or
+//! `rollback`. `terms` turns the status into instructions for the nodes. `annotation`, `bootstrap`
+//! and `refresh` create restores.
 
 pub(crate) mod annotation;
 mod bootstrap;
@@ -77,14 +82,14 @@ pub(crate) struct RestoreView<'a> {
     pub(crate) ring: &'a Ring<'a>,
     pub(crate) underway: &'a Underway<'a>,
     pub(crate) now: Timestamp,
-    /// Whether a node holds its current desired document.
+    /// Whether a node has received its current desired document.
     pub(crate) holds_desired: &'a dyn Fn(&Node<'_>) -> bool,
     /// Whether it is certain that no node has a token's data.
     pub(crate) is_lost: &'a dyn Fn(Token) -> bool,
 }
 
 impl<'a> RestoreView<'a> {
-    /// The node that was chosen to load a token, while it has the same pod.
+    /// The node that was chosen to load a token, unless its pod has been replaced since.
     fn chosen_node(&self, token: &RestoreTokenStatus) -> Option<&'a Node<'a>> {
         self.ring.nodes.iter().find(|node| chosen_is(token, node))
     }
@@ -142,7 +147,7 @@ pub(crate) fn advance(
         | RestorePhase::RolledBack => {}
     }
     if !view.cluster.store.kind.has(Ability::KeyCount) {
-        // The nodes' numbers are no counts.
+        // This kind of store cannot count its keys, so the reported numbers are meaningless.
         status.keys = None;
         for token in &mut status.tokens {
             (token.keys, token.expired_keys) = (None, None);
@@ -155,8 +160,8 @@ pub(crate) fn advance(
     status
 }
 
-/// Hands the store's credentials to the loading nodes. Missing credentials stop nothing here: staged
-/// data needs no bucket.
+/// Sends the backup store's credentials to the loading nodes. Missing credentials are no error
+/// here, because data that is already downloaded needs no bucket.
 fn hand_credentials(view: &RestoreView<'_>, status: &DynomiteRestoreStatus, step: &mut Step) {
     let Ok(place) = backup_store::place(view.cluster, view.observed, &status.store) else {
         return;

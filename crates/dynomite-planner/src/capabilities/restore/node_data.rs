@@ -1,22 +1,22 @@
 //! Which data a node has during a restore: old, new, none, or unknown.
 //!
-//! Before the first load, the status records the proof of every node, and copies stop. The record
-//! and the node's report decide:
+//! Before the first load, all copying stops and the status records the proof of every node. A proof
+//! is identified by its start time, so a recorded proof means old data. That record and the node's
+//! report decide:
 //!
-//! | the node                    | its proof                  | data                  |
-//! |-----------------------------|----------------------------|-----------------------|
-//! | is gone, or goes silently   |                            | none                  |
-//! | cannot be asked             |                            | unknown               |
-//! | answers                     | none, and remembers none   | none                  |
-//! | answers                     | is recorded                | old                   |
-//! | answers                     | only remembered            | unknown               |
-//! | answers                     | by a load                  | new                   |
-//! | answers                     | by a copy or a permission  | of those that count:  |
-//! |                             |                            | old, from the commit on new |
+//! | the node                                | its proof                  | data                        |
+//! |-----------------------------------------|----------------------------|-----------------------------|
+//! | is gone, or terminating and unreachable |                            | none                        |
+//! | is unreachable                          |                            | unknown                     |
+//! | is reachable                            | none, and none remembered  | none                        |
+//! | is reachable                            | is recorded                | old                         |
+//! | is reachable                            | only remembered            | unknown                     |
+//! | is reachable                            | from a load                | new                         |
+//! | is reachable                            | from a copy or a grant     | old; new after the commit   |
 //!
-//! A restarted sidecar only remembers its proof until it has checked its store. A recorded proof always
-//! means old data, even then. The commit records all nodes that have not loaded once more, and a node
-//! that has rolled back is recorded too.
+//! A proof is only *remembered* after the sidecar has restarted, until it has checked its store. A
+//! recorded proof means old data even then. The commit records the proofs of all nodes that have
+//! not loaded once more, and the proof of a node that has rolled back is recorded too.
 
 use dynomite_api::contract::{NodeReport, ProofKind};
 use dynomite_api::crd::{DynomiteRestoreStatus, RestoreNodeStatus};
@@ -30,7 +30,8 @@ pub(super) enum Data {
     New,
     /// No valid data. The node's next proof shows which data it gets.
     None,
-    /// Old or new data. The node is no donor, and its data does not count as lost.
+    /// The node may have old or new data. It is not used as a donor, and its data does not count as
+    /// lost.
     Unknown,
 }
 
@@ -45,7 +46,8 @@ pub(super) fn may_be_old(status: &DynomiteRestoreStatus, node: &Node<'_>) -> boo
     matches!(data(status, node), Data::Old | Data::Unknown)
 }
 
-/// The table above. `runs` says whether an unreachable node may have data at all.
+/// Implements the table in the module's doc. `runs` says whether an unreachable node may have data
+/// at all.
 pub(super) fn judge(
     report: Option<&NodeReport>,
     runs: bool,
@@ -67,7 +69,7 @@ pub(super) fn judge(
     }
 }
 
-/// The start of a node's current or remembered proof.
+/// The start time of a node's current or remembered proof.
 pub(super) fn since(report: &NodeReport) -> Option<Timestamp> {
     report.proof.since.or(report.proof.remembered)
 }
@@ -90,7 +92,7 @@ pub(super) fn record_as_old(status: &mut DynomiteRestoreStatus, node: &Node<'_>)
     }
 }
 
-/// The start of the recorded proof of a pod's old data.
+/// The start time of the proof that was recorded for this pod's old data.
 pub(super) fn written(status: &DynomiteRestoreStatus, node: &Node<'_>) -> Option<Timestamp> {
     let of_pod =
         |known: &&RestoreNodeStatus| known.node == node.name && known.pod_uid == node.pod_uid();

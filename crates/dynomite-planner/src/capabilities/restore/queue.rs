@@ -44,7 +44,8 @@ pub(crate) fn queued<'a>(
         .collect()
 }
 
-/// The restores that must not be repeated, with their final statuses.
+/// The restores that have run before but lost their status, with their final statuses. They must
+/// not run again.
 pub(crate) fn done_before<'a>(
     cluster: &Cluster,
     observed: &'a Observed,

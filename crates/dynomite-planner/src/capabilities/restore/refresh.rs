@@ -1,8 +1,8 @@
 //! Refresh: restores the latest backup of another ring on a schedule, unless the spec forbids it.
 //!
-//! Each time has its own name, so it runs once. The status remembers the last time, even after its
-//! restore is deleted. No refresh starts while another restore is open, so it never overtakes a
-//! person's restore.
+//! The restore's name contains the scheduled time, so each refresh runs once. The status remembers
+//! the last scheduled time, even after its restore is deleted. No refresh starts while another
+//! restore is unfinished, so it never overtakes a restore that a user requested.
 
 use dynomite_api::annotations::{ANNOTATION_SCHEDULED_FOR, LABEL_SCHEDULE};
 use dynomite_api::crd::{
@@ -22,7 +22,7 @@ use crate::spec::cron::{Due, due, for_status};
 use crate::spec::{Cluster, ObjectKind};
 use crate::turns::restores::phase;
 
-/// The value of the label on restores of the refresh.
+/// The value of the schedule label on the restores that a refresh creates.
 const REFRESH: &str = "refresh";
 
 /// Creates the restore that is due, and deletes old restores.
@@ -34,14 +34,15 @@ pub(crate) fn refresh(pass: &Pass<'_>, step: &mut Step) {
     prune(cluster, observed, spec, step);
     let recorded = cluster.refreshed.as_ref().map(|status| status.last.0);
     tell_reset(REFRESH, recorded, now, step);
-    // A new schedule does not make up for earlier times.
+    // A new schedule does not catch up on times before it was added.
     let Some(last) = last_handled(cluster, observed, now) else {
         return;
     };
     match due(&schedule(spec), last, now) {
         Ok(Due::Now(at)) => {
             let busy = pass.underway.restore().is_some();
-            // A ring that never served begins by spec.bootstrap.
+            // A ring that has never served gets its first data from spec.bootstrap, not from a
+            // refresh.
             if pass.ring.served_since.is_some() && !busy && cluster.restore_asked.is_none() {
                 let made = scheduled(cluster, spec, at);
                 step.act(Action::MakeRestore(Box::new(made)), "a refresh is due");
@@ -128,7 +129,7 @@ fn of_refresh<'a>(cluster: &Cluster, observed: &'a Observed) -> Vec<&'a Dynomite
     all
 }
 
-/// The time that a restore is for.
+/// The scheduled time of a restore.
 fn time_of(restore: &DynomiteRestore) -> Option<Timestamp> {
     let text = restore.annotations().get(ANNOTATION_SCHEDULED_FOR)?;
     text.parse().ok()
@@ -136,7 +137,7 @@ fn time_of(restore: &DynomiteRestore) -> Option<Timestamp> {
 
 fn last_handled(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Option<Timestamp> {
     let known = cluster.refreshed.as_ref().map(|status| status.last.0);
-    // A refresh gives up data, so a wrong clock must not start a refresh at an unplanned time.
+    // A refresh overwrites data, so a wrong clock must not start one at an unplanned time.
     if known.is_some_and(|at| is_ahead(at, now)) {
         return None;
     }
@@ -146,7 +147,7 @@ fn last_handled(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Optio
     made.filter(|at| !is_ahead(*at, now)).chain(known).max()
 }
 
-/// Deletes the oldest ended restores, down to `keep`.
+/// Deletes the oldest finished restores, so that at most `keep` remain.
 fn prune(cluster: &Cluster, observed: &Observed, spec: &RefreshSpec, step: &mut Step) {
     let mut ended = of_refresh(cluster, observed);
     ended.retain(|restore| phase(restore).is_final());

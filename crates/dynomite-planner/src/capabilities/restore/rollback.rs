@@ -1,5 +1,5 @@
-//! The roll-back of a restore: which nodes save their data before they load a backup, and their
-//! return to that data.
+//! The rollback of a restore. Decides which nodes save their old data before they load a backup,
+//! and returns the ring to the old data.
 
 use dynomite_api::contract::{FINDING_FILES_SPOILT, RestoreGoal, RestoreState};
 use dynomite_api::crd::{
@@ -41,7 +41,8 @@ pub(super) fn roll_back(
                 ));
             }
         } else {
-            // A node that is unreachable, or has not got the order to stop, may still load.
+            // A node that is unreachable, or has not been told to stop yet, may still load the
+            // backup.
             let may_be_new = |node: &&Node<'_>| match data(status, node) {
                 Data::New => node.token == token.token,
                 Data::Unknown => chosen_is(&token, node),
@@ -67,7 +68,8 @@ pub(super) fn roll_back(
     }
     count(status);
     let reason = status.reason.clone();
-    // The conditions keep the cause of the roll-back, while the message also shows its progress.
+    // Read the cause of the rollback from the conditions, because `status.message` also has the
+    // progress appended.
     let mut conditions = status.conditions.iter();
     let finished = conditions.find(|condition| condition.type_ == CONDITION_FINISHED);
     let why = finished
@@ -100,7 +102,7 @@ pub(super) fn roll_back(
     status.message = message;
 }
 
-/// Returns the node of a token to its saved data, unless the node was not touched.
+/// Rolls a token's loading node back to the data that it saved, unless it still has its old data.
 fn go_back(
     view: &RestoreView<'_>,
     restore: &str,
@@ -112,7 +114,7 @@ fn go_back(
         return;
     };
     if data(status, node) == Data::Old {
-        // A node without the order to stop may be about to load.
+        // Wait until the node has been told to stop, because it may be about to load.
         if (view.holds_desired)(node) {
             token.enter(TokenState::Reverted);
         }
@@ -140,7 +142,8 @@ fn go_back(
     }
 }
 
-/// A replacement pod has the volume of the chosen pod, with the saved data.
+/// If the chosen pod was replaced, continues with the new pod. It has the same volume, and so the
+/// saved data.
 fn inherit(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) {
     let heir = view.ring.node(&token.node).filter(|node| node.answers());
     if let Some(heir) = heir.filter(|node| node.pod_uid() != token.pod_uid) {
@@ -152,8 +155,8 @@ fn inherit(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) {
     }
 }
 
-/// Whether a node saves its data before it loads. A staging node gets the forecast, so that it can
-/// check for room.
+/// Whether a node must save its old data before it loads. A node that is still staging gets a
+/// prediction, so that it can check its free disk space.
 pub(super) fn saves(
     view: &RestoreView<'_>,
     status: &DynomiteRestoreStatus,
@@ -185,10 +188,12 @@ pub(super) fn reverts(
     (had(&token.node) || token.last_copy) && !kept_elsewhere
 }
 
-/// How many keys a node may have. While its store is down or loads, its files may hold any number.
+/// An upper bound on a node's keys. While its store is down or loading, its files may hold any
+/// number.
 pub(super) fn most_keys(node: &Node<'_>) -> u64 {
     let is_counted = node.store().is_some_and(|store| !store.loading);
-    // Files that no store can load are moved aside instead.
+    // Corrupt files do not count: no store can load them, so they are moved aside instead of being
+    // saved.
     let has_files = node.heard().is_none_or(|report| {
         report.proof.before
             && report
@@ -203,9 +208,11 @@ pub(super) fn most_keys(node: &Node<'_>) -> u64 {
     }
 }
 
-/// Whether a node without a proof may have keys of its token, and no other node is known to have any.
+/// Whether a node may have the last copy of its token's keys, although it has no proof: no other
+/// node is known to have any.
 pub(super) fn has_last_copy(ring: &Ring<'_>, node: &Node<'_>) -> bool {
-    // Keys that the node has never served may be half of a copy.
+    // Keys that the other node has never served do not count, because they may be from an
+    // unfinished copy.
     let has_copy =
         |other: &Node<'_>| other.name != node.name && other.keys() > 0 && other.has_proven_files();
     ring.served_since.is_some()

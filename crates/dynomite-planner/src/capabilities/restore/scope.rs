@@ -17,7 +17,8 @@ use crate::observed::{pod_status, trial};
 use crate::reason;
 use crate::ring::{Node, hash_tag, write_order};
 
-/// A smaller volume size is a typo, and works only where the provisioner ignores sizes.
+/// A declared volume size below this is ignored. It must be a typo, which works only because the
+/// provisioner ignores sizes.
 const VOLUME_MIN: u64 = 1 << 20;
 
 /// The properties of the ring that the data must fit.
@@ -43,7 +44,8 @@ pub(super) fn target_ring(
     let only = scope(view, restore)?;
     let stores = || view.ring.nodes.iter().filter_map(Node::store);
     let reads = stores().map(reads).reduce(read_by_both);
-    // If no store starts, for example with damaged files everywhere, the load itself is the test.
+    // If no store can start, for example because all have damaged files, skip the check of the RDB
+    // version. The load itself will show whether it fits.
     let hopeless = |node: &Node<'_>| node.store_is_broken() || node.address().is_none();
     let nodes = &view.ring.nodes;
     let none_starts = nodes.iter().all(hopeless) && nodes.iter().any(Node::store_is_broken);
@@ -60,11 +62,13 @@ pub(super) fn target_ring(
     let sizes = capacities.chain([&cluster.spec.storage.size]);
     let size = sizes.filter_map(|size| quantity::bytes(&size.0)).max();
     let disk = size.filter(|size| cluster.persistent() && *size >= VOLUME_MIN);
-    // The default backlog gives way to the data.
+    // Subtract only a backlog size that the spec declares. The default backlog shrinks to leave
+    // space for the data.
     let disk =
         disk.map(|size| size.saturating_sub(write_order::declared_backlog(cluster).unwrap_or(0)));
-    // An eviction would wipe a node without a volume. It may hold the staged object, the store's copy
-    // of it, and the previous data.
+    // A node without a volume would be evicted, and lose its data, if it exceeded its ephemeral
+    // storage. Allow a third of that limit: the node may hold the downloaded object, the store's
+    // copy of it, and the previous data.
     let limits = nodes
         .iter()
         .filter_map(|node| trial::disk_limit(node.pod_spec()?));
@@ -76,7 +80,8 @@ pub(super) fn target_ring(
         tokens: tokens.iter().map(|token| FitToken(token.0)).collect(),
         first_group: databases::first_group(view.ring),
         placement,
-        // Sidecars of rings with a declared tag may be too old to place keys again.
+        // Only a ring with no hash tag in its spec accepts an untagged backup. Where the spec
+        // declares a tag, the sidecars may be too old to redistribute the keys.
         takes_untagged: hash_tag::declared(cluster).is_none(),
         reads,
         stores: stores().map(StoreFacts::release).collect(),
@@ -87,7 +92,7 @@ pub(super) fn target_ring(
     })
 }
 
-/// The ends of the ranges to restore; empty for all ranges.
+/// The tokens to restore, each as the end of its range. Empty for all ranges.
 fn scope(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Result<BTreeSet<Token>, NoSource> {
     let spec = &restore.spec;
     let mut tokens: BTreeSet<Token> = spec.tokens.iter().copied().collect();
@@ -115,13 +120,14 @@ fn scope(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Result<BTreeSet<T
     tokens.into_iter().map(end).collect()
 }
 
-/// The newest format that a store is known to read. If it reads less, it refuses the data and the ring
-/// rolls back.
+/// The newest RDB format that a store is known to read. If it turns out to read only older formats,
+/// it rejects the data and the ring rolls back.
 fn reads(store: &StoreFacts) -> Version {
     store.release().format()
 }
 
-/// The newest format that both stores read. Their vendors differ while a ring changes its store.
+/// The newest RDB format that both stores read. Neither may cover the other while a ring switches
+/// between Redis and Valkey.
 fn read_by_both(one: Version, other: Version) -> Version {
     if one.covers(other) {
         other
@@ -132,8 +138,8 @@ fn read_by_both(one: Version, other: Version) -> Version {
     }
 }
 
-/// Whether a restore replaces the data of a node. It may be limited to some tokens, and it leaves
-/// out the nodes that have no range.
+/// Whether a restore replaces the data of a node. A restore may be limited to some tokens, and it
+/// skips the nodes that own no range.
 pub(super) fn concerns(
     restore: &DynomiteRestore,
     status: &DynomiteRestoreStatus,
@@ -146,7 +152,7 @@ pub(super) fn concerns(
     status.tokens.iter().any(|token| token.token == node.token)
 }
 
-/// The declared and leaving nodes with data that a restore replaces.
+/// The nodes whose data a restore replaces, including those of removed racks.
 pub(super) fn concerned<'v>(
     view: &RestoreView<'v>,
     restore: &DynomiteRestore,

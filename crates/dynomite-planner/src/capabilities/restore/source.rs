@@ -1,5 +1,6 @@
-//! The parts that each token loads. The snapshot crate's task chooses the backup for a time, an id
-//! or `latest`, and its `fit` judges it.
+//! Finds the data to restore, and splits it into the parts that each token loads. A bucket task of
+//! the snapshot crate chooses the backup for a time, an id or `latest`. That crate's `fit` checks
+//! whether the backup fits the ring.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{BackupPlace, RestorePart, RestoredDatabases, TokenRange};
@@ -24,7 +25,7 @@ use crate::reason;
 use crate::ring::backup_store::{NoPlace, Pinned, place, source_prefix, store_of};
 use crate::turns::maintenance;
 
-/// How many skipped backups the status names.
+/// The most skipped backups that the status lists.
 const SKIPPED: usize = 10;
 
 /// The data to restore, and the parts that each token loads.
@@ -33,13 +34,13 @@ pub(crate) struct Source {
     pub(crate) place: BackupPlace,
     /// The name of the backup's directory, or a name for the files.
     pub(crate) id: String,
-    /// The prefix of the backup's keys; empty for files without a manifest.
+    /// The prefix of the backup's objects in the bucket; empty for files without a manifest.
     pub(crate) directory: String,
     pub(crate) files: Vec<RestoreFileStatus>,
-    /// The time of the data, if known. It has no later writes.
+    /// The time of the data, if known. The data contains no later writes.
     pub(crate) as_of: Option<Timestamp>,
     pub(crate) loads: Vec<TokenLoad>,
-    /// Keys whose database no client can select.
+    /// How many keys are in databases that clients cannot select.
     pub(crate) unreachable: u64,
     /// Newer backups that are damaged or incomplete.
     pub(crate) skipped: Vec<String>,
@@ -57,7 +58,8 @@ pub(crate) struct TokenLoad {
 }
 
 impl Source {
-    /// Serialises the load of a token. With it, later passes need no bucket.
+    /// Serialises what a token loads, for the status. Later passes then need not read the bucket
+    /// again.
     pub(crate) fn pin(&self, load: &TokenLoad) -> String {
         let pinned = Pinned {
             place: self.place.public(),
@@ -72,13 +74,13 @@ impl Source {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NoSource {
-    /// The search goes on. The text is its last error, or empty.
+    /// The search is still running. The text is its last error, or empty.
     Pending(String),
     /// The ring is changing to the backup's hash tag, with this message.
     TakesHashTag(String),
-    /// Some stores cannot read the data, and a roll will replace them.
+    /// Some stores are too old to read the data, and a pending roll will upgrade them.
     AwaitsRoll(String),
-    /// The derived backup is under way. It has its own time limits.
+    /// The archive is still being replayed into a derived backup, which has its own timeouts.
     Replays(String),
     /// The search has failed, with this reason and message.
     Never(String, String),
@@ -129,13 +131,14 @@ pub(crate) fn source(
         None => search(view, restore, &place, step)?,
     };
     skipped.truncate(SKIPPED);
-    // A ring must not take the hash tag of a backup that it cannot load.
+    // Check the kind of store first: a ring must not adopt the hash tag of a backup that it cannot
+    // load.
     check_kind(manifest.store_kind(), view.cluster.store.kind)
         .map_err(|misfit| does_not_fit(view, &[misfit]))?;
     take_hash_tag(view, manifest.ring.hash_tag.as_deref(), step)?;
     let target_ring = target_ring(view, restore)?;
     let plan = fits(&manifest, &target_ring).map_err(|misfits| does_not_fit(view, &misfits))?;
-    // Earlier sidecars reject an entry with a position in the log.
+    // Sidecars of older releases reject an entry that has a position in the log.
     for snapshot in &mut manifest.snapshots {
         snapshot.log = None;
     }
@@ -211,7 +214,7 @@ pub(super) fn token_load(
     }
 }
 
-/// Searches the store for the backup that an id, a time or `latest` means.
+/// Searches the backup store for the backup that matches an id, a time or `latest`.
 fn search(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -237,7 +240,7 @@ fn search(
     }
 }
 
-/// Orders a task for a restore, and returns its output once it has succeeded.
+/// Runs a bucket task for a restore, and returns its output once it has succeeded.
 pub(super) fn run<'a>(
     view: &RestoreView<'a>,
     place: &BackupPlace,

@@ -1,4 +1,5 @@
-//! Staging, token by token: chooses the node that downloads, follows its reports, and retries.
+//! The phase Staging: one node of each token downloads and verifies the backup while the ring still
+//! serves. This module chooses that node, tracks its reports, and retries.
 
 use dynomite_api::contract::{RestoreReport, RestoreState};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
@@ -14,7 +15,7 @@ use crate::reason;
 use crate::ring::{Node, backup_store};
 use crate::turns::restore_mark::uid;
 
-/// Nodes download and verify. The ring is held when all tokens are staged.
+/// Advances the downloads. When all tokens are staged, the restore enters the phase Holding.
 pub(super) fn stage(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -28,7 +29,8 @@ pub(super) fn stage(
         }
         token.not_before = None;
         if !token.pod_uid.is_empty() && loader(view, token).is_none() {
-            // The download itself may be the cause, and would then evict one replica after the other.
+            // Count this as a failure. The download itself may have got the pod evicted, and
+            // unlimited retries would then evict one replica after the other.
             token.failures += 1;
             let message = "the node lost its pod or its data while it staged the backup: look for \
                            an eviction or a lack of memory";
@@ -93,7 +95,8 @@ fn limit_staging(
         return;
     };
     let (reason, why, failures) = match report.map(|report| &report.state) {
-        // The node lacks credentials or a key, and so would the next node.
+        // The node is missing credentials or a key. Fail at once, because the next node would miss
+        // them too.
         Some(RestoreState::Waiting { reason, message }) => {
             let closed = backup_store::place(view.cluster, view.observed, store).err();
             let why = closed.map_or_else(|| message.clone(), |why| why.message());
@@ -136,10 +139,10 @@ pub(super) fn token_messages(status: &DynomiteRestoreStatus) -> String {
     all.join("; ")
 }
 
-/// The node that is to load a token.
+/// The state of the node that is to load a token.
 enum Loader {
     Answers,
-    /// The node does not answer at the moment.
+    /// The node is unreachable at the moment.
     Silent,
     New,
     /// No node is suitable.
@@ -151,15 +154,15 @@ fn loader<'a>(view: &RestoreView<'a>, token: &RestoreTokenStatus) -> Option<&'a 
     view.chosen_node(token).filter(|node| suits(view, node))
 }
 
-/// Counts a download that starts over. Each new start resets the time limit, so only the count ends a
-/// sidecar that crashes at every download.
+/// Counts a download that starts over as a failure. Each new start resets the timeout, so only this
+/// count stops the retries if a sidecar crashes during every download.
 pub(super) fn started_over(token: &mut RestoreTokenStatus) {
     token.failures += 1;
     "the download started over: look for restarts of the node's sidecar"
         .clone_into(&mut token.message);
 }
 
-/// Keeps the node of a token, or chooses a node.
+/// Keeps the node that was chosen for a token, or chooses a new one.
 fn keep_or_choose(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) -> Loader {
     if let Some(node) = loader(view, token) {
         return match node.report {
@@ -171,8 +174,8 @@ fn keep_or_choose(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) -> Loa
     candidates.retain(|node| suits(view, node) && node.report.is_ok());
     let lost = |node: &&Node<'_>| !node.may_be_proven();
     if view.ring.served_since.is_some() && candidates.iter().all(lost) {
-        // No node has a proof. Nodes with fewer keys come first, and the fullest node is spared: if the
-        // load fails, a person can still accept its data.
+        // No node has a proof. Prefer nodes with fewer keys, and leave out the node with the most:
+        // if the load fails, an administrator can still accept that node's data.
         candidates.sort_by_key(|node| most_keys(node));
         candidates.truncate(candidates.len().saturating_sub(1).max(1));
     }
@@ -203,8 +206,9 @@ pub(super) fn report_of<'a>(
     report.filter(|report| report.restore == restore && report.attempt == token.attempt)
 }
 
-/// Whether a node may load: its data is proven, so a roll-back is possible, or the token has no data.
-/// An unreachable node was suitable when it was chosen.
+/// Whether a node may load the backup. Either its data is proven, so that a rollback is possible,
+/// or the token has no data to lose. An unreachable node still counts, because it was suitable when
+/// it was chosen.
 fn suits(view: &RestoreView<'_>, node: &Node<'_>) -> bool {
     !node.terminating()
         && (view.ring.served_since.is_none() || node.may_be_proven() || (view.is_lost)(node.token))
@@ -262,7 +266,7 @@ fn staged(
             token.failures += if *retry { 1 } else { FAILURES_MAX };
             again(token, reason, message, now);
         }
-        // The order is only to stage.
+        // These states cannot occur, because the node was only told to stage.
         RestoreState::Saving
         | RestoreState::Loading
         | RestoreState::Loaded { .. }
@@ -276,7 +280,8 @@ fn again(token: &mut RestoreTokenStatus, reason: &str, message: &str, now: Times
     reason.clone_into(&mut token.reason);
     token.enter(TokenState::Waiting);
     message.clone_into(&mut token.message);
-    // No pod has the order during the pause. The status still names the failed node.
+    // Clear the pod UID, so that no pod is told to stage during the backoff. The status keeps the
+    // name of the failed node.
     token.pod_uid.clear();
     token.not_before = Some(retries::end_of_pause(token.failures.saturating_sub(1), now));
 }
@@ -297,7 +302,8 @@ pub(super) fn still_staged(
             all = false;
             continue;
         };
-        // An unreachable node is waited for, like every node that is not at rest.
+        // An unreachable node may still have its staged data. The hold waits for it, as for every
+        // node that is not known to be idle.
         let Ok(report) = &node.report else { continue };
         let report = report.restore.as_ref();
         let staged = report.is_some_and(|report| {
@@ -314,8 +320,8 @@ pub(super) fn still_staged(
     all
 }
 
-/// Whether a node loads straight from the bucket. A failed direct load destroys no data in a new
-/// ring. The next attempt is staged.
+/// Whether a node loads straight from the bucket, without downloading first. Only the first attempt
+/// in a new ring does, where a failed load destroys no data.
 pub(super) fn skips_staging(view: &RestoreView<'_>, token: &RestoreTokenStatus) -> bool {
     view.ring.served_since.is_none() && token.attempt == 0
 }

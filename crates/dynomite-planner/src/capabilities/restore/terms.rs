@@ -1,5 +1,5 @@
-//! The part of each node's desired document that a restore sets: hold, load order, revoked proof,
-//! donors.
+//! The part of each node's desired document that a restore sets: whether the node stops serving,
+//! what it loads, which proof it discards, and which donors it may copy.
 
 use dynomite_api::contract::{
     Distrust, Hold, HoldStore, NodePhase, NodeReport, REASON_HELD, REASON_OPENING, RestoreGoal,
@@ -23,20 +23,21 @@ use crate::turns::restores::phase;
 /// The settings that a restore puts into a node's desired document.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Terms {
-    /// Whether the restore alone decides about the node's data. Permissions and comparisons do not
-    /// apply then.
+    /// Whether the restore alone decides what happens to the node's data. Grants to use local data
+    /// and comparisons of replicas are suspended then.
     pub(crate) decides: bool,
     pub(crate) hold: Option<Hold>,
     pub(crate) order: Option<RestoreOrder>,
     pub(crate) distrust: Option<Distrust>,
-    /// The names of the allowed donors; any node when absent.
+    /// The names of the allowed donors. `None` allows any node.
     pub(crate) donors: Option<Vec<String>>,
-    /// Whether the data on the node's volume may still be accepted: by a person, or as the only copy.
+    /// Whether the data on the node's volume may still be accepted as complete: by an
+    /// administrator, or because it is the only copy.
     pub(crate) may_accept: bool,
 }
 
-/// The settings of the active restore for a node. `None` if they are unknown: the document then stays
-/// as it is.
+/// The settings of the active restore for a node. `None` if they are unknown, in which case the
+/// node's document is left unchanged.
 pub(crate) fn terms(view: &RestoreView<'_>, node: &Node<'_>, report: &NodeReport) -> Option<Terms> {
     let active = view
         .underway
@@ -71,12 +72,13 @@ pub(crate) fn terms(view: &RestoreView<'_>, node: &Node<'_>, report: &NodeReport
     let counts = match phase {
         RestorePhase::Leveling => Some(Data::New),
         RestorePhase::RollingBack => Some(Data::Old),
-        // No node copies data that is about to be replaced.
+        // Allow no donors, so that no node copies data that is about to be replaced.
         _ => None,
     };
     let whole = view.ring.holders(node.token);
     let whole = whole.filter(|other| Some(data(status, other)) == counts && other.may_be_proven());
-    // A donor refuses copies for a moment while it leaves the hold, and a refused node reports Failed.
+    // Skip a donor that is just returning to service. It refuses copies for a moment, and a node
+    // that is refused reports Failed.
     let whole = whole.filter(|other| stays_out(view, status, phase, other) || !is_reopening(other));
     terms.donors = Some(whole.map(|other| other.name.clone()).collect());
     let distrust = |proof_since, why: &str| Distrust {
@@ -104,13 +106,14 @@ pub(crate) fn terms(view: &RestoreView<'_>, node: &Node<'_>, report: &NodeReport
     Some(terms)
 }
 
-/// Whether a node is still held by the operator, or on its way back into service.
+/// Whether a node is still held out of service by the operator, or is just returning to service.
 fn is_reopening(node: &Node<'_>) -> bool {
     node.heard()
         .is_some_and(|report| report.phase == NodePhase::Held || report.reason == REASON_OPENING)
 }
 
-/// Revokes the proof of a node that is still held while a replica serves. The node has missed writes.
+/// Revokes the proof of a node that is still held out of service while a replica serves, because
+/// the node has missed writes meanwhile.
 pub(crate) fn left_held(ring: &Ring<'_>, node: &Node<'_>, report: &NodeReport) -> Option<Distrust> {
     let mut others = ring.peers_of(node);
     let lacks = node.held() && report.reason == REASON_HELD && others.any(Node::ready);
@@ -122,7 +125,7 @@ pub(crate) fn left_held(ring: &Ring<'_>, node: &Node<'_>, report: &NodeReport) -
     })
 }
 
-/// How far a node goes with the restore.
+/// What a node is told to do in this phase: stage, load or revert. `None` if it has nothing to do.
 fn goal(
     ring: &Ring<'_>,
     status: &DynomiteRestoreStatus,
@@ -133,7 +136,7 @@ fn goal(
     match phase {
         RestorePhase::Staging | RestorePhase::Holding => Some(RestoreGoal::Stage),
         RestorePhase::Loading => Some(RestoreGoal::Load),
-        // A node that serves its new data needs no order and no bucket.
+        // Once the token is loaded, its node needs no instruction and no access to the bucket.
         RestorePhase::Leveling => {
             let done = matches!(token.state(), TokenState::Loaded | TokenState::Lost);
             (!done).then_some(RestoreGoal::Load)

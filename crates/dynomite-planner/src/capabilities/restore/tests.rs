@@ -1,4 +1,5 @@
-//! Restores of a simulated ring: the orders, their sequence, and the final data of every node.
+//! Restores of a simulated ring: the instructions to the nodes, their sequence, and the final data
+//! of every node.
 
 mod annotation;
 mod commit_point;
@@ -41,7 +42,7 @@ use crate::turns::restores;
 const NAME: &str = "back-to-monday";
 const DIRECTORY: &str = "data/ring/cluster-uid/20260101T000500Z-00000000000000aa-monday/";
 
-/// Fails a running load because its store has ended.
+/// Fails a running load because its store has exited.
 pub(crate) fn store_ended(life: &mut Life) {
     let Some(report) = &mut life.restore else {
         return;
@@ -63,7 +64,7 @@ fn failed(reason: &str, message: &str, retry: bool, touched: bool) -> RestoreSta
     }
 }
 
-/// How a node's load goes.
+/// How a node's simulated load turns out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Goes {
     Well,
@@ -75,7 +76,8 @@ pub(crate) enum Goes {
     Slowly,
 }
 
-/// A node follows its order, one step per tick. Returns whether it does nothing else in this tick.
+/// Simulates a node that carries out its part of a restore, one step per tick. Returns whether that
+/// takes up the node's whole tick.
 pub(crate) fn live(life: &mut Life, desired: &NodeDesired, goes: Goes, now: Timestamp) -> bool {
     let Some(order) = &desired.restore else {
         life.restore = None;
@@ -157,14 +159,14 @@ pub(crate) fn live(life: &mut Life, desired: &NodeDesired, goes: Goes, now: Time
             life.restore = report(RestoreState::Reverted);
             true
         }
-        // After a failed load the node stays unproven until its next order.
+        // After a failed load, the node stays unproven until its next instruction.
         (RestoreGoal::Load, Some(RestoreState::Failed { .. })) => true,
         _ => false,
     }
 }
 
-/// Whether a node can tell that it has its old data: it remembers no load, and its files or its memory
-/// have the data.
+/// Whether a node can be sure that it has its old data: it has begun no load, and its files or its
+/// memory have the data.
 fn has_own_data(life: &Life, desired: &NodeDesired) -> bool {
     let kept = match desired.store.persistence {
         Persistence::None => life.keys > 0,
@@ -174,7 +176,7 @@ fn has_own_data(life: &Life, desired: &NodeDesired) -> bool {
     (life.proof.is_some() || kept) && !loads
 }
 
-/// From here on the data is neither old nor new.
+/// Begins a load. Until it ends, the node's data is neither old nor new.
 fn begin(life: &mut Life) {
     life.proof = None;
     life.before = false;
@@ -290,7 +292,8 @@ fn until(world: &mut FakeCluster, wanted: RestorePhase) -> Vec<RestorePhase> {
     panic!("never {wanted:?}: {:?} {}", phase(world), message(world));
 }
 
-/// No node serves half a load, and old and new data are never served together.
+/// Checks that no node serves partly loaded data, and that old and new data are never served
+/// together.
 fn check(world: &FakeCluster, plan: &Plan) {
     let serves = |life: &&Life| {
         let desired = life.desired.as_ref();
@@ -366,7 +369,7 @@ fn a_ring_gets_the_data_of_a_backup_and_goes_through_every_phase() {
 fn an_operator_that_forgets_everything_goes_on_where_it_was() {
     let mut world = asked(3, 2);
     for _ in 0..120 {
-        // The operator loses its memory.
+        // The operator restarts, and loses its in-memory state.
         world.observed.bucket_tasks.clear();
         world.observed.documents_refused.clear();
         let plan = world.pass();
@@ -485,7 +488,7 @@ fn a_backup_is_found_by_its_name_by_the_time_and_as_the_newest() {
             json!({"asOf": "2026-01-01T00:06:00Z"}),
             RestorePhase::Completed,
         ),
-        // It was still being taken then.
+        // At this time the backup was still running, so it does not match.
         (
             json!({"asOf": "2026-01-01T00:05:20Z"}),
             RestorePhase::Failed,

@@ -40,7 +40,7 @@ pub(super) trait Stateful {
     /// An unknown name counts as `Waiting`.
     fn state(&self) -> TokenState;
 
-    /// Sets the state. A new state is progress, so it restarts the time limit.
+    /// Sets the state. A new state counts as progress, so it restarts the timeout.
     fn enter(&mut self, state: TokenState);
 }
 

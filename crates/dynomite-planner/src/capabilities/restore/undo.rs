@@ -1,4 +1,6 @@
-//! Lets the archive take a held ring's last writes, and finds the time that undoes the restore.
+//! Makes a restore reversible. Once the ring has stopped serving, waits until the archive has its
+//! last writes. Then finds the undo time: a point-in-time restore to that time brings back the data
+//! from before the restore.
 //!
 //! ```text
 //!  token 1  ──write──write─┤·········┊    The tokens stop at different times, and a window ends with
@@ -6,8 +8,9 @@
 //!                                undo time
 //! ```
 //!
-//! Only the operator knows that no replica of token 1 has written since. So the operator moves the end
-//! of each chain's head up to the undo time.
+//! Each token's archived writes form a chain, and the chain's head in the bucket says up to which
+//! time it is complete. Only the operator knows that no replica of token 1 has written since its
+//! chain ended. So the operator extends each head to the undo time.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{BucketAction, BucketAnswer, ChainEnd};
@@ -24,16 +27,20 @@ use crate::capabilities::backup::archive::{FailedReplay, newest_chain};
 use crate::plan::Step;
 use crate::ring::{Node, backup_store};
 
-/// How long clients wait for the archive. An unreachable bucket must not keep the ring held.
+/// How long the restore waits for the last uploads. Clients are locked out meanwhile, so an
+/// unreachable bucket must not delay it for long.
 const PATIENCE: SignedDuration = SignedDuration::from_secs(15);
-/// The limit once all nodes have uploaded. The bucket works then, and only the heads are left.
+/// The longer timeout that applies once all nodes have uploaded. The bucket evidently works, and
+/// only the heads remain to be written.
 const PATIENCE_WITH_HEADS: SignedDuration = SignedDuration::from_secs(30);
-/// A serving leader stamps its log every second. A chain that ends this long before the hold has broken.
+/// A serving leader writes a timestamp to its log every second. So a chain that ends more than this
+/// long before the ring stopped serving is broken.
 const SILENCE: SignedDuration = SignedDuration::from_secs(10);
-/// A chain's last stamp lies so far after its `until`.
+/// The last timestamp in a chain lies this far after the chain's `until`.
 const LAST_STAMP: SignedDuration = SignedDuration::from_millis(1);
 
-/// Whether a ring at rest must still wait before it loads. Records the undo time.
+/// Whether a ring that has stopped serving must still wait for the archive before it loads. Records
+/// the undo time.
 pub(super) fn awaits_archive(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -57,7 +64,8 @@ pub(super) fn awaits_archive(
     let times = || ends.iter().map(|(_, end)| end.until);
     let reaches_hold = (times().min().zip(status.held_at.as_ref()))
         .is_some_and(|(until, held)| held.0.duration_since(until) <= SILENCE);
-    // A replica that is away may have committed writes of which the others do not know.
+    // All replicas must have uploaded everything: a replica that is down may have committed writes
+    // that the others do not know about.
     if reaches_hold && nodes.iter().all(|it| is_drained(it) == Some(true)) {
         if let Ok(time) = status.undo_time.parse() {
             let open = ends
@@ -67,7 +75,8 @@ pub(super) fn awaits_archive(
                 return false;
             }
         } else if let Some(time) = times().max().and_then(|it| it.checked_add(LAST_STAMP).ok()) {
-            // The time is pinned first, because nodes report the extended heads.
+            // Record the time before extending any head. Nodes report the extended heads, so
+            // computing it again would keep moving it.
             status.undo_time = time.to_string();
         }
         if !limits::has_passed(&mut status.rested_at, PATIENCE_WITH_HEADS, view.now) {
@@ -79,7 +88,8 @@ pub(super) fn awaits_archive(
     false
 }
 
-/// The end of each restored group's chain, if a backup has opened a window on these chains.
+/// The end of each restored group's chain of archived writes. `None` unless these chains have an
+/// open window of restorable times.
 fn chain_ends<'a>(
     view: &RestoreView<'a>,
     status: &DynomiteRestoreStatus,
@@ -89,7 +99,7 @@ fn chain_ends<'a>(
     status.tokens.iter().map(|it| end(it.token)).collect()
 }
 
-/// Makes a chain's head reach `time`. Returns `Some` once the bucket has that head.
+/// Extends a chain's head to `time`. Returns `Some` once the bucket has the new head.
 fn extend(
     view: &RestoreView<'_>,
     store: &str,
@@ -111,7 +121,8 @@ fn extend(
         return None;
     };
     let head = Head::read(&chain, text.as_bytes()).ok();
-    // Uploads take no lock, so a slower replica may have written an earlier head.
+    // Uploads take no lock, so a slower replica may have overwritten the head with an older one. In
+    // that case, read it again.
     let Some(mut head) = head.filter(|it| it.last == end.last && it.until <= time) else {
         step.withdraw(&place, &get);
         return None;
@@ -122,13 +133,13 @@ fn extend(
     (*run(view, &place, put, step).ok()? == TaskOutput::Answer(BucketAnswer::Done)).then_some(())
 }
 
-/// The ring serves again, so the next hold has other last writes.
+/// Forgets the undo time when the ring returns to service, because clients will write again.
 pub(super) fn forget(status: &mut DynomiteRestoreStatus) {
     status.rested_at = None;
     status.undo_time.clear();
 }
 
-/// The name of a derived backup whose failure an undo may repeat.
+/// The name of a derived backup whose replay failed on damage that an undo would also run into.
 pub(super) fn obstacle<'a>(view: &RestoreView<'a>) -> Option<&'a str> {
     let view = BackupView::new(
         view.cluster,
@@ -141,7 +152,8 @@ pub(super) fn obstacle<'a>(view: &RestoreView<'a>) -> Option<&'a str> {
     (!failed.has_later_base(&view)).then_some(failed.name)
 }
 
-/// Removes an undo time that lies behind known damage, and says so. A repair makes that time usable.
+/// Clears the undo time if restoring to it would replay a damaged part of the archive. Returns a
+/// message that still gives the time, which works once the damage is repaired.
 pub(super) fn retract(
     view: &RestoreView<'_>,
     status: &mut DynomiteRestoreStatus,

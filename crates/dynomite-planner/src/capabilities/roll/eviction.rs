@@ -1,5 +1,5 @@
-//! Decides whether a pod that goes is evicted, as its disruption budget allows, or deleted outright.
-//! The roll and `replacement` both remove pods this way.
+//! Decides whether a pod is evicted, subject to its disruption budget, or deleted directly. The
+//! roll and `replacement` both remove pods this way.
 
 use jiff::SignedDuration;
 
@@ -8,12 +8,13 @@ use crate::reason;
 use crate::ring::Node;
 use crate::wait::Notice;
 
-/// When disruption budgets are asked again.
+/// The backoff before an eviction that a disruption budget has refused is retried.
 const BUDGET: SignedDuration = SignedDuration::from_secs(2);
 
-/// The eviction of a node's pod, exactly as it was seen. A pod that is not ready is deleted: the
-/// budget of a memory-only ring protects such a pod from drains, and must not block its repair.
-/// So is a pod without a vote in one order, for which the budget is closed.
+/// Evicts a node's pod, provided that it has not changed since it was observed. Two kinds of pod
+/// are deleted directly, because their budget would block the repair. One is a pod that is not
+/// ready, which the budget of a memory-only ring protects from drains. The other is a replica that
+/// cannot vote for a leader yet, for which the budget allows no disruption.
 pub(crate) fn evict_or_delete(node: &Node<'_>) -> Action {
     let metadata = node.pod.map(|pod| &pod.metadata);
     let eviction = Action::Evict {
@@ -29,7 +30,8 @@ pub(crate) fn evict_or_delete(node: &Node<'_>) -> Action {
     }
 }
 
-/// Whether the last reply of the disruption budgets allows another attempt to evict the pod.
+/// Whether the eviction may be tried now. After a disruption budget has refused it, this is false
+/// until the backoff has passed.
 pub(crate) fn budgets_allow_attempt(pass: &Pass<'_>, step: &mut Step, node: &Node<'_>) -> bool {
     let refused = pass.observed.replies.evictions.get(&node.name);
     let Some(refused) = refused.filter(|refused| refused.pod_uid == node.pod_uid()) else {

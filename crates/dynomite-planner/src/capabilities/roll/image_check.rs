@@ -1,8 +1,8 @@
-//! A changed image reaches the `StatefulSet`s only if it can be pulled, has the modules, and its store
-//! can read the ring's data.
+//! Checks a changed image before it reaches the `StatefulSet`s: it must be possible to pull it, it
+//! must have the modules, and its store must be able to read the ring's data.
 //!
-//! The name of an image says nothing reliable. The version comes from a node that runs the image,
-//! or else from a small pod that runs it once.
+//! An image's tag does not reliably give its version. The version comes from a node that runs the
+//! image, or else from a small check pod that runs it once.
 
 use dynomite_api::annotations::ANNOTATION_UPDATE_IMAGES;
 use dynomite_protocol::store::{Ability, Format, Release, log};
@@ -17,24 +17,25 @@ use crate::ring::{Node, home, releases};
 use crate::wait::Notice;
 use crate::{objects, reason};
 
-/// How long the pod may take to find a machine and pull its images.
+/// How long the check pod may take to be scheduled and pull its images.
 const LIMIT: SignedDuration = SignedDuration::from_mins(2);
 
-/// The newest format of the stores that a sidecar without features can copy and back up.
+/// The newest RDB format that an old sidecar, one that reports no features, can copy and back up.
 const OLD_SIDECAR_FORMAT: Format = Format::Redis(12);
 
 enum CheckResult {
     Pending,
     Store(Release),
-    /// The programs start, and there are no files that the store might not read.
+    /// The programs start. Their version does not matter, because this kind of store keeps no
+    /// files.
     Starts,
-    /// The reason of the wait, and its message.
+    /// The images are refused, with this reason and message.
     Refused(&'static str, String),
-    /// The check cannot be made, and why.
+    /// The check cannot be run, for this reason.
     Impossible(String),
 }
 
-/// Whether the `StatefulSet`s may get the images of the spec. If not, the step says why.
+/// Whether the `StatefulSet`s may get the images of the spec. If not, the step reports why.
 pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
     let Some(pods) = &pass.observed.image_checks else {
         return true;
@@ -105,7 +106,7 @@ pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
             ),
         ),
         CheckResult::Refused(reason, message) => (reason, message),
-        // With one rack, a wrong image would take the only replica.
+        // With one rack, an unchecked bad image would take down the only replica.
         CheckResult::Impossible(why)
             if !is_first && cluster.racks.len() == 1 && !cluster.skips_checks() =>
         {
@@ -132,7 +133,8 @@ pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
     false
 }
 
-/// Names the risks of a store before the first pod gets it, because a new data format has no way back.
+/// Reports the risks of a new store version before the first pod gets it, because data in a newer
+/// format cannot be downgraded.
 fn weigh_risks(pass: &Pass<'_>, store: Release, step: &mut Step) -> Result<(), String> {
     let cluster = pass.cluster;
     if let Some(notice) = releases::untested(store) {
@@ -147,7 +149,8 @@ fn weigh_risks(pass: &Pass<'_>, store: Release, step: &mut Step) -> Result<(), S
     }
 }
 
-/// Whether a new ring needs something that not every image has: a module, or a kind in images of its own.
+/// Whether a new ring's images must be checked before its first pods are created. That is so if it
+/// uses modules, or custom images with a kind of store that not every image supports.
 fn precedes_first_pods(pass: &Pass<'_>) -> bool {
     let spec = &pass.cluster.spec;
     let names_image =
@@ -159,8 +162,9 @@ fn precedes_first_pods(pass: &Pass<'_>) -> bool {
             .all(|node| node.set.is_none() && node.pod.is_none())
 }
 
-/// A ring that never served, or that its present images keep down, needs new images at once.
-/// Images that a policy rewrites always differ from the spec.
+/// Whether changed images should be checked first. A ring that has never served, or that is down
+/// with its present images, needs new images at once. The check is also skipped if an admission
+/// policy rewrites images, because those always differ from the spec.
 fn is_worth_checking(pass: &Pass<'_>) -> bool {
     let nodes = || pass.ring.all();
     let is_kept_down = !nodes().any(Node::may_serve) && nodes().any(Node::cannot_serve);
@@ -170,7 +174,7 @@ fn is_worth_checking(pass: &Pass<'_>) -> bool {
     pass.ring.served_since.is_some() && !is_kept_down && !is_rewritten
 }
 
-/// Whether the containers have the images that the spec names, and the modules of new pods.
+/// Whether the pod has the images of the spec, and the modules that new pods get.
 fn has_images(pass: &Pass<'_>, pod: &PodSpec) -> bool {
     let (cluster, modules) = (pass.cluster, pass.ring.modules.files());
     pod_status::module_files(pod).eq(modules.iter().cloned())
@@ -254,7 +258,8 @@ fn read(pass: &Pass<'_>, pod: &Pod, step: &mut Step) -> CheckResult {
     }
 }
 
-/// A change of the store keeps the sidecar's image until a person approves the upgrade.
+/// Refuses a store whose format the ring's old sidecars cannot handle. Changing the store image
+/// does not upgrade the sidecars until an administrator approves that.
 fn suits_the_sidecars(pass: &Pass<'_>, store: Release) -> Result<(), String> {
     let cluster = pass.cluster;
     let nodes = || pass.ring.nodes.iter();
@@ -271,7 +276,8 @@ fn suits_the_sidecars(pass: &Pass<'_>, store: Release) -> Result<(), String> {
     }
 }
 
-/// Data in an unknown format has neither backups nor a way back.
+/// Refuses an untested store version in a ring with backups. Data in an unknown format can be
+/// neither backed up nor downgraded.
 fn suits_the_backups(pass: &Pass<'_>, store: Release) -> Result<(), String> {
     let cluster = pass.cluster;
     let is_new = pass.ring.all().all(|node| release(node) != Some(store));
@@ -302,7 +308,8 @@ fn reads_the_data(pass: &Pass<'_>, store: Release) -> Result<(), String> {
         let mut unreadable = writers
             .iter()
             .filter_map(|writer| store.reads(*writer).err());
-        // An upgrade can be taken back: a single upgraded replica copies an old replica again.
+        // Tolerate one replica with newer data, so that an upgrade can be reverted after its first
+        // pod: that replica copies an old replica again.
         if let Some(error) = unreadable.nth(usize::from(writers.len() > 1)) {
             return Err(error.to_string());
         }

@@ -40,7 +40,8 @@ pub(crate) fn fault(image: &str) -> Option<&'static str> {
     None
 }
 
-/// Whether the vendors of stores move the image's tag to each new minor release.
+/// Whether the image has a floating tag, such as `latest` or `8`, which its vendor moves to each
+/// new minor release.
 pub(crate) fn floats(image: &str) -> bool {
     const MOVING: [&str; 7] = [
         "latest", "unstable", "nightly", "alpine", "bullseye", "bookworm", "trixie",
@@ -48,7 +49,7 @@ pub(crate) fn floats(image: &str) -> bool {
     let name = image.rsplit('/').next().unwrap_or(image);
     let tag = name.split_once(':').map_or("latest", |(_, tag)| tag);
     let version = tag.split('-').next().unwrap_or(tag);
-    // A longer number is a date or the number of a build.
+    // A number with more than two digits is a date or a build number, not a major version.
     let is_major = version.len() <= 2 && version.parse::<u8>().is_ok();
     let is_vendors = ["redis", "valkey", "kvrocks"]
         .iter()

@@ -1,7 +1,8 @@
 //! Rolls outdated pods: one at a time, rack by rack, and only when the ring can spare the pod.
 //!
-//! A pod is outdated by its template, a requested restart, or its settings. An annotation exempts
-//! one generation of the spec from the checks of a change.
+//! A pod is outdated if its template has changed, a restart was requested, or it runs with older
+//! settings. The annotation `dynomite.io/skip-checks` exempts one generation of the spec from the
+//! checks that precede a roll.
 
 pub(crate) mod eviction;
 pub(crate) mod image_check;
@@ -29,8 +30,8 @@ use pod_resources::{Fit, revision};
 
 /// Replaces at most one pod in a pass.
 ///
-/// Broken outdated pods go first and at once: they serve nobody, and the StatefulSet never replaces
-/// them.
+/// Outdated pods that are broken are deleted first and at once: they serve no clients, and the
+/// StatefulSet never replaces them.
 pub(crate) fn roll(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     if pass.is_moving() || pass.is_resizing() {
@@ -55,26 +56,29 @@ pub(crate) fn roll(pass: &Pass<'_>) -> Step {
         replace(&mut step, broken, &format!("{why}, and does not run"));
         return step;
     }
-    // The restart of a leader would end the move of a range. The roll goes before the next move.
+    // While a rescale moves a range, replace only pods that are not ready, because restarting a
+    // leader would abort the move. The roll continues before the next move.
     if pass.underway.moves_range() {
         outdated.retain(|(node, _)| !node.ready());
     }
     window::defer(pass, &mut outdated, &mut step);
-    // A store that is too old for its leader blocks all other pods. A pod that is down already costs
-    // nothing. The rest go rack by rack.
+    // First comes a store that is too old to follow its leader, because it blocks all other pods.
+    // Then come pods that are down already, whose restart costs nothing. The rest go rack by rack.
     outdated.sort_by_cached_key(|(node, _)| {
         let is_urgent = safety::awaits_upgrade(pass.cluster, pass.ring, node);
         let goes = is_urgent && safety::may_roll(pass.cluster, pass.ring, node, pass.now).is_ok();
         (!goes, node.ready(), !is_urgent)
     });
-    // A refusal, such as a wrong zone, may concern only one rack.
+    // If a rack's replacement pod is refused, try the other racks. The cause, such as a wrong zone,
+    // may affect only that rack.
     let mut refused: Vec<&str> = Vec::new();
     for (node, why) in &outdated {
         if refused.contains(&node.rack.name.as_str()) {
             continue;
         }
         let may_leave = safety::may_roll(pass.cluster, pass.ring, node, pass.now);
-        // Do not ask a person to delete a pod if the next pod cannot be created.
+        // Check the replacement pod also before asking an administrator to delete a pod: that
+        // advice is harmful if no new pod can be created.
         let decided = matches!(may_leave, Ok(_) | Err(LeaveRefusal::WouldLoseData));
         if decided && !successor_check::comes(pass, node, false, &mut step) {
             if step.actions.is_empty() {
@@ -95,7 +99,7 @@ pub(crate) fn roll(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// Deletes a pod that serves nobody.
+/// Deletes a pod that serves no clients.
 fn replace(step: &mut Step, node: &Node<'_>, why: &str) {
     let pod = node.pod.map(|pod| &pod.metadata);
     if let Some(action) = pod.and_then(|pod| delete_seen(ObjectKind::Pod, pod, true)) {
@@ -104,8 +108,8 @@ fn replace(step: &mut Step, node: &Node<'_>, why: &str) {
     }
 }
 
-/// Evicts a pod that may serve. The disruption budgets cover a drain that takes a replica at the
-/// same moment.
+/// Evicts a pod that may be serving. An eviction respects the disruption budgets, which protects
+/// against a drain that takes down another replica at the same moment.
 fn evict(
     pass: &Pass<'_>,
     step: &mut Step,
@@ -138,17 +142,19 @@ fn is_outdated(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
     }
 }
 
-/// Whether a pod of the newest revision runs with older settings, because it started with the
-/// document on its volume.
+/// Whether a pod of the newest revision runs with older settings, because it started from the
+/// desired document that was saved on its volume.
 fn runs_older_settings(cluster: &Cluster, node: &Node<'_>) -> bool {
     node.heard().is_some_and(|report| {
-        // For a stopped process, the report describes its run in an earlier pod.
+        // Both processes must be running. For a stopped process, the report describes its last run,
+        // in a previous pod.
         let runs = report.store_process.running && report.engine_process.running;
         runs && settings::restart_is_decided(cluster, &report.restart_required)
     })
 }
 
-/// Whether somebody has asked for a restart with `kubectl rollout restart`, since the pod was made.
+/// Whether somebody has requested a restart with `kubectl rollout restart` since the pod was
+/// created.
 pub(crate) fn restart_is_asked(set: &StatefulSet, pod: &Pod) -> bool {
     let of_template = set.spec.as_ref().and_then(|s| s.template.metadata.as_ref());
     let at = |metadata| annotation(metadata, ANNOTATION_RESTARTED_AT);
@@ -289,7 +295,8 @@ mod tests {
         assert!(world.uids().iter().all(|uid| !before.contains(uid)));
     }
 
-    /// Pretends that an operator with other templates made every rack.
+    /// Pretends that every rack was created by another release of the operator, with other
+    /// templates.
     fn made_by_another_operator(world: &mut FakeCluster) {
         for set in world.observed.stateful_sets.values_mut() {
             let annotations = set.metadata.annotations.get_or_insert_default();
@@ -462,7 +469,7 @@ mod tests {
         assert_eq!(others(&world), before, "one pod is lost to it at most");
         world.edit(|spec| spec.store.image = "docker.io/valkey/valkey:8.1".to_owned());
         world.blocked.clear();
-        // A pod that does not run is replaced whatever else is wrong.
+        // A pod that does not run is replaced even while another replica is unreachable.
         world.mute.push("ring-c-0".to_owned());
         world.pass();
         let gone = targets(&world.pass(), StepName::Roll);
@@ -508,7 +515,8 @@ mod tests {
         let mut world = FakeCluster::new(resource);
         world.settle();
         for name in ["ring-a-0", "ring-b-0", "ring-c-0"] {
-            // Every engine has restarted: no data is proven, and it is all there is.
+            // Every engine has restarted, so no node has a proof, and this unproven data is the
+            // only data.
             let life = world.lives.get_mut(name).expect("it lives");
             (life.proof, life.keys) = (None, 7);
         }

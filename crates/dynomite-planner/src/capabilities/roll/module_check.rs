@@ -9,10 +9,11 @@ use crate::observed::pod_status;
 use crate::plan::Pass;
 use crate::ring::{Feature, Ring, home};
 
-/// The bytes that the kubelet keeps of each log in a pod with twelve containers.
+/// The fewest bytes to which the kubelet truncates a container's termination log: its share of 12
+/// KiB in a pod with twelve containers.
 const SHORTEST_CUT: usize = 1024;
 
-/// Why no pod may get the modules, whatever the image has.
+/// Why the ring cannot get the spec's modules, even if the image has them.
 pub(super) fn obstacle(pass: &Pass<'_>) -> Option<String> {
     let (cluster, ring) = (pass.cluster, pass.ring);
     let has_search = ring.modules.set().has(Module::Search);
@@ -51,7 +52,8 @@ pub(super) fn obstacle(pass: &Pass<'_>) -> Option<String> {
     ))
 }
 
-/// What the ring still has, although its spec allows search.
+/// What keeps the ring from getting Search, although its spec allows it: several nodes per rack,
+/// keys in other databases, or local writes.
 fn obstacle_to_search(ring: &Ring<'_>) -> Option<String> {
     ring.node_lacking([Module::Search].into_iter().collect())?;
     if ring.tokens.by_ordinal.len() > 1 {
@@ -77,7 +79,8 @@ fn obstacle_to_search(ring: &Ring<'_>) -> Option<String> {
     })
 }
 
-/// Whether the pod of the check has tried all modules. Fails if the image lacks one.
+/// Whether the check pod has tried to load all modules. Fails if a module is missing from the
+/// image.
 pub(super) fn are_tried(pass: &Pass<'_>, pod: &Pod) -> Result<bool, String> {
     for file in pass.ring.modules.files() {
         let end = |(name, _): (String, _)| pod_status::state(pod, &name)?.terminated.as_ref();
@@ -92,8 +95,9 @@ pub(super) fn are_tried(pass: &Pass<'_>, pod: &Pod) -> Result<bool, String> {
     Ok(true)
 }
 
-/// The kubelet shares 12 KiB among the logs of all containers, and keeps their beginnings. A store that
-/// lacks the file ends after a few lines, so a log without its end comes from a module that runs.
+/// Whether a log shows that the module loaded, or was truncated before it could. The kubelet shares
+/// 12 KiB among the logs of all containers, and keeps their beginnings. A store exits after a few
+/// lines if the module's file is missing, so a truncated log means that the module runs.
 fn may_have_loaded(log: &str, module: Module) -> bool {
     let is_cut = log.len() >= SHORTEST_CUT && !log::rejects_module(log, "");
     log::loaded_module(log).map_or(is_cut, |it| it == module)
@@ -126,7 +130,8 @@ pub(super) fn suit(pass: &Pass<'_>, store: Release) -> Result<(), String> {
                 "{store} cannot read the Bloom filters of {release}: set spec.store.image back, and remove that module first"
             ));
         }
-        // The oldest store leads, and would take the module's commands at once.
+        // Refuse a downgrade together with a new module. The oldest store becomes the leader, so it
+        // would accept the module's commands before its followers have the module.
         if !next.without(own).is_empty() && store.rank() < release.rank() {
             return Err(format!(
                 "{store} is older than {release}: change spec.store.image first, and add to spec.store.modules after that roll"

@@ -1,4 +1,5 @@
-//! Tries a node's next pod before the present pod is deleted, and names any obstacle.
+//! Checks with a dry run (a *trial*) that a node's next pod (its *successor*) can be created,
+//! before the present pod is deleted. Reports any obstacle.
 //!
 //! ```text
 //! static checks (image names, amounts, zones without nodes) --refuse--> the pod stays
@@ -7,8 +8,8 @@
 //!                                          NotPossible -> the pod goes, and one Event says so
 //! ```
 //!
-//! A changed template is tried the same way before it reaches the `StatefulSet`. Otherwise a drain
-//! would take a pod that the `StatefulSet` cannot make again.
+//! A changed template is checked the same way before it reaches the `StatefulSet`. Otherwise a
+//! drain could evict a pod that the `StatefulSet` cannot recreate.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -25,19 +26,19 @@ use crate::turns::replacements;
 use crate::wait::Notice;
 use crate::{objects, reason};
 
-/// How long a successful trial is valid. Other pods may take the room meanwhile.
+/// How long a successful dry run stays valid. Other pods may use up the free resources meanwhile.
 const FRESH: SignedDuration = SignedDuration::from_secs(60);
-/// The shortest and the longest pause before a refused pod is tried again.
+/// The shortest and the longest backoff before the dry run of a refused pod is repeated.
 const AGAIN: (SignedDuration, SignedDuration) = (
     SignedDuration::from_secs(10),
     SignedDuration::from_secs(120),
 );
 
-/// The result of the trial of a node's next pod.
+/// The result of the dry run of a node's next pod.
 pub(crate) enum Successor<'a> {
-    /// The pod can be created; with its resources, if the API server named them.
+    /// The pod can be created. Holds its resources, if the API server returned them.
     Comes(Option<&'a Resources>),
-    /// It was not tried yet, or too long ago.
+    /// There was no dry run yet, or its result has expired.
     Untried,
     Refused,
 }
@@ -57,15 +58,16 @@ pub(crate) fn last_result<'a>(pass: &'a Pass<'_>, node: &Node<'_>) -> Successor<
     }
 }
 
-/// Whether a node's next pod can be created. If not, the step starts a trial or reports the
+/// Whether a node's next pod can be created. If not, the step starts a dry run or reports the
 /// obstacle.
 pub(crate) fn comes(pass: &Pass<'_>, node: &Node<'_>, fresh_volume: bool, step: &mut Step) -> bool {
-    // A node remembers one trial. While its rack is held, that is the trial of the changed template.
+    // Only one dry run is remembered for each node. While the rack's changed template is being
+    // checked, do not overwrite the result of that check.
     !pass.earlier.held_racks.contains(&node.rack.name)
         && pod(node, fresh_volume).is_none_or(|pod| passes_trial(pass, node, pod, "", step))
 }
 
-/// Whether a rack's `StatefulSet` may get the template of `wanted`. If not, the step says why.
+/// Whether a rack's `StatefulSet` may get the template of `wanted`. If not, the step reports why.
 pub(crate) fn accepts_template(
     pass: &Pass<'_>,
     rack: &DeclaredRack,
@@ -78,11 +80,13 @@ pub(crate) fn accepts_template(
     let Some(existing) = existing.filter(|set| objects::changes_template(set, wanted)) else {
         return true;
     };
-    // The notice about the entry explains the wait.
+    // An invalid entry of `spec.pod` was left out of the template. Another notice already reports
+    // that.
     if pass.cluster.extension.lacks_entries() {
         return false;
     }
-    // These racks have nothing to lose: they hold no data, or the old template makes no pod either.
+    // Skip the check for a rack that has nothing to lose: it holds no data, or the old template
+    // cannot create a pod either.
     let is_unused =
         ring.served_since.is_none() || nodes().all(|node| ring.counted.is_dispensable(node));
     let is_off = existing.spec.as_ref().and_then(|spec| spec.replicas) == Some(0);
@@ -92,7 +96,8 @@ pub(crate) fn accepts_template(
     }
     let mut wanted = wanted.clone();
     wanted.metadata.uid.clone_from(&existing.metadata.uid);
-    // A trial needs a pod to stand for. A node that gets a fresh volume may move to another zone.
+    // The dry run needs an existing pod to replace. Prefer a node that is to get a fresh volume,
+    // because that node may move to another zone.
     let running = nodes().filter(|node| node.pod.is_some() && !node.terminating());
     let waits = step.waits.len();
     let accepts = match running.min_by_key(|node| !replacements::is_requested(node)) {
@@ -116,7 +121,7 @@ pub(crate) fn accepts_template(
     accepts
 }
 
-/// Whether `pod` can take the place of the node's pod. `advice` ends the message of a refusal.
+/// Whether `pod` can replace the node's pod. `advice` is appended to the message of a refusal.
 fn passes_trial(pass: &Pass<'_>, node: &Node<'_>, pod: Pod, advice: &str, step: &mut Step) -> bool {
     if let Some((why, remedy)) = fault(pass, node, &pod) {
         stays(node, &why, &format!("{remedy}{advice}"), step);
@@ -173,7 +178,8 @@ fn fresh(trial: &Trial, now: Timestamp) -> bool {
     now.duration_since(trial.at) < FRESH
 }
 
-/// When a refused successor is tried again: the longer it is refused, the more rarely.
+/// When the dry run of a refused pod is repeated. The backoff grows with the time for which the pod
+/// has been refused.
 fn again(trial: &Trial) -> Option<Timestamp> {
     let since = trial.refused_since?;
     let pause = trial.at.duration_since(since).clamp(AGAIN.0, AGAIN.1);
@@ -188,7 +194,7 @@ fn stays(node: &Node<'_>, why: &str, remedy: &str, step: &mut Step) {
     step.wait(Notice::waits(reason::SUCCESSOR_REFUSED, message));
 }
 
-/// An obstacle that needs no dry run, and its remedy.
+/// An obstacle that can be found without a dry run, and how to fix it.
 fn fault(pass: &Pass<'_>, node: &Node<'_>, pod: &Pod) -> Option<(String, String)> {
     let spec = pod.spec.as_ref()?;
     for container in &spec.containers {
@@ -213,10 +219,11 @@ fn fault(pass: &Pass<'_>, node: &Node<'_>, pod: &Pod) -> Option<(String, String)
     zone_without_nodes(&node.rack.name, zone, nodes)
 }
 
-/// A memory limit that no container starts with, and what was probably meant.
+/// A memory limit that is too small for any container to start, and the value that was probably
+/// meant.
 fn no_memory(container: &Container) -> Option<(&str, String)> {
     let amount = quantity::memory_limit(container.resources.as_ref())?;
-    // Kubernetes takes 0 for no limit.
+    // Kubernetes treats 0 as no limit.
     let meant = quantity::meant(amount, "Mi").filter(|_| quantity::parse(amount) != Some(0))?;
     Some((amount, meant))
 }
@@ -236,7 +243,7 @@ mod tests {
     use crate::plan;
     use crate::wait::Wait;
 
-    /// A ring that serves, in a world where pods are tried before others go for them.
+    /// A serving ring in a fake cluster that supports dry runs of replacement pods.
     fn tried(racks: usize) -> FakeCluster {
         let mut world = FakeCluster::new(resource(racks, 1));
         world.observed.replies.trials = Some(BTreeMap::new());
@@ -272,7 +279,7 @@ mod tests {
 
     #[test]
     fn a_pod_stays_while_its_successor_is_refused_and_goes_when_it_is_not() {
-        // One rack: the ring would be down.
+        // The ring has one rack, so it would be down without its pod.
         let mut world = tried(1);
         let before = world.uids();
         world.judge = |_| TrialVerdict::Refused {

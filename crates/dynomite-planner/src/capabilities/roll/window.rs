@@ -11,7 +11,7 @@ use crate::turns::maintenance::{opened_until, windows};
 use crate::wait::Notice;
 use crate::{reason, safety};
 
-/// Takes the healthy nodes out of `outdated`, unless a window is open.
+/// Removes the healthy nodes from `outdated`, unless a maintenance window is open.
 pub(super) fn defer(pass: &Pass<'_>, outdated: &mut Vec<(&Node<'_>, String)>, step: &mut Step) {
     let (cluster, all) = (pass.cluster, outdated.len());
     if all == 0 || pass.underway.is_window_open() {
@@ -40,7 +40,8 @@ pub(super) fn defer(pass: &Pass<'_>, outdated: &mut Vec<(&Node<'_>, String)>, st
     step.wait(Notice::informs(reason::OUTSIDE_WINDOW, message));
 }
 
-/// A notice for each window that cannot be read, long before a roll needs it.
+/// A notice for each maintenance window that cannot be parsed, so that it is fixed long before a
+/// roll needs it.
 pub(crate) fn typos(cluster: &Cluster, now: Timestamp) -> impl Iterator<Item = Notice> {
     let annotation = (cluster.maintenance_until.is_some() && opened_until(cluster).is_none()).then(|| {
         let message = format!("annotation {ANNOTATION_MAINTENANCE_UNTIL} has no effect: its value is a time with a zone, such as 2026-11-20T14:30:00Z");
@@ -150,7 +151,8 @@ mod tests {
             .insert(ANNOTATION_REPLACE.to_owned(), uid);
         assert_eq!(replaced_pods(&mut world), 1);
 
-        // Only a corrected spec helps a pod with an image that cannot be pulled.
+        // A pod whose image cannot be pulled is replaced outside the window, once the spec is
+        // corrected.
         world.blocked.push("ring-b-0".to_owned());
         world.kill("ring-b-0");
         world.tick();

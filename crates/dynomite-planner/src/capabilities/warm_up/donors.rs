@@ -1,4 +1,4 @@
-//! Ranks the donors of each node.
+//! Ranks the donors of each node: the replicas that it may copy its data from.
 
 use std::collections::BTreeMap;
 
@@ -6,22 +6,24 @@ use dynomite_api::contract::Donor;
 
 use crate::ring::{Node, Ring};
 
-/// The replicas in other racks, best first: proven, then other nodes that answer, then silent
-/// nodes.
+/// The replicas in other racks, best first: proven nodes, then other reachable nodes, then
+/// unreachable nodes.
 ///
 /// The node may have to use this list while the operator is down. So unproven replicas stay in it:
-/// they refuse a copy until they are proven. A replica that missed writes does not know that, and
-/// is left out while another replica has them. A replica that is cut off, or differs from its
-/// leader, comes after the other proven replicas. Among equals, the least busy donor comes first,
-/// then the next rack.
+/// they refuse a copy until they are proven. A replica that missed writes would not refuse, because
+/// it does not know that. So it is left out while another replica has those writes. A replica that
+/// is partitioned off, or differs from its leader, comes after the other proven replicas. Among
+/// equals, the least busy donor comes first, then the next rack.
 ///
-/// The gate has judged the renewal of a classical node by its reference, so that node gets no other data.
+/// In a classical (leaderless) ring, a node that is behind may copy only its reference, or a
+/// replica with the same writes. The reference is the replica against which the safety check has
+/// judged the renewal.
 pub(crate) fn donors(ring: &Ring<'_>, node: &Node<'_>) -> Vec<Donor> {
     let mut giving: BTreeMap<&str, usize> = BTreeMap::new();
     let mut replicas: Vec<&Node<'_>> = ring.holders(node.token).collect();
     replicas.sort_by_key(|replica| &replica.rack.name);
     if !node.may_be_proven() {
-        // Count the donors that earlier nodes use or will use.
+        // Count how many of the nodes in earlier racks copy, or will copy, from each donor.
         for earlier in &replicas {
             if earlier.name == node.name {
                 break;
@@ -103,7 +105,7 @@ mod tests {
     fn donors_are_of_the_same_token_and_the_unknown_come_last() {
         let mut world = FakeCluster::settled(3, 2);
         assert_eq!(donors_of(&world, "ring-a-1"), ["ring-b-1", "ring-c-1"]);
-        // Each rack begins with the next one.
+        // Each rack prefers the next rack as its donor.
         assert_eq!(donors_of(&world, "ring-b-1"), ["ring-c-1", "ring-a-1"]);
         let unknown = Seen::Unknown("it does not answer".to_owned());
         world
@@ -205,7 +207,8 @@ mod tests {
         let firsts =
             ["ring-a-0", "ring-b-0", "ring-c-0"].map(|name| donors_of(&world, name)[0].clone());
         assert_eq!(firsts, ["ring-d-0", "ring-e-0", "ring-d-0"]);
-        // A node with data ranks by rack alone, so that its document stays the same.
+        // For a node that has its data, the ranking ignores load, so that its desired document does
+        // not keep changing.
         assert_eq!(donors_of(&world, "ring-d-0")[0], "ring-e-0");
     }
 

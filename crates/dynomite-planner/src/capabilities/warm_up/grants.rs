@@ -1,5 +1,6 @@
-//! Grants: when a node may begin empty, or serve its own data without a donor. A person gives a
-//! grant with the annotation `accept-loss`.
+//! A grant allows a node to serve without copying a donor: either with an empty store
+//! (`Bootstrap`), or with the data that it has (`AcceptLocal`). An administrator gives a grant with
+//! the annotation `accept-loss`.
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
@@ -15,21 +16,22 @@ pub(crate) fn grant(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
     permission(pass, node).or_else(|| recovery::grant(pass, node))
 }
 
-/// The grant that follows from a rule or from a person's annotation, whatever data the replicas
-/// have.
+/// The grant that follows from a fixed rule or from an administrator's annotation. It does not
+/// depend on which replica has the freshest data.
 fn permission(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
     let pod_uid = node.pod_uid().to_owned();
     if is_alone(pass, node) {
         return Some(Grant::AcceptLocal { pod_uid });
     }
-    // A node remembers a used grant only while it holds the grant. So the grant stays until the
-    // annotation is removed.
+    // A node remembers that it has used a grant only while the grant is in its document. So keep
+    // the grant until the annotation is removed.
     let has_used = || {
         let proof = node.report.as_ref().map(|report| report.proof.kind);
         proof == Ok(ProofKind::AcceptedLocal)
     };
     if accepted_by_person(node) && (!has_proven_peer(pass.ring, node) || has_used()) {
-        // A replica that was just permitted to serve must give that back first.
+        // If recovery has just allowed another replica to serve, that grant must be withdrawn
+        // first.
         let other = recovery::permitted(pass.ring, node.token);
         let is_free = other.is_none_or(|other| other.name == node.name);
         return is_free.then_some(Grant::AcceptLocal { pod_uid });
@@ -44,7 +46,8 @@ fn permission(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
     }
     let has_record = tokens::has_record(pass.cluster, pass.observed);
     let never_served = pass.ring.served_since.is_none() && has_record && !pass.ring.serves();
-    // The grant is withdrawn after its use, and before the ring begins without the node.
+    // Withdraw the grant once the node has used it, and before the ring starts serving without the
+    // node.
     let over = node.waits_for_gate()
         || matches!(
             serve_gate::readiness(pass),
@@ -53,9 +56,9 @@ fn permission(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
     (never_served && !over).then_some(Grant::Bootstrap { pod_uid })
 }
 
-/// Whether the node has no replicas, and its files hold the ring's data. Only a person may accept
-/// an empty volume in a ring that has served. A leaving rack may have newer data, even without
-/// pods.
+/// Whether the node has no replicas, and its files hold the ring's data. In a ring that has served,
+/// only an administrator may accept an empty volume. A removed rack counts as a replica even
+/// without pods, because it may have newer data.
 fn is_alone(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     let was_empty = node.heard().is_some_and(ended_empty);
     pass.cluster.racks.len() == 1
@@ -71,8 +74,8 @@ fn has_proven_peer(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     ring.peers_of(node).any(Node::proven)
 }
 
-/// Whether no node of a token has a proof or may get one. A silent node, a store that loads its
-/// files and a node with a grant may still get one.
+/// Whether no node of a token has a proof or may still get one. An unreachable node, a store that
+/// is loading its files and a node with a grant may all still get a proof.
 pub(crate) fn is_lost(pass: &Pass<'_>, token: Token) -> bool {
     !pass
         .ring
@@ -90,24 +93,25 @@ pub(crate) fn may_get_proof(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     reads && !node.cannot_start("store") || node.may_be_proven() || may_use_grant(pass, node)
 }
 
-/// Whether a node has a permission that it may still make use of.
+/// Whether a node has a grant that it may still use.
 fn may_use_grant(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     let Ok(report) = node.report else {
         return false;
     };
     match permission(pass, node) {
         None => false,
-        // A bootstrap is for an empty store only.
+        // Only a node with an empty store can use a `Bootstrap` grant.
         Some(Grant::Bootstrap { .. }) => report.store.as_ref().is_none_or(|s| s.keys == 0),
         Some(Grant::AcceptLocal { .. }) if is_alone(pass, node) => !node.store_is_broken(),
-        // A node uses an acceptance once, and then waits for a donor or a grant again.
+        // A node uses an `AcceptLocal` grant only once. If it waits for a donor or a grant again,
+        // this grant is spent.
         Some(Grant::AcceptLocal { .. }) => report.awaiting != Some(Awaiting::DonorOrGrant),
     }
 }
 
-/// Removes `accept-loss` annotations that have had their effect; a leftover would accept the next
-/// loss unasked. They stay until the ring serves, and during a restore, when a proof may be about
-/// the old data.
+/// Removes `accept-loss` annotations that have had their effect, because a leftover would silently
+/// accept the next loss. They stay until the ring serves. They also stay during a restore, when a
+/// proof may refer to the old data.
 pub(crate) fn remove_used_acceptances(pass: &Pass<'_>, step: &mut Step) {
     if !gate_is_open(pass) || pass.underway.restore().is_some() {
         return;
@@ -139,7 +143,8 @@ pub(crate) fn remove_used_acceptances(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// Whether a person has accepted the data of exactly this pod.
+/// Whether an administrator has accepted the data of exactly this pod, with the annotation
+/// `accept-loss`.
 pub(crate) fn accepted_by_person(node: &Node<'_>) -> bool {
     let accepted = node.pod_annotation(ANNOTATION_ACCEPT_LOSS);
     accepted.is_some_and(|uid| uid == node.pod_uid())

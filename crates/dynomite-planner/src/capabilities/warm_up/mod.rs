@@ -1,4 +1,6 @@
-//! How a node gets the data that it serves.
+//! How a node gets the data that it serves. It normally copies a donor. A *grant* lets it serve
+//! without one, and the *gate* keeps the nodes of a new ring from serving until the ring as a whole
+//! may begin.
 //!
 //! ```text
 //! never served: Bootstrap grants -> all wait for the gate -> served-since in the record -> gate open
@@ -39,7 +41,7 @@ mod tests {
     fn nothing_is_granted_once_the_ring_has_served() {
         let mut world = FakeCluster::settled(3, 2);
         assert!(grants(&world).iter().all(Option::is_none));
-        // The record is gone: the status still knows, and the volumes would.
+        // Even without the token record, the status and the volumes show that the ring has served.
         world.observed.config_maps.clear();
         assert!(grants(&world).iter().all(Option::is_none));
     }
@@ -223,7 +225,7 @@ mod tests {
         world.pass();
         world.pass();
         assert_eq!(grants(&world), [None]);
-        // The pod of the rack that leaves is about to be made again.
+        // The removed rack has no pod at the moment, but its StatefulSet is about to recreate it.
         world.observed.pods.remove("ring-a-0");
         world.observed.reports.remove("ring-a-0");
         assert_eq!(grants(&world), [None]);

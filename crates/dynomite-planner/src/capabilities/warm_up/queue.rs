@@ -6,12 +6,12 @@ use jiff::Timestamp;
 use crate::plan::Pass;
 use crate::ring::{Node, Ring};
 
-/// How long a queued node waits at least while the operator is silent, seconds. It may wait twice
-/// as long, because the time is rounded up to such a window.
+/// How long a queued node waits at least if the operator stops updating it, in seconds. It may wait
+/// up to twice as long, because the deadline is rounded up to a multiple of this value.
 pub(super) const TURN_SECONDS: i64 = 600;
 
-/// The earliest time at which a queued node may copy. It lies ahead, and moves on while other nodes
-/// copy.
+/// The earliest time at which a queued node may begin to copy. It is in the future, and the
+/// operator keeps postponing it while other nodes copy.
 pub(crate) fn turn(pass: &Pass<'_>, node: &Node<'_>) -> Option<Timestamp> {
     if !waits_for_turn(pass, node) {
         return None;
@@ -20,9 +20,10 @@ pub(crate) fn turn(pass: &Pass<'_>, node: &Node<'_>) -> Option<Timestamp> {
     Timestamp::from_second(window * TURN_SECONDS).ok()
 }
 
-/// Whether a node is queued. Running copies continue. Then come nodes that have not failed, tokens
-/// with the fewest ready nodes first, by rack and ordinal. Silent nodes and stuck stores take no
-/// place in the queue, because they would block it.
+/// Whether a node must queue before it copies. Running copies continue. Among the waiting nodes,
+/// those that have not failed come first, then those of tokens with the fewest ready nodes, then by
+/// rack and ordinal. Unreachable nodes and stuck stores take no place in the queue, because they
+/// would block it.
 pub(crate) fn waits_for_turn(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     let ring = pass.ring;
     if ring.served_since.is_none() || !is_to_copy(ring, node) {

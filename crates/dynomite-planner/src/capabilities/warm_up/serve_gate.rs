@@ -1,4 +1,5 @@
-//! The serve gate: when a new ring begins to serve, and which nodes it does not wait for.
+//! The serve gate keeps the nodes of a new ring from serving until enough of them are ready. This
+//! module decides when the gate opens, and which nodes the ring does not wait for.
 //!
 //! ```text
 //! all nodes wait for the gate -----------------------+
@@ -16,11 +17,13 @@ use super::accepted_by_person;
 use crate::plan::Pass;
 use crate::ring::Node;
 
-/// How long complete racks wait for the others before the ring begins without them.
+/// How long the racks whose nodes are all ready wait for the other racks, before the ring begins to
+/// serve without them.
 const GATE_GRACE: SignedDuration = SignedDuration::from_secs(60);
 
-/// Whether a node has restored or accepted data, or a copy of the home, and every token has a node that waits
-/// for the gate. The other nodes can copy that data only once the ring serves.
+/// Whether the gate should open because the ring already has data: some node has restored or
+/// accepted data, or a copy of the home, and every token has a node that waits for the gate. The
+/// other nodes can copy that data only once the ring serves.
 fn has_data(pass: &Pass<'_>) -> bool {
     let ring = pass.ring;
     let has = |node: &Node<'_>| match node.report.as_ref().map(|report| report.proof.kind) {
@@ -34,14 +37,15 @@ fn has_data(pass: &Pass<'_>) -> bool {
         && tokens.all(|token| ring.replicas(*token).any(Node::waits_for_gate))
 }
 
-/// Whether a ring that has never served could begin.
+/// Whether a ring that has never served could begin to serve.
 pub(crate) enum Readiness {
-    /// Every node waits for nothing else.
+    /// Every node is ready, and waits only for the gate.
     All,
-    /// Enough racks are complete and the others are blocked or late, or there is data that they can
-    /// only copy.
+    /// The ring can begin without the missing nodes. Either enough racks are ready and the others
+    /// are blocked or late, or the ring has data that the missing nodes can only get by copying.
     WithoutMissing,
-    /// Not yet; when the complete racks will have waited long enough, if there are enough.
+    /// Not yet. If enough racks are ready, this is the time at which they stop waiting for the
+    /// rest.
     NotBefore(Option<Timestamp>),
 }
 
@@ -86,9 +90,9 @@ fn at_gate_since(node: &Node<'_>) -> Option<Timestamp> {
     Some(report.proof.since.unwrap_or(report.since))
 }
 
-/// Whether the ring may serve. The token record decides, not the status: it is written first, so a
-/// crash between the two writes cannot let a ring serve that still counts as empty. A serving node
-/// overrides a stale record.
+/// Whether the ring may serve. The token record decides, not the status, because the record is
+/// written first. So a crash between the two writes cannot leave a serving ring that still counts
+/// as empty. If a node already serves, the gate is open even if our copy of the record is stale.
 pub(crate) fn gate_is_open(pass: &Pass<'_>) -> bool {
     if pass.ring.serves() {
         return true;
@@ -144,7 +148,8 @@ mod tests {
             world.pass();
             most = most.max(granted(&world));
         }
-        // A store that restarts now must not begin empty a second time.
+        // All grants are withdrawn, because a store that restarts now must not start empty a second
+        // time.
         assert_eq!((most, granted(&world)), (6, 0));
     }
 
@@ -157,7 +162,8 @@ mod tests {
         }
         let (began, waits) = (tokens_served(&world), world.reasons());
         assert!(began && waits.contains(&"ImageNotPulled"), "{waits:?}");
-        // It is repaired: the node that comes late copies, for the others were written to.
+        // The blocked node is repaired. It copies a replica, because the other nodes may have
+        // received writes meanwhile.
         world.blocked.clear();
         world.kill("ring-c-0");
         world.settle();
@@ -173,7 +179,7 @@ mod tests {
         }
         assert!(!tokens_served(&world));
         assert!(world.reasons().contains(&"ServeGate"));
-        // Its pod is told to go: what comes after it has another UID.
+        // The pod is deleted. Its replacement has another UID, so it cannot use the old grant.
         let pod = world
             .observed
             .pods
@@ -188,7 +194,7 @@ mod tests {
     #[test]
     fn complete_racks_begin_after_a_while_and_a_late_node_gives_its_permission_back_first() {
         let mut world = FakeCluster::new(resource(3, 2));
-        // It has its document and does not come up.
+        // This node receives its document, but does not become ready.
         world.slow.push("ring-b-1".to_owned());
         let grant = |world: &FakeCluster| {
             let life = world.lives.get("ring-b-1");

@@ -1,4 +1,5 @@
-//! This ring's end of its links: the gateway's address, and the Secret that publishes it.
+//! This ring's end of the links to other datacenters: the gateway's address, and the Secret that
+//! publishes it.
 
 use dynomite_api::annotations::LABEL_RACK;
 use dynomite_api::contract::PORT_SECURE;
@@ -13,7 +14,7 @@ use crate::reason;
 use crate::spec::{ObjectKind, SourceName};
 use crate::wait::Notice;
 
-/// How long before its renewal a CA is announced.
+/// How long before the ring's CA is renewed the status announces the renewal.
 const RENEWAL_NOTICE: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 pub(super) fn publish(pass: &Pass<'_>, sources: &AccessSources, step: &mut Step) {
@@ -113,12 +114,12 @@ fn address(pass: &Pass<'_>) -> Result<String, String> {
     })
 }
 
-/// Deletes the Service that an earlier spec has asked for.
+/// Deletes the gateway Service after the gateway was removed from the spec.
 pub(super) fn remove(pass: &Pass<'_>, step: &mut Step) {
     if let Some(service) = pass.observed.services.get(&pass.cluster.gateway_service())
         && owned_by(&service.metadata, &pass.cluster.id.uid)
         && service.metadata.deletion_timestamp.is_none()
-        // A ring without a gateway may have a rack of that name.
+        // In a ring without a gateway, the Service of a rack may have the same name.
         && !service.labels().contains_key(LABEL_RACK)
     {
         step.delete(

@@ -1,11 +1,12 @@
 //! Links between the rings of several datacenters.
 //!
 //! ```text
-//! ring far:  `gateway` ──▶ Secret far-link ──(a person copies it)──┐
+//! ring far:  `gateway` ──▶ Secret far-link ──(an admin copies it)──┐
 //! this ring: desired documents ◀── the record ◀── `secret` checks ◀┘
 //! ```
 //!
-//! The record keeps the last valid link to each datacenter, so a lost or damaged copy cuts nothing.
+//! The record is a Secret that keeps the last valid link to each datacenter. So a lost or damaged
+//! copy of a link Secret does not disconnect the datacenters.
 
 mod gateway;
 mod secret;
@@ -25,17 +26,19 @@ use crate::ring::{Node, home};
 use crate::spec::SourceName;
 use crate::wait::{Notice, Weight};
 
-/// The record's entry. Its name has the number of its format.
+/// The key in the record's Secret. The number in it is the version of the format.
 const RECORD_ENTRY: &str = "links-1.json";
 
-/// The link to each datacenter that has one: from its Secret, or else from the record.
+/// The current link to each datacenter: from the copy of its link Secret if that is valid, or else
+/// the last recorded link.
 pub(crate) fn in_force(pass: &Pass<'_>) -> Vec<DatacenterLink> {
     let Some(sources) = &pass.observed.access else {
         return Vec::new();
     };
     let link = |(datacenter, name)| {
         let offered = offered(pass, sources, datacenter, &name).ok();
-        // A recorded link was checked against the ring map of its time.
+        // A recorded link was checked against the ring map (which token owns which keys) of that
+        // time. A rescale changes the map, so the link cannot be reused.
         let is_outdated = placement::moves_keys(pass.ring)
             || placement::is_joining(pass.ring) && !is_home(pass, datacenter);
         offered.or_else(|| recorded(pass, sources, datacenter).filter(|_| !is_outdated))
@@ -61,7 +64,8 @@ pub(crate) fn for_node(
     }
 }
 
-/// Whether documents can be built. While the record is unreadable, they might lack a working link.
+/// Whether the nodes' desired documents can be built. While the record of links is unreadable, a
+/// document might omit a working link.
 pub(crate) fn are_known(pass: &Pass<'_>) -> bool {
     let sources = pass
         .observed
@@ -112,7 +116,8 @@ fn offered(
         .map_or(Ok(link), Err)
 }
 
-/// Why a link waits for a change of size. `theirs` is the ring map in the other ring's Secret.
+/// Why a link has to wait for a rescale, if it does. `theirs` is the ring map in the other ring's
+/// link Secret.
 fn awaited_map(pass: &Pass<'_>, datacenter: &str, theirs: &str) -> Option<Notice> {
     let ring = pass.ring;
     let (weight, until) = if placement::moves_keys(ring) || theirs == placement::MOVING {
@@ -124,7 +129,8 @@ fn awaited_map(pass: &Pass<'_>, datacenter: &str, theirs: &str) -> Option<Notice
         placement::offered(pass.cluster, ring)?;
         (Weight::Waits, "this ring takes its ring map")
     } else if ring.home.is_followed() && theirs != placement::published(ring) {
-        // Two followers exchange no writes, and they join a grown home one after the other.
+        // This is only a notice: two following datacenters exchange no writes. After the home has
+        // grown, they adopt its ring map one after the other, so their maps differ for a while.
         (
             Weight::Informs,
             "both rings have the home's ring map, and their link Secrets are copied again",
@@ -136,7 +142,8 @@ fn awaited_map(pass: &Pass<'_>, datacenter: &str, theirs: &str) -> Option<Notice
     Some(Notice::new(weight, reason::LINK_PENDING, message))
 }
 
-/// Publishes this ring's link Secret, records the links of the others, and reports their problems.
+/// Publishes this ring's link Secret, records the links to the other datacenters, and reports
+/// problems with them.
 pub(super) fn keep(pass: &Pass<'_>, sources: &AccessSources, step: &mut Step) {
     if !pass.cluster.has_gateway() {
         return gateway::remove(pass, step);
@@ -188,7 +195,8 @@ fn write_secret(
     }
 }
 
-/// The home's replicas, for the one node of a token that may copy them.
+/// The replicas in the home datacenter, as donors. Only one node of each token may copy from the
+/// home; for other nodes the list is empty.
 pub(crate) fn remote_donors(pass: &Pass<'_>, node: &Node<'_>) -> Vec<Donor> {
     let home = pass.ring.home.followed_by(node.token);
     let home = home.and_then(|id| pass.cluster.remote_name(id));
@@ -196,9 +204,10 @@ pub(crate) fn remote_donors(pass: &Pass<'_>, node: &Node<'_>) -> Vec<Donor> {
         return Vec::new();
     };
     let link = in_force(pass).into_iter().find(|it| it.datacenter == home);
-    // Without a link, the node's attempt fails with that reason.
+    // Without a link, still offer one donor, so that the node's attempt fails and reports the
+    // missing link.
     let racks = link.map_or(1, |it| it.replicas);
-    // The tokens begin with different racks, to spread the load.
+    // Each token starts with a different rack of the home, to spread the load.
     (0..racks)
         .map(|turn| Donor::in_datacenter(home, (node.ordinal + turn) % racks))
         .collect()

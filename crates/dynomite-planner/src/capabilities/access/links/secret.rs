@@ -1,6 +1,7 @@
 //! The entries of a link Secret, and the checks of another ring's Secret.
 //!
-//! A spec can name any Secret of its namespace, so no message quotes an entry.
+//! A spec can refer to any Secret of its namespace. So no message quotes an entry, which could leak
+//! an unrelated Secret.
 
 use dynomite_api::contract::{DatacenterId, DatacenterLink, PORT_SECURE, is_unreachable};
 
@@ -35,7 +36,7 @@ pub(super) fn entries(
     entries
 }
 
-/// The entries that linked rings must share, each with the way to make it equal.
+/// The entries that must be equal in linked rings, each with advice on how to fix a difference.
 fn placement(pass: &Pass<'_>) -> [(&'static str, String, &'static str); 3] {
     [
         (
@@ -56,7 +57,8 @@ fn placement(pass: &Pass<'_>) -> [(&'static str, String, &'static str); 3] {
     ]
 }
 
-/// Reads the address of a gateway. Sidecars check the addresses of a name when they resolve it.
+/// Parses the address of a gateway. Only an IP address is checked here: for a host name, the
+/// sidecars check the addresses that it resolves to.
 pub(super) fn address(text: &str, default_port: u16) -> Result<(String, u16), &'static str> {
     let (host, port) = host_and_port(text, default_port)?;
     if host.parse().is_ok_and(|address| is_unreachable(&address)) {
@@ -65,7 +67,8 @@ pub(super) fn address(text: &str, default_port: u16) -> Result<(String, u16), &'
     Ok((host.to_owned(), port))
 }
 
-/// The link in a copy of the Secret of `datacenter`, or why it is refused and what to do.
+/// Reads the link from a copy of the link Secret of `datacenter`. An error says why the copy is
+/// rejected and what to do.
 pub(super) fn read(
     pass: &Pass<'_>,
     datacenter: &str,
@@ -112,7 +115,7 @@ pub(super) fn read(
     })
 }
 
-/// Another datacenter of the spec that has the same id.
+/// Another datacenter in the spec whose name hashes to the same id.
 fn namesake<'a>(cluster: &'a Cluster, datacenter: &str) -> Option<&'a str> {
     let mut names = cluster
         .link_sources()

@@ -36,7 +36,8 @@ fn a_new_ring_does_not_serve_until_its_policy_exists() {
         world.put_source(&name, None);
         world.settle();
 
-        // A ring that serves still heals.
+        // A ring that already serves still warms up a restarted node, even without its network
+        // policy.
         world.kill(NODE);
         without_policy(&mut world);
         assert!(world.lives[NODE].proof.is_some());

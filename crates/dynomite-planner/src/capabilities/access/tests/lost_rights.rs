@@ -1,4 +1,4 @@
-//! A right that is taken away ends, or the status names the users that keep it.
+//! A revoked permission either stops working, or the status lists the users that still have it.
 
 use super::*;
 use crate::ring::tokens;
@@ -33,7 +33,8 @@ impl FakeCluster {
         self.ask_for(&fields);
     }
 
-    /// Fewer passes than an overlap has. No plan or status may quote a password.
+    /// Runs fewer passes than the overlap of old and new passwords lasts. No plan or status may
+    /// quote a password.
     fn follow(&mut self) {
         for _ in 1..OVERLAP_PASSES {
             let plan = self.pass();
@@ -47,7 +48,7 @@ impl FakeCluster {
         nodes.iter().any(|it| logs_in(it, name, Some(password)))
     }
 
-    /// The users of the two files that still log in at some node.
+    /// The users of the two ACL files that can still log in on some node.
     fn logins(&self) -> Vec<&'static str> {
         let all = ["audit", "shop", "till"].into_iter();
         all.filter(|name| self.accepts(name, &format!("canary-{name}")))
@@ -202,7 +203,7 @@ fn the_users_of_a_deleted_secret_are_named_with_the_way_to_remove_them() {
 fn a_user_that_moves_is_never_locked_out() {
     let mut world = FakeCluster::with_two_files();
     let all = world.logins();
-    // Into a file with a typo.
+    // The user `till` moves into a file that has a typo.
     world.put_file("one", SHOP);
     world.put_file("two", &[MISSPELT, TILL].concat());
     world.follow();
@@ -212,13 +213,13 @@ fn a_user_that_moves_is_never_locked_out() {
     world.follow();
     world.assert_closed();
 
-    // With its whole file, to a name with a typo.
+    // The user's file is renamed in the spec, with a typo in the new name.
     world.name_files(&["one", "tow"]);
     world.follow();
     assert_eq!(world.logins(), all);
     world.assert_named("audit, till");
 
-    // Its new file counts from then on.
+    // From then on, the user belongs to the file that it has moved to.
     world.name_files(&["one", "two"]);
     world.put_file("one", "broken\n# user till");
     world.put_file("two", AUDIT);
@@ -309,7 +310,8 @@ fn a_broken_credential_keeps_only_itself() {
                 name == "clients"
             );
         }
-        // The certificate that the nodes show gives nobody a right.
+        // The server certificate grants no permissions, so a problem with it leaves the ring
+        // closed.
         let closed = world.said(ConditionType::Closed);
         let expected = match name {
             "server" => "True",
@@ -412,7 +414,8 @@ fn a_node_without_the_change_is_named_with_the_users() {
         assert_eq!(world.logins(), ["audit", "shop"]);
         world.assert_closed();
 
-        // The node has confirmed the change, so its next silence raises no doubt.
+        // The node has confirmed the change, so the ring stays closed when the node becomes
+        // unreachable again.
         world.mute.push(NODE.to_owned());
         world.follow();
         world.assert_closed();
@@ -445,7 +448,7 @@ fn a_user_of_an_unknown_file_stays_and_is_named_while_any_file_is_unusable() {
         assert_eq!(world.logins(), ["audit", "shop", "till"], "{said}");
         world.assert_named("audit, till");
 
-        // The file of this user is known by now.
+        // By now the record knows which file this user is in.
         world.put_file("one", &many_users("v", 1, "off"));
         world.follow();
         assert_eq!(world.logins(), ["audit", "till"], "{said}");

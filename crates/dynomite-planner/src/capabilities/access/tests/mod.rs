@@ -1,4 +1,5 @@
-//! Rings that close, rotate and open, seen by applications that follow the Secret.
+//! Enabling, rotating and disabling passwords and TLS, as seen by applications that keep reading
+//! the ring's Secret.
 
 mod certificates;
 mod lost_facts;
@@ -18,7 +19,7 @@ use crate::observed::{Seen, SourceObject};
 use crate::ring::access::RECORD_ENTRY;
 use crate::spec::SourceName;
 
-/// The overlap of these rings, in passes of the world.
+/// For how many passes of the fake cluster old credentials stay valid (the overlap).
 const OVERLAP_PASSES: usize = 4;
 const NODE: &str = "ring-a-0";
 
@@ -131,7 +132,8 @@ impl FakeCluster {
             .any(|node| application.connects_to(node))
     }
 
-    /// Passes, after each of which every application within the overlap must connect.
+    /// Runs `passes` passes. After each, every application that read the Secret within the overlap
+    /// must be able to connect.
     fn serve(&mut self, passes: usize, applications: &mut Vec<Application>) {
         for _ in 0..passes {
             self.pass();

@@ -1,4 +1,4 @@
-//! Whom the `NetworkPolicy` lets in.
+//! Which traffic the `NetworkPolicy` allows.
 
 use super::*;
 use crate::fake_cluster::targets;

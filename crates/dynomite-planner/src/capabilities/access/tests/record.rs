@@ -14,7 +14,7 @@ fn a_lost_or_damaged_record_opens_nothing() {
             record.entries.clear();
         }
         world.put_source(&name, record);
-        // An earlier operator has written the status meanwhile.
+        // An operator of an older release has written the status meanwhile.
         world.resource.status.as_mut().unwrap().access = None;
         world.kill(NODE);
         world.lives.remove(NODE);

@@ -1,7 +1,9 @@
-//! Takes the backups from which the log is replayed.
+//! Takes base backups: the backups on top of which a point-in-time restore replays the archived
+//! log.
 //!
-//! Their names are `RING.base.HASH-N`. The hash is that of the previous base, so a repeated pass creates
-//! one object. `N` counts the bases in a row that have not helped for long, and lengthens the pause.
+//! Their names are `RING.base.HASH-N`. The hash is that of the previous base, so a repeated pass
+//! creates only one object. `N` counts how many bases in a row were needed soon after the previous
+//! base, and the backoff grows with it.
 
 use std::time::Duration;
 
@@ -19,12 +21,14 @@ use crate::helpers::digest;
 use crate::plan::{Action, Step};
 use crate::turns::backups::{finished_at, is_taken, phase};
 
-/// A smaller log is replayed within minutes, however little data the ring has.
+/// A log below this size never triggers a new base, even if it is larger than the data: it is
+/// replayed within minutes.
 const LOG_BYTES_MIN: u64 = 256 << 20;
 const PAUSE: Duration = Duration::from_secs(2);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(30);
 const PAUSE_MAX: Duration = Duration::from_hours(1);
-/// A base has helped if no other was needed for so long after its pause.
+/// The backoff between bases is reset if no new base was needed for this long after the backoff
+/// ended.
 const HELPED: SignedDuration = SignedDuration::from_mins(15);
 
 pub(crate) fn take_base(view: &BackupView<'_>, step: &mut Step) {
@@ -49,7 +53,7 @@ pub(crate) fn take_base(view: &BackupView<'_>, step: &mut Step) {
     step.act(Action::MakeBackup(Box::new(backup)), why);
 }
 
-/// Why the archive needs a backup now.
+/// Why the archive needs a new base backup now, if it does.
 fn need(view: &BackupView<'_>) -> Option<&'static str> {
     let log = view.cluster.spec.backup_log()?;
     if view.underway.restore().is_some()
@@ -81,12 +85,13 @@ fn need(view: &BackupView<'_>) -> Option<&'static str> {
         .then_some("old parts of the log can go only after a newer backup")
 }
 
-/// The earliest time of the next base, and its number.
+/// When the backoff allows the next base backup, and the number `N` for its name.
 pub(super) fn next_attempt(view: &BackupView<'_>) -> Option<(Timestamp, u32)> {
     let previous = newest(view)?;
     let number = base_number(&previous.spec.cluster, previous.metadata.name.as_ref()?)?;
     let ended = finished_at(previous)?;
-    // A person has ended that window, and may soon want to go back again.
+    // A restore or rescale has ended the previous base's window. No backoff applies, because the
+    // administrator may soon want to restore again.
     if chains::last_break(view) > Some(ended) {
         return None;
     }
@@ -98,7 +103,7 @@ pub(super) fn next_attempt(view: &BackupView<'_>) -> Option<(Timestamp, u32)> {
     (!is_ahead(ended, view.now)).then_some((due, number.saturating_add(1)))
 }
 
-/// Whether the operator has created a backup for the archive alone.
+/// Whether this is a base backup, which the operator has created only for the archive.
 pub(crate) fn is_base(backup: &DynomiteBackup) -> bool {
     base_number(&backup.spec.cluster, &backup.name_any()).is_some()
 }

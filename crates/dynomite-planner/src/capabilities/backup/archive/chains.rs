@@ -1,4 +1,5 @@
-//! The nodes' order to archive, and what their reports say about each group's chain.
+//! Tells the nodes to archive their writes, and checks their reports. A chain is an unbroken
+//! sequence of archived writes of one group (the replicas of a token).
 
 use dynomite_api::Token;
 use dynomite_api::contract::{ArchiveOrder, ArchiveReport, ChainEnd};
@@ -13,13 +14,16 @@ use crate::ring::{Feature, Node, Ring};
 use crate::turns::backups::is_being_made;
 use crate::turns::racks::is_stopped;
 
-/// Replaces the id of the credentials in an order. Nodes archive with the newest credentials they have.
+/// Stands for the id of the credentials in an [`ArchiveOrder`]. Nodes archive with the newest
+/// credentials that they have.
 const CURRENT_CREDENTIALS: &str = "current";
-/// The lag that is tolerated beyond two intervals. It covers an election and a slow upload.
+/// How far the archive may lag in addition to two upload intervals. This covers an election and a
+/// slow upload.
 const SLACK: SignedDuration = SignedDuration::from_secs(40);
 
-/// A moment without the order would break the chain. So the order depends on no Secret, no hold and no
-/// other node's health.
+/// The instruction that tells a node to archive its writes. Even a brief gap in it would break the
+/// chain. So it does not depend on any Secret, on whether the ring is held, or on the health of
+/// other nodes.
 pub(crate) fn order(view: &BackupView<'_>, node: &Node<'_>) -> Option<ArchiveOrder> {
     let (cluster, ring) = (view.cluster, view.ring);
     let backup = cluster.spec.backup.as_ref()?;
@@ -37,7 +41,8 @@ pub(crate) fn order(view: &BackupView<'_>, node: &Node<'_>) -> Option<ArchiveOrd
     })
 }
 
-/// Whether some work needs recent heads in the bucket, even if no client writes.
+/// Whether a backup, a restore or a window needs the nodes to keep uploading their heads (the
+/// records of how far each chain reaches), even if no client writes.
 fn awaits_heads(view: &BackupView<'_>) -> bool {
     view.underway.restore().is_some()
         || view.observed.backups.values().any(is_being_made)
@@ -48,7 +53,7 @@ fn report<'a>(node: &Node<'a>) -> Option<&'a ArchiveReport> {
     node.heard()?.archive.as_ref()
 }
 
-/// The end of a group's newest chain, from the replica that knows most.
+/// The end of a group's newest chain, from the replica that reports the latest one.
 pub(crate) fn newest<'a>(ring: &Ring<'a>, group: Token) -> Option<&'a ChainEnd> {
     let chains = ring
         .holders(group)
@@ -56,7 +61,8 @@ pub(crate) fn newest<'a>(ring: &Ring<'a>, group: Token) -> Option<&'a ChainEnd> 
     chains.max_by_key(|&it| (&it.name, it.last.entry.number, it.reach()))
 }
 
-/// Why not every group has a growing chain, as reason and message. No backup can open a window then.
+/// Why some group has no growing chain of archived writes, as reason and message. Until every group
+/// has one, no backup can open a window of restorable times.
 pub(super) fn obstacle(view: &BackupView<'_>, log: &BackupLog) -> Option<(&'static str, String)> {
     let ring = view.ring;
     if is_stopping(view) {
@@ -102,7 +108,8 @@ pub(super) fn is_stopping(view: &BackupView<'_>) -> bool {
     view.cluster.spec.hibernated && view.observed.stateful_sets.values().any(is_stopped)
 }
 
-/// The end of the last restore or change of size. A chain from before it may still look recent.
+/// When the last restore or rescale ended. Both break the archive's chains, although an older chain
+/// may still look recent.
 pub(super) fn last_break(view: &BackupView<'_>) -> Option<Timestamp> {
     let statuses = view.observed.restores.values().flat_map(|it| &it.status);
     let restored = statuses

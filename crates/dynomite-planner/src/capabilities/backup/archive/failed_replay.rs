@@ -5,8 +5,8 @@
 //!      restorable      └────── not restorable ───┘        restorable
 //! ```
 //!
-//! The end of the damage is unknown. But the replay read only what was uploaded before its start, so a
-//! later backup needs none of those objects.
+//! Where the damage ends is unknown. But the replay read only objects that were uploaded before it
+//! started, so the damage lies among those. A replay from a later base backup needs none of them.
 
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus};
 use dynomite_snapshot::future_times::is_ahead;
@@ -17,11 +17,12 @@ use super::windows;
 use crate::capabilities::backup::BackupView;
 use crate::capabilities::backup::damaged_backups::{DAMAGE, known_damage};
 
-/// The scratch store has refused an archived write. Every replay past that write fails too.
+/// The store in the scratch pod has rejected an archived write. Every replay past that write fails
+/// too.
 const WRITE_REJECTED: &str = "WriteRejected";
 
 pub(crate) struct FailedReplay<'a> {
-    /// The name of the derived backup.
+    /// The name of the `DynomiteBackup` whose replay failed.
     pub(crate) name: &'a str,
     pub(super) started: Timestamp,
 }
@@ -46,12 +47,13 @@ impl<'a> FailedReplay<'a> {
         failed.max_by_key(|it| it.started)
     }
 
-    /// Whether a replay from this base may meet the damage.
+    /// Whether a replay from this base backup may run into the damage.
     pub(super) fn affects(&self, base: &Base) -> bool {
         base.directory.id.started() <= self.started
     }
 
-    /// Whether a later base exists. This reads statuses, because a restore does not wait for a listing.
+    /// Whether a usable base backup was started after the failed replay. This reads the statuses of
+    /// backups, because a restore does not wait until the bucket is listed.
     pub(crate) fn has_later_base(&self, view: &BackupView<'_>) -> bool {
         let damaged = known_damage(view.observed);
         let is_base = |status: &&DynomiteBackupStatus| {

@@ -1,4 +1,9 @@
-//! The operator's part in the archive of the log. The nodes upload by themselves.
+//! The operator's part in archiving the write log for point-in-time restores. The nodes upload by
+//! themselves.
+//!
+//! A *chain* is an unbroken sequence of a token's archived writes, and its *head* records how far
+//! it reaches. A *base* is a backup on top of which the chains are replayed. A *window* is a period
+//! in which every moment can be restored.
 //!
 //! ```text
 //!  chains: order --> nodes --reports--> the end of each chain --+--> status: windows, LogArchived
@@ -25,8 +30,9 @@ pub(crate) use failed_replay::FailedReplay;
 pub(crate) use rehearsal::{condition as replay_condition, is_rehearsal, last_replay, rehearse};
 pub(crate) use status::{condition, shown_windows};
 
-/// Hands all nodes the credentials, and reads the windows. Neither changes the ring, so this also runs
-/// during a pause or a restore: a restarted sidecar uploads nothing without credentials.
+/// Sends the bucket's credentials to all nodes, and reads the restorable windows from the bucket.
+/// Neither changes the ring, so this also runs while the ring is paused or being restored. It has
+/// to: a restarted sidecar uploads nothing until it has the credentials again.
 pub(crate) fn attend(view: &BackupView<'_>) -> Step {
     let mut step = Step::default();
     let store = view.cluster.spec.backup_log_store();
@@ -43,8 +49,8 @@ pub(crate) fn attend(view: &BackupView<'_>) -> Step {
     step
 }
 
-/// The start of the ring's current hour. Hours count from its creation, so that rings do not all list
-/// their buckets at once.
+/// The start of the ring's current hour, for work that repeats hourly. Hours count from the ring's
+/// creation, so that rings do not all list their buckets at once.
 pub(super) fn hour(view: &BackupView<'_>) -> Timestamp {
     let now = view.now.as_second();
     let age = now - view.cluster.created.unwrap_or_default().as_second();

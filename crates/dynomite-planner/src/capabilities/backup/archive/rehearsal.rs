@@ -1,7 +1,8 @@
-//! Finds out whether a restore to a time would work, before anybody needs one.
+//! Tests whether a point-in-time restore would work, before anybody needs it.
 //!
-//! A rehearsal is a derived backup with `time: latest`, named `RING.rehearsal-HASH`. Only rings with
-//! `backup.verify` start one unasked. People's own replays count too, for the condition `LogReplayed`.
+//! A rehearsal replays the archive in the scratch pod: it is a derived backup with `time: latest`,
+//! named `RING.rehearsal-HASH`. The operator starts rehearsals only for rings with `backup.verify`.
+//! Replays that users request also count for the condition `LogReplayed`.
 
 use dynomite_api::crd::{BackupDeletionPolicy, BackupPhase, DynomiteBackup, TIME_LATEST, period};
 use dynomite_snapshot::future_times::is_ahead;
@@ -19,7 +20,7 @@ use crate::reason;
 use crate::spec::ObjectKind;
 use crate::turns::backups::{finished_at, is_active, is_being_derived, phase};
 
-/// The time between two rehearsals, unless `backup.verify.interval` names another.
+/// The time between two rehearsals, unless `backup.verify.interval` is set.
 const INTERVAL: SignedDuration = SignedDuration::from_hours(24);
 const INFIX: &str = ".rehearsal-";
 
@@ -49,7 +50,7 @@ pub(crate) fn rehearse(view: &BackupView<'_>, step: &mut Step) {
     {
         return step.wake(due);
     }
-    // A repeated pass creates the same object.
+    // The name is deterministic, so a repeated pass creates no second rehearsal.
     let id = &view.cluster.id;
     let name = format!("{}{INFIX}{:.8}", id.name, digest(&(&id.uid, last)));
     if is_calm(view) && !view.observed.backups.contains_key(&name) {
@@ -63,7 +64,7 @@ pub(crate) fn rehearse(view: &BackupView<'_>, step: &mut Step) {
     }
 }
 
-/// Present if the ring rehearses.
+/// The time between rehearsals, or `None` if the ring has no rehearsals.
 fn interval(view: &BackupView<'_>) -> Option<SignedDuration> {
     let spec = &view.cluster.spec;
     let backup = spec
@@ -74,7 +75,8 @@ fn interval(view: &BackupView<'_>) -> Option<SignedDuration> {
     Some(interval.and_then(period).unwrap_or(INTERVAL))
 }
 
-/// Why a rehearsal is deleted now. Failed ones are left to retention, because they mark damage.
+/// Why a rehearsal should be deleted now, if it should. Failed rehearsals are left to retention,
+/// because they record that the archive is damaged.
 fn end(view: &BackupView<'_>, backup: &DynomiteBackup) -> Option<&'static str> {
     if !is_active(backup) {
         let is_recorded = phase(backup) == Some(BackupPhase::Completed)
@@ -95,7 +97,8 @@ fn end(view: &BackupView<'_>, backup: &DynomiteBackup) -> Option<&'static str> {
         .then_some("the ring rehearses no more")
 }
 
-/// Whether the latest time should be restorable, and no other work would have to wait.
+/// Whether a rehearsal may start: the latest time should be restorable, and no other work would
+/// have to wait.
 fn is_calm(view: &BackupView<'_>) -> bool {
     let (Some(log), Reading::Done(all)) =
         (view.cluster.spec.backup_log(), windows::last_read(view))
@@ -111,7 +114,8 @@ fn is_calm(view: &BackupView<'_>) -> bool {
         && windows::open(view.ring, all).is_some_and(|it| is_sound(&it.base))
 }
 
-/// The last replay of the ring's archive with this outcome. A person's wrong time is no failed replay.
+/// The last replay of the ring's archive with this outcome. A request for a time that is not
+/// archived does not count as a failed replay.
 fn last_ended<'a>(
     view: &BackupView<'a>,
     outcome: BackupPhase,

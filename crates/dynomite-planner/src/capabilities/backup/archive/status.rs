@@ -12,12 +12,13 @@ use crate::capabilities::backup::{BackupView, status_of};
 use crate::reason;
 use crate::turns::backups::{is_taken, phase};
 
-/// How many windows the status has. Older windows can still be restored.
+/// The most windows that the status lists. Older windows can still be restored.
 const WINDOWS_MAX: usize = 100;
-/// The age at which the end of the open window is renewed. Each renewal costs a write.
+/// How stale the end of the open (still growing) window may get in the status. Each update costs a
+/// write to the API server.
 const RENEWAL_SECONDS: i64 = 60;
 
-/// The previous windows stay while the bucket is unread.
+/// The restorable windows for the status. The previous windows stay until the bucket has been read.
 pub(crate) fn shown_windows(view: &BackupView<'_>) -> Vec<RestoreWindow> {
     let Some(log) = view.cluster.spec.backup_log() else {
         return Vec::new();
@@ -30,7 +31,8 @@ pub(crate) fn shown_windows(view: &BackupView<'_>) -> Vec<RestoreWindow> {
         return previous.clone();
     };
     let recent = view.now.as_second() - RENEWAL_SECONDS - i64::from(log.interval_seconds);
-    // Each report before a hibernation may be the last.
+    // When hibernation is requested, update the window at once: any report may be the last before
+    // the nodes stop.
     let is_recent =
         |it: &RestoreWindow| it.until.0.as_second() > recent && !view.cluster.spec.hibernated;
     let newest = &all[all.len().saturating_sub(WINDOWS_MAX)..];
@@ -49,7 +51,8 @@ pub(crate) fn shown_windows(view: &BackupView<'_>) -> Vec<RestoreWindow> {
     shown.collect()
 }
 
-/// No node is left to list the bucket, so the open window ends with the last reports.
+/// A window while the ring hibernates. No node is left to list the bucket, so the open window ends
+/// at the time that the nodes last reported.
 fn at_hibernation(view: &BackupView<'_>, window: &RestoreWindow) -> RestoreWindow {
     let reached = windows::ends(view.ring)
         .map(|it| Some(it?.reach().as_second()))
@@ -65,7 +68,8 @@ fn at_hibernation(view: &BackupView<'_>, window: &RestoreWindow) -> RestoreWindo
     }
 }
 
-/// A window in whole seconds, rounded inwards. A very short window then ends before it begins.
+/// A window in whole seconds: its start is rounded up and its end down. A very short window then
+/// ends before it begins.
 fn shown(view: &BackupView<'_>, window: &Window) -> Option<RestoreWindow> {
     let (until, open) = match windows::growth(view.ring, window) {
         Growth::Reached(until) => (until, true),
@@ -107,13 +111,14 @@ pub(crate) fn condition(view: &BackupView<'_>) -> Option<(Option<bool>, &'static
     Some((Some(false), reason, message))
 }
 
-/// Says which times up to the present can be restored, or why a base is needed first.
+/// Describes which times up to the present can be restored. An error says why a new base backup is
+/// needed first.
 fn restorable(view: &BackupView<'_>, all: &[Window]) -> Result<String, String> {
     let (base, open) = windows::open(view.ring, all)
         .and_then(|it| Some((&it.base, shown(view, it)?)))
         .filter(|(_, it)| it.from <= it.until)
         .ok_or("no window is open")?;
-    // The outcome of a rehearsal is in `LogReplayed` alone.
+    // Ignore rehearsals here: only the condition `LogReplayed` reports their outcome.
     match FailedReplay::newest_among(view, |it| !rehearsal::is_rehearsal(it)) {
         Some(failed) if failed.affects(base) => Err(format!(
             "DynomiteBackup {} could not replay the archive, so new writes need a new base",

@@ -1,4 +1,5 @@
-//! Reads the windows from the bucket whenever they may have changed, and joins them with the reports.
+//! Reads the windows of restorable times from the bucket whenever they may have changed, and
+//! extends them with the progress that the nodes report.
 
 use dynomite_api::Token;
 use dynomite_api::contract::ChainEnd;
@@ -29,7 +30,7 @@ pub(super) enum Reading<'a> {
     Done(&'a [Window]),
 }
 
-/// The result of the task that `attend` orders.
+/// The result of the bucket task that `attend` starts. This function starts no task itself.
 pub(super) fn last_read<'a>(view: &BackupView<'a>) -> Reading<'a> {
     read(view, &mut Step::default())
 }
@@ -58,7 +59,8 @@ pub(super) fn read<'a>(view: &BackupView<'a>, step: &mut Step) -> Reading<'a> {
     }
 }
 
-/// A number that changes with everything that changes the windows, apart from their growth.
+/// A digest of everything that changes the windows, except their steady growth. When it changes,
+/// the bucket is read again.
 fn round(view: &BackupView<'_>) -> i64 {
     let names: Vec<_> = ends(view.ring).map(|it| Some(&it?.name)).collect();
     let backups: Vec<_> = completed(view).map(|it| &it.id).collect();
@@ -68,7 +70,7 @@ fn round(view: &BackupView<'_>) -> i64 {
     i64::from_str_radix(&facts[..15], 16).unwrap_or_default()
 }
 
-/// The completed backups that may be bases.
+/// The completed backups on top of which the archived log may be replayed.
 pub(super) fn completed<'a>(
     view: &BackupView<'a>,
 ) -> impl Iterator<Item = &'a DynomiteBackupStatus> {
@@ -79,7 +81,8 @@ pub(super) fn completed<'a>(
     })
 }
 
-/// Whether a chain has yet to pass the newest backup. Only afterwards can that backup open a window.
+/// Whether some token's archived writes do not reach beyond the newest backup yet. Only when they
+/// all do can that backup open a window.
 pub(super) fn awaits_upload(view: &BackupView<'_>) -> bool {
     let newest = completed(view).max_by_key(|it| it.completed_at.clone());
     let times = newest.into_iter().flat_map(log_times);
@@ -100,10 +103,10 @@ pub(super) fn ends<'a>(ring: &Ring<'a>) -> impl Iterator<Item = Option<&'a Chain
 
 #[derive(Clone, Copy)]
 pub(super) enum Growth {
-    /// All chains of the window go on, and have reached this time.
+    /// All chains of the window are still growing, and have reached this time.
     Reached(Timestamp),
     Ended,
-    /// A group does not report its chain.
+    /// The replicas of some token do not report their chain.
     Unknown,
 }
 

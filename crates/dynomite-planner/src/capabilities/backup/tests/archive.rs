@@ -1,4 +1,5 @@
-//! The archive of the log: its order, its bases, its windows and its retention.
+//! The archive of the write log: the instruction to the nodes, base backups, restorable windows and
+//! retention.
 
 use dynomite_api::crd::RestoreWindow;
 use dynomite_snapshot::layout::base_number;
@@ -257,7 +258,8 @@ fn a_datacenter_archives_only_while_it_is_the_home() {
     reach(&mut world, "Archiving");
     assert_eq!(world.observed.backups.len(), 1);
 
-    // The former home's window must reach its last upload, not only the last hourly listing.
+    // After the home has moved away, this ring's window must extend to its last upload, not only to
+    // the last hourly listing of the bucket.
     run(&mut world, 5);
     let left_at = world.now;
     world.far().is_away = false;
@@ -394,7 +396,7 @@ fn a_ring_without_verification_starts_no_pod_and_names_the_command() {
 #[test]
 fn rehearsals_follow_the_interval_and_change_neither_ready_nor_log_archived() {
     let mut world = archiving(2);
-    // A new generation would change Ready for a moment.
+    // Edit the spec without raising its generation, which would change Ready for a moment.
     let backup = world.resource.spec.backup.as_mut().unwrap();
     backup.verify = serde_json::from_value(json!({"interval": "12h"})).unwrap();
     let mut after = |hours, damage| {

@@ -1,10 +1,10 @@
-//! Backups that lie in a store already, and the objects that show them.
+//! Importing backups that already exist in a backup store as `DynomiteBackup` objects.
 
 use super::*;
 use crate::spec;
 
-/// A ring that has lost its `DynomiteBackup`s. Its store has two of its backups, and one from an
-/// earlier ring with its name.
+/// A ring that has lost its `DynomiteBackup`s. Its backup store has two of its backups, and one
+/// from an earlier ring of the same name.
 fn lost() -> (FakeCluster, String) {
     let mut world = with_backups(3, 2);
     for name in ["monday", "tuesday"] {
@@ -22,7 +22,7 @@ fn lost() -> (FakeCluster, String) {
     let manifest = format!("{}manifest.json", status.directory);
     let content = text(&world.storage.objects[&manifest]);
     world.storage.objects.insert(text(&manifest), content);
-    // The made-up stores say no version, and read the oldest format only.
+    // The fake stores report no version, so they count as reading only the oldest RDB format.
     for object in world.storage.objects.values_mut() {
         *object = object.replace("REDIS0010", "REDIS0009");
     }
@@ -37,7 +37,7 @@ fn annotate(world: &mut FakeCluster, value: &str) {
     annotations.insert(annotation, value.to_owned());
 }
 
-/// Passes until the annotation is off; the event that answered it.
+/// Runs passes until the annotation is removed, and returns the Event that answered it.
 fn answered(world: &mut FakeCluster) -> (String, String) {
     for _ in 0..60 {
         let plan = world.pass();
@@ -97,7 +97,7 @@ fn objects_are_made_for_what_lies_in_the_store_and_take_nothing() {
     annotate(&mut world, "rebuild");
     assert_eq!(answered(&mut world).0, "CatalogRebuilt");
     assert_eq!(world.observed.backups.len(), 3);
-    // Deleting the `DynomiteBackup`s changes nothing in the store.
+    // Deleting the imported `DynomiteBackup`s changes nothing in the backup store.
     let names: Vec<String> = world.observed.backups.keys().cloned().collect();
     for name in names {
         set_policy(&mut world, &name, "Delete");
@@ -155,7 +155,7 @@ fn the_scratch_store_has_room_for_one_that_was_found() {
             .clone()
             .filter(|_| v.name == spec::CLAIM)
     });
-    // Two thousand bytes of data, and the spare room.
+    // Two thousand bytes of data, plus the spare space.
     assert_eq!(
         limit.expect("it has one").0,
         (2000 + (128 << 20)).to_string()
@@ -212,7 +212,7 @@ fn an_object_of_what_is_not_there_fails_and_removes_nothing() {
 #[test]
 fn a_backup_object_without_its_status_imports_its_earlier_backup() {
     let mut world = with_backups(3, 1);
-    // The snapshots of this world have a fixed time, which must not lie in the future.
+    // The fake cluster's snapshots have a fixed time, which must not be in the future.
     later(&mut world, SignedDuration::from_mins(10));
     ask_for(&mut world, "good");
     until_ended(&mut world, "good");
@@ -248,7 +248,7 @@ fn a_backup_object_without_its_status_imports_its_earlier_backup() {
     // An imported backup does not own its objects.
     world.settle();
     delete(&mut world, "bad");
-    // A copy under another name asks for the current data.
+    // A copy of the object under another name takes a new backup instead of importing the old one.
     put_back(&mut world, "good", "tuesday");
     until_ended(&mut world, "tuesday");
     assert_ne!(

@@ -1,4 +1,4 @@
-//! Every wait of a backup, a verification and a catalog ends.
+//! Backups, verifications and imports never wait for ever.
 
 use dynomite_api::annotations::ANNOTATION_CATALOG;
 use dynomite_api::crd::{CONDITION_FINISHED, VerificationPhase};

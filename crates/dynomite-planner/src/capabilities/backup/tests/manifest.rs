@@ -34,7 +34,7 @@ fn a_manifest_that_cannot_be_written_is_no_backup() {
     }
 }
 
-/// The manifest may have been written although the answer was lost.
+/// The manifest may have been written although the reply was lost.
 #[test]
 fn a_failed_backup_loses_its_manifest_before_what_that_names() {
     let mut world = with_backups(3, 1);
@@ -56,7 +56,8 @@ fn a_failed_backup_loses_its_manifest_before_what_that_names() {
     assert!(world.storage.objects.is_empty());
 }
 
-/// Only one small object is missing, so every node is tried for some minutes.
+/// Only the small manifest is missing, so writing it is retried through every node for some
+/// minutes.
 #[test]
 fn a_refusal_of_the_manifest_costs_no_backup() {
     let refused = |world: &mut FakeCluster, denied: &[&str], minutes| {
@@ -68,7 +69,7 @@ fn a_refusal_of_the_manifest_costs_no_backup() {
         }
         said(world, "b")
     };
-    // Some have newer credentials than others.
+    // Some nodes have newer credentials than the rest.
     let mut world = with_backups(3, 1);
     let status = refused(&mut world, &["ring-a-0", "ring-b-0"], 10);
     assert_eq!(status.phase, Some(BackupPhase::Completed), "{status:#?}");
@@ -100,7 +101,7 @@ fn an_operator_that_was_away_asks_before_it_gives_a_backup_up() {
     assert_eq!(status.phase, Some(BackupPhase::Completed), "{status:#?}");
 }
 
-/// The Secret may come back.
+/// The Secret may be created again.
 #[test]
 fn a_secret_that_is_gone_when_the_manifest_is_written_is_waited_for() {
     let mut world = with_backups(3, 1);

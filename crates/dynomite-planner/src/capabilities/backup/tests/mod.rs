@@ -1,4 +1,4 @@
-//! Backups in the made-up world: tables of what goes well and what does not.
+//! Tests of backups in the fake cluster, both successes and failures.
 
 mod archive;
 mod catalog;
@@ -56,7 +56,7 @@ fn said(world: &FakeCluster, name: &str) -> DynomiteBackupStatus {
     status_of(&world.observed.backups[name])
 }
 
-/// As the API server does it: without a finalizer it is gone at once.
+/// Deletes a backup as the API server does: without a finalizer, the object disappears at once.
 fn delete(world: &mut FakeCluster, name: &str) {
     let backup = world.observed.backups.get_mut(name).expect("it is there");
     if has_finalizer(backup) {
@@ -71,7 +71,7 @@ fn set_policy(world: &mut FakeCluster, name: &str, policy: &str) {
     backup.spec.deletion_policy = serde_json::from_value(json!(policy)).expect("a policy");
 }
 
-/// Passes until the backup has ended.
+/// Runs passes until the backup has finished.
 fn until_ended(world: &mut FakeCluster, name: &str) -> DynomiteBackupStatus {
     for _ in 0..300 {
         world.pass();
@@ -128,7 +128,7 @@ fn a_backup_takes_one_node_of_each_token_and_ends_with_its_manifest() {
             .any(|c| c.type_ == of && c.status == "True")
     };
     assert!(is(CONDITION_COMPLETED) && !is(CONDITION_FAILED));
-    // Nobody holds an order any more, and nothing is left to do.
+    // No node is still told to take a snapshot, and nothing is left to do.
     world.settle();
     assert!(world.plan().actions.is_empty());
     let held = world
@@ -242,7 +242,7 @@ fn each_failed_attempt_goes_to_another_node_and_leaves_nothing_behind() {
     let status = until_ended(&mut world, "b");
     assert_eq!(status.phase, Some(BackupPhase::Completed), "{status:#?}");
     let token = &status.tokens[0];
-    // First b, which is preferred, then c, then a.
+    // The attempts ran in rack b, which is preferred, then in c, then in a.
     assert_eq!((token.failures, token.attempt), (2, 2));
     assert_eq!(token.node, "ring-a-0");
     let names: Vec<&String> = world.storage.objects.keys().collect();
@@ -360,7 +360,7 @@ fn parallelism_is_a_limit() {
             .iter()
             .filter(|t| t.phase == BackupTokenPhase::Running);
         assert!(running.count() <= 2);
-        // The manifest is written when it can name all of them, and not before.
+        // The manifest is written only once all tokens are done.
         let done = tokens.iter().all(|t| t.phase == BackupTokenPhase::Done);
         let written = |key: &String| key.ends_with("manifest.json");
         assert!(done || !world.storage.objects.keys().any(written));
@@ -474,7 +474,8 @@ fn a_deletion_gives_up_a_storage_that_is_away() {
     assert!(waited && told && world.observed.backups.is_empty());
 }
 
-/// The operator may be removed, or its namespace deleted, at any time after that.
+/// Once a backup has finished, the operator may be uninstalled or its namespace deleted. A needless
+/// finalizer would then block the backup's deletion.
 #[test]
 fn a_backup_that_has_ended_is_held_only_if_its_objects_go_with_it() {
     let mut world = with_backups(3, 1);
@@ -529,7 +530,7 @@ fn neither_a_pause_nor_a_restore_holds_a_deletion_up() {
     }
 }
 
-/// Otherwise the backup would be split over two places.
+/// If the backup continued, it would be split over two locations.
 #[test]
 fn a_store_that_is_another_place_by_now_fails_the_backup_and_is_left_alone() {
     let changes: [fn(&mut dynomite_api::crd::BackupStore); 2] = [
@@ -553,7 +554,7 @@ fn a_store_that_is_another_place_by_now_fails_the_backup_and_is_left_alone() {
         let places: Vec<&String> = world.storage.places.iter().collect();
         assert_eq!(places, ["s3://backups/"]);
         assert!(world.storage.asked[0].contains(&directory));
-        // The next one lies where the store is now.
+        // The next backup goes to the backup store's new location.
         ask_for(&mut world, "next");
         let status = until_ended(&mut world, "next");
         assert_eq!(status.phase, Some(BackupPhase::Completed));
@@ -562,11 +563,12 @@ fn a_store_that_is_another_place_by_now_fails_the_backup_and_is_left_alone() {
     }
 }
 
-/// The operator reads new keys some seconds after the old ones have ended.
+/// The operator reads the new access keys some seconds after the old keys were revoked.
 #[test]
 fn keys_that_are_replaced_meanwhile_cost_attempts_and_not_the_backup() {
     let nodes = ["a", "b", "c"].map(|rack| [0, 1].map(|node| format!("ring-{rack}-{node}")));
-    // While the first token goes up, and between the first and the second.
+    // Rotate the keys during the upload of the first token, and between the first token and the
+    // second.
     for progress in ["0/2", "1/2"] {
         let mut world = with_backups(3, 2);
         world.edit(|spec| spec.backup.as_mut().expect("there is one").parallelism = 1);
@@ -606,11 +608,12 @@ fn a_restarted_operator_gives_the_same_snapshot_orders() {
     ask_for(&mut world, "b");
     let mut seen = Vec::new();
     for _ in 0..40 {
-        // The operator loses its memory before each pass.
+        // The operator restarts before each pass, and forgets its bucket tasks.
         world.observed.bucket_tasks.clear();
         seen.extend(orders(&world.pass()));
     }
-    // Without memory no answer is ever read: only the manifest stays unwritten.
+    // The operator never gets to read the result of a task. All snapshots are still taken, and only
+    // the manifest stays unwritten.
     seen.dedup();
     assert_eq!(seen.len(), 2, "{seen:?}");
     assert_eq!(said(&world, "b").phase, Some(BackupPhase::Writing));
@@ -618,7 +621,7 @@ fn a_restarted_operator_gives_the_same_snapshot_orders() {
     assert_eq!(status.phase, Some(BackupPhase::Completed));
 }
 
-/// The phase of a backup, if it is there and has one.
+/// The phase of a backup, if the backup exists and has a phase.
 fn said_by(world: &FakeCluster, name: &str) -> Option<BackupPhase> {
     world.observed.backups.get(name)?.status.as_ref()?.phase
 }
@@ -657,7 +660,8 @@ fn an_annotation_asked_twice_makes_one_backup_and_is_taken_off() {
     while said_by(&world, "before-upgrade").is_none() {
         world.pass();
     }
-    // A backup that ended while its annotation is present would be refused as an earlier backup.
+    // The annotation must be removed before the backup finishes. Otherwise the request would be
+    // refused, because a finished backup has that name.
     assert_eq!(world.cluster().backup_asked, None);
     annotate(&mut world, "before-upgrade");
     assert!(told(&mut world).contains(&"Event BackupRequested".to_owned()));
@@ -672,7 +676,8 @@ fn an_annotation_asked_twice_makes_one_backup_and_is_taken_off() {
     assert_eq!(world.observed.backups.len(), 1);
 }
 
-/// "Take a backup before we go back" must not be answered by that of last month.
+/// A request such as "take a backup before we roll back" must not be satisfied by last month's
+/// backup of the same name.
 #[test]
 fn an_ended_backup_does_not_fulfil_a_new_request() {
     for good in [true, false] {

@@ -1,4 +1,4 @@
-//! Backups by the old REST calls: each request is carried out once and answered.
+//! Backups requested through the legacy REST API: each request is carried out once and answered.
 
 use dynomite_api::contract::CallRequest;
 
@@ -21,12 +21,12 @@ fn a_call_makes_a_backup_and_hears_its_name() {
     let mut world = with_backups(3, 1);
     world.call("ring-b-0", named("before-upgrade"));
     assert_eq!(world.answers(), [Ok("before-upgrade".to_owned())]);
-    // Asked twice, done once.
+    // A repeated request creates no second backup.
     world.call("ring-a-0", named("before-upgrade"));
     assert_eq!(world.answers(), [Ok("before-upgrade".to_owned())]);
     let status = until_ended(&mut world, "before-upgrade");
     assert_eq!(status.phase, Some(BackupPhase::Completed));
-    // An ended backup lacks the later writes.
+    // The name of a finished backup is refused, because that backup does not contain later writes.
     world.call("ring-a-0", named("before-upgrade"));
     let said = world.answers();
     assert!(
@@ -70,7 +70,7 @@ fn a_call_that_is_seen_again_is_the_same_backup() {
     let call = world.lives["ring-a-0"].calls[0].clone();
     let name = world.answers()[0].clone().expect("it is made");
     until_ended(&mut world, &name);
-    // The answer is lost on its way.
+    // The reply to the call is lost.
     world
         .lives
         .get_mut("ring-a-0")

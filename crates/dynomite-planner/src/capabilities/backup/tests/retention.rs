@@ -115,7 +115,8 @@ fn retention_waits_while_a_backup_is_restored() {
     assert_eq!(left, ["new"]);
 }
 
-/// A test ring that is refreshed from this one reads it while it stages.
+/// For example, a test ring that is refreshed from this ring's backups reads the backup while it
+/// downloads it.
 #[test]
 fn retention_keeps_a_backup_that_another_ring_restores() {
     let mut world = with_backups(3, 1);
@@ -180,7 +181,7 @@ fn retention_ends_in_each_of_two_full_stores() {
     assert_eq!(world.storage.objects.len(), 2 * 2);
 }
 
-/// They have no objects in the store.
+/// Failed backups have no objects in the bucket, so retention has to find them in Kubernetes.
 #[test]
 fn scheduled_backups_that_have_failed_go_but_for_the_last_three() {
     let mut world = with_backups(3, 1);
@@ -288,7 +289,8 @@ fn the_next_retention_finishes_an_interrupted_deletion() {
     assert_eq!(names(&world), ["b1"]);
 }
 
-/// The operator stops a task that the plan no longer orders, before its next deletion.
+/// When the plan stops asking for a retention task, the operator cancels the task before it deletes
+/// anything more.
 #[test]
 fn the_order_of_retention_is_withdrawn_when_a_backup_gets_protection() {
     let changes: [fn(&mut FakeCluster); 4] = [
@@ -342,7 +344,7 @@ fn retention_spares_another_store_with_the_same_bucket_name() {
     backup.spec.store = Some("offsite".to_owned());
     until_ended(&mut world, "b0");
     world.settle();
-    // The first store is another server, which has none of these objects.
+    // The first backup store is now on another server, which has none of these objects.
     world.storage.objects.clear();
     take(&mut world, "b1");
     assert_eq!(names(&world), ["b0", "b1"]);

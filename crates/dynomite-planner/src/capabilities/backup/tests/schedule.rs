@@ -1,4 +1,4 @@
-//! Backups of schedules, and those that do not begin.
+//! Scheduled backups, and backups that cannot begin.
 
 use super::*;
 
@@ -41,7 +41,8 @@ fn a_schedule_makes_one_backup_for_each_time_also_when_it_was_deleted() {
     assert!(world.observed.backups.is_empty(), "it is not taken again");
 }
 
-/// As many backups of one moment would push all earlier states out of the retention.
+/// Queued backups would all run at the same moment, and retention would then delete all earlier
+/// backups.
 #[test]
 fn nights_without_the_secret_fail_and_leave_no_queue_of_backups() {
     let mut world = with_backups(3, 1);
@@ -99,7 +100,7 @@ fn a_backup_that_has_begun_and_stands_still_is_told_too() {
     ask_for(&mut world, "b");
     while orders(&world.pass()).is_empty() {}
     told(&mut world);
-    // Without a pause, the next node would take over after an hour.
+    // Pause the ring, or the next node would take over the snapshot after an hour.
     world.edit(|spec| spec.paused = true);
     for (minutes, said) in [(50, "NoBackupYet"), (15, "BackupWaits")] {
         later(&mut world, SignedDuration::from_mins(minutes));
@@ -146,7 +147,7 @@ fn argo_cd_may_not_prune_the_backups_that_the_operator_makes() {
     let mut world = with_backups(3, 1);
     schedule(&mut world, "often", "*/30 * * * *");
     later(&mut world, SignedDuration::from_mins(30));
-    // The second round is about a backup of an earlier operator.
+    // The first round removes the annotation, as if an older operator had created the backup.
     for _ in 0..2 {
         told(&mut world);
         let backup = world

@@ -1,4 +1,4 @@
-//! A made-up object storage, and nodes that take snapshots into it at once.
+//! A fake object storage, and fake nodes that upload their snapshots to it instantly.
 
 use std::collections::BTreeMap;
 use std::task::{Context, Poll, Waker};
@@ -21,7 +21,7 @@ pub(crate) struct Storage {
     pub(crate) objects: BTreeMap<String, String>,
     /// A failure for every request: the reason, and whether to retry.
     pub(crate) refuses: Option<(&'static str, bool)>,
-    /// Objects in a page of a listing; all when absent.
+    /// How many objects a page of a listing has. `None` lists all objects in one page.
     pub(crate) page: Option<usize>,
     /// Keys that a lock protects.
     pub(crate) locked: Vec<String>,
@@ -35,22 +35,22 @@ pub(crate) struct Storage {
     pub(crate) damaged_objects: std::collections::BTreeSet<String>,
     /// Nodes with failing loads.
     pub(crate) failing_loads: std::collections::BTreeSet<String>,
-    /// Nodes with endless loads.
+    /// Nodes whose loads never finish.
     pub(crate) slow_loads: std::collections::BTreeSet<String>,
-    /// Nodes with endless snapshots.
+    /// Nodes whose snapshots never finish.
     pub(crate) endless: Vec<String>,
-    /// How many scratch pods were made, and whether none ever starts.
+    /// How many scratch pods were created. With `no_scratch`, they never start.
     pub(crate) scratches: usize,
     pub(crate) no_scratch: bool,
     /// The reason with which a scratch store rejects an object.
     pub(crate) damaged: Option<&'static str>,
-    /// The URLs of the places that got requests.
+    /// The URLs of the backup stores that got requests.
     pub(crate) places: std::collections::BTreeSet<String>,
-    /// The requests, in words.
+    /// A description of each request that was received.
     pub(crate) asked: Vec<String>,
 }
 
-/// The storage as one node reaches it.
+/// The storage as seen from one node.
 struct Through<'a>(&'a str, &'a mut Storage);
 
 impl TaskBucket for Through<'_> {
@@ -70,7 +70,7 @@ impl TaskBucket for Through<'_> {
     }
 }
 
-/// The part of the nodes and of the scratch pod in an action.
+/// Simulates what the nodes and the scratch pod do in response to an action.
 pub(crate) fn act(world: &mut FakeCluster, action: &Action) {
     match action {
         Action::HandCredentials { node, .. } => {
@@ -196,7 +196,7 @@ fn answer(storage: &mut Storage, action: &BucketAction) -> BucketAnswer {
         },
         BucketAction::Replay { order } => replay(storage, order),
         BucketAction::Inspect { key } => match storage.objects.get(key) {
-            // The made-up file is its header.
+            // A fake RDB file consists only of its header.
             Some(text) if text.starts_with("REDIS") => BucketAnswer::Inspected {
                 bytes: 400,
                 rdb: text.clone(),
@@ -214,7 +214,7 @@ fn answer(storage: &mut Storage, action: &BucketAction) -> BucketAnswer {
     }
 }
 
-/// The log has no writes, so the result is a copy of the base.
+/// Simulates a replay. The fake log has no writes, so the result is a copy of the base backup.
 fn replay(storage: &mut Storage, order: &ReplayOrder) -> BucketAnswer {
     if let Some(reason) = storage.damaged {
         return failed(reason, false);
@@ -231,7 +231,8 @@ fn replay(storage: &mut Storage, order: &ReplayOrder) -> BucketAnswer {
     BucketAnswer::Replayed { entry }
 }
 
-/// A node obeys its order: it runs for a tick, and is done or fails with the next.
+/// Simulates a node that takes the requested snapshot: it runs for one tick, and completes or fails
+/// in the next.
 pub(crate) fn live(world: &mut FakeCluster, name: &str) {
     let now = world.now;
     let uid = world.pod_uid(name);

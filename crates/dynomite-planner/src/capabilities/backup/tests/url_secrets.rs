@@ -1,4 +1,4 @@
-//! A secret that a person puts into the spec reaches no status, Event or other object.
+//! A secret that a user puts into a URL in the spec leaks into no status, Event or other object.
 
 use dynomite_api::contract::{FINDING_SETTING_REFUSED, ServiceUrl};
 use serde_json::Value;
@@ -16,7 +16,7 @@ fn with_store(mut store: Value) -> FakeCluster {
 }
 
 fn ask_for_restore(world: &mut FakeCluster, from: &Value) {
-    // The made-up stores read an older format than they write.
+    // The fake stores read only an older RDB format than they write.
     for text in world.storage.objects.values_mut() {
         *text = text.replace("REDIS0010", "REDIS0009");
     }
@@ -33,7 +33,8 @@ fn ask_for_restore(world: &mut FakeCluster, from: &Value) {
     world.observed.restores.insert("back".to_owned(), restore);
 }
 
-/// Makes passes, and checks all that they publish. Returns the endpoints that nodes were given.
+/// Runs passes, and checks that nothing they publish contains the secret. Returns the endpoints
+/// that nodes were given.
 fn run(world: &mut FakeCluster) -> BTreeSet<String> {
     let mut endpoints = BTreeSet::new();
     for _ in 0..30 {
@@ -47,7 +48,8 @@ fn run(world: &mut FakeCluster) -> BTreeSet<String> {
                     let given = places.filter_map(|it| it.provider.endpoint());
                     endpoints.extend(given.map(ServiceUrl::reveal).map(str::to_owned));
                 }
-                // The operator needs the value for the comparison, and prints only the target.
+                // This action holds the annotation's value in order to compare it, but the operator
+                // logs only the action's target.
                 Action::TakeAnnotation { .. } => {}
                 other => open.push(format!("{other:?}")),
             }

@@ -1,4 +1,4 @@
-//! Verifications in the made-up world.
+//! Tests of backup verification in the fake cluster.
 
 use dynomite_api::crd::{CONDITION_VERIFIED, VerificationPhase};
 
@@ -20,7 +20,7 @@ fn verification(world: &FakeCluster, name: &str) -> Option<(VerificationPhase, S
     Some((verification.phase, verification.reason))
 }
 
-/// Passes until the verification has ended and its pod is gone.
+/// Runs passes until the verification has finished and the scratch pod is gone.
 fn until_verified(world: &mut FakeCluster, name: &str) -> DynomiteBackupStatus {
     for _ in 0..300 {
         world.pass();
@@ -101,7 +101,7 @@ fn a_backup_that_differs_from_its_manifest_fails_its_verification() {
     world.settle();
     let expected = ("False".to_owned(), "VerificationFailed".to_owned());
     assert_eq!(healthy(&world), expected);
-    // The next good one heals it.
+    // The next backup that passes verification makes `BackupHealthy` true again.
     world.storage.damaged = None;
     ask_for(&mut world, "good");
     until_verified(&mut world, "good");
@@ -150,10 +150,10 @@ fn a_scratch_store_that_never_starts_is_given_up_and_said() {
     assert_eq!(condition_of(&status), ("False", "ScratchStarts"));
 }
 
-/// Credentials get replaced during the verification, and the backup is still sound.
+/// Credentials may be rotated during a verification. That does not make the backup damaged.
 #[test]
 fn a_storage_that_refuses_for_some_minutes_refutes_no_backup() {
-    // Before the manifest is read, and between the first token and the second.
+    // Access is denied before the manifest is read, or between the first token and the second.
     for (loaded, minutes, comes) in [
         (0, 10, ("True", "Loaded")),
         (1, 10, ("True", "Loaded")),
@@ -184,7 +184,7 @@ fn an_unneeded_scratch_pod_is_deleted_and_a_lost_pod_is_created_again() {
     while world.observed.scratch.is_none() {
         world.pass();
     }
-    // Its Kubernetes node is gone.
+    // The scratch pod disappears with its Kubernetes node.
     world.observed.scratch = None;
     while world.observed.scratch.is_none() {
         world.pass();
@@ -234,7 +234,7 @@ fn a_report_that_is_missed_once_ends_nothing() {
     assert_eq!(condition_of(&status).0, "True");
 }
 
-/// With a count of two the older, good backup has to stay, and `latest` chooses it.
+/// With `retention.count: 2`, the older, good backup must be kept, and `latest` chooses it.
 #[test]
 fn a_damaged_backup_counts_neither_for_retention_nor_as_the_latest() {
     let mut world = with_backups(3, 1);
@@ -257,7 +257,7 @@ fn a_damaged_backup_counts_neither_for_retention_nor_as_the_latest() {
     world.settle();
     let left: Vec<&String> = world.observed.backups.keys().collect();
     assert_eq!(left, ["good", "new", "refuted"]);
-    // Without the new one the good one is the latest.
+    // Without the backup `new`, the backup `good` is the latest.
     delete(&mut world, "new");
     world
         .storage
@@ -282,7 +282,7 @@ fn a_damaged_backup_counts_neither_for_retention_nor_as_the_latest() {
     assert!(status.backup.ends_with("-good"), "{status:?}");
 }
 
-/// The key in the Secret may be the wrong one, and the backup sound.
+/// The backup may be intact, and only the key in the Secret wrong.
 #[test]
 fn a_backup_that_cannot_be_decrypted_is_not_taken_for_damaged() {
     for (encrypted, reason) in [(true, "NotDecrypted"), (false, "Damaged")] {

@@ -1,4 +1,4 @@
-//! Each refusal says what to do, leaves the ring as it is, and ends with its remedy.
+//! Each refusal says what to do, leaves the ring as it is, and clears once that advice is followed.
 
 use dynomite_api::annotations::ANNOTATION_SKIP_CHECKS;
 use dynomite_api::contract::NodeReport;
@@ -121,7 +121,7 @@ fn leaving_one_node_needs_consent() {
             .engine
             .as_mut()
             .and_then(|it| it.order.as_mut()?.rescale.as_mut());
-        // An earlier engine quotes keys.
+        // An engine of an older release includes key names in its example.
         facts.expect("facts").separable =
             from_value(json!({"count": 1234, "example": "RENAME a b"})).expect("a count");
     });

@@ -1,4 +1,5 @@
-//! Restores by annotation: the values, and that each request is carried out once.
+//! Restores requested by annotation: which values are accepted, and that each request is carried
+//! out once.
 
 use dynomite_api::annotations::ANNOTATION_RESTORE;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -25,7 +26,7 @@ fn stands(world: &FakeCluster) -> bool {
     annotations.is_some_and(|all| all.contains_key(ANNOTATION_RESTORE))
 }
 
-/// Passes until the annotation is removed, and returns the Event.
+/// Runs passes until the annotation is removed, and returns the Event.
 fn answered(world: &mut FakeCluster) -> (String, String) {
     for _ in 0..5 {
         let plan = world.pass();
@@ -66,7 +67,7 @@ fn until_phase(world: &mut FakeCluster, name: &str, wanted: RestorePhase) {
     panic!("{name} is never {wanted:?}: {:?}", phase_of(world, name));
 }
 
-/// A restore as somebody has made it.
+/// Adds a restore that a user has created.
 fn put(world: &mut FakeCluster, name: &str, from: &Value, status: &Value) {
     let restore: DynomiteRestore = serde_json::from_value(json!({
         "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteRestore",
@@ -125,7 +126,7 @@ fn a_backup_may_be_named_like_a_time() {
     answered(&mut world);
     let made = &world.observed.restores["ring.20260101t000600z-0"];
     assert_eq!(made.spec.from.backup.as_deref(), Some(name));
-    // A time with the same text is another request.
+    // A time that gives the same name as that backup is still a different request.
     annotate(&mut world, "2026-01-01T00:06:00Z");
     answered(&mut world);
     let made = &world.observed.restores["ring.20260101t000600z-1"];
@@ -194,7 +195,7 @@ fn asked_twice_it_is_done_once_and_again_when_it_has_ended() {
 fn no_restore_begins_while_the_request_for_it_stands() {
     let mut world = ring();
     for _ in 0..60 {
-        // As if taking it off failed every time.
+        // Simulate that removing the annotation fails every time.
         annotate(&mut world, "monday");
         world.pass();
     }

@@ -8,7 +8,8 @@ fn give_up(world: &mut FakeCluster) {
     restore.spec.abort = true;
 }
 
-/// The restore is aborted during the load, and the node is deaf or silent. Its final data is unknown.
+/// The restore is aborted during the load, while the loading node receives no documents or is
+/// unreachable. So it is unknown which data the node ends up with.
 #[test]
 fn a_loader_that_may_not_know_that_it_is_to_stop_keeps_the_way_back_open() {
     for silent in [false, true] {
@@ -41,7 +42,8 @@ fn a_loader_that_may_not_know_that_it_is_to_stop_keeps_the_way_back_open() {
     }
 }
 
-/// A lone node that was told to load, and has not begun: it has its data, and saved none of it.
+/// The only replica was told to load but has not begun. It still has its data, and has saved no
+/// copy of it.
 #[test]
 fn a_lone_node_that_was_not_touched_goes_back_to_what_it_never_left() {
     for crashes in [false, true] {
@@ -63,8 +65,8 @@ fn a_lone_node_that_was_not_touched_goes_back_to_what_it_never_left() {
     }
 }
 
-/// The node gets the order to load just as the restore is aborted, and misses the abort. It still has
-/// its data, and is about to replace it.
+/// The node is told to load just as the restore is aborted, and misses the abort. It still has its
+/// data, but is about to replace it.
 #[test]
 fn a_lone_node_that_was_not_told_to_stop_has_not_kept_its_data_yet() {
     let mut world = asked(1, 2);
@@ -82,7 +84,8 @@ fn a_lone_node_that_was_not_told_to_stop_has_not_kept_its_data_yet() {
     assert_eq!(data(&world), only("old"));
 }
 
-/// A node proves its old data again while the others load. After the commit that proof does not count.
+/// A node gets a new proof for its old data while other nodes load. After the commit, that proof
+/// must not count as new data.
 #[test]
 fn old_data_that_is_proven_again_while_others_load_is_still_old() {
     for leaves in [false, true] {
@@ -125,7 +128,7 @@ fn old_data_that_is_proven_again_while_others_load_is_still_old() {
     }
 }
 
-/// A report of a load may be older than the data in the store.
+/// A report of a finished load may be stale: the store may have lost the data since.
 #[test]
 fn a_node_that_says_that_it_has_loaded_and_has_no_proof_keeps_the_ring_from_the_commit() {
     let mut world = asked(3, 1);
@@ -151,8 +154,8 @@ fn a_node_that_says_that_it_has_loaded_and_has_no_proof_keeps_the_ring_from_the_
     assert_eq!(ends(&mut world, "proven"), RestorePhase::Completed);
 }
 
-/// Its data is gone with its pod while the ring comes to rest: another node stages it, and the
-/// restore goes on instead of back.
+/// A node loses its pod and its staged data during the phase Holding. Another node stages the data,
+/// and the restore continues instead of rolling back.
 #[test]
 fn staged_data_that_is_lost_before_the_load_is_staged_again() {
     let mut world = asked(3, 1);
@@ -173,7 +176,7 @@ fn a_node_that_is_back_gives_copies_while_others_are_on_their_way() {
     while world.lives["ring-a-0"].data != "new" || world.lives["ring-a-1"].data != "half" {
         world.pass();
     }
-    // It does not hear that it is to stop.
+    // The node does not receive the instruction to stop.
     world.deaf.push("ring-a-1".to_owned());
     world.slow.clear();
     give_up(&mut world);

@@ -1,4 +1,4 @@
-//! Which group gets databases 1 to 15 back.
+//! Which group databases 1 to 15 are restored to.
 
 use dynomite_api::annotations::{ANNOTATION_BACKUP, ANNOTATION_FIRST_GROUP};
 use dynomite_api::contract::DesiredLog;
@@ -25,7 +25,8 @@ fn ring(knows_databases: bool) -> FakeCluster {
     world
 }
 
-/// Restores the backup. Returns the check's message, and the databases of each ordinal.
+/// Restores the backup. Returns the message after the phase Checking, and the databases that each
+/// ordinal loads.
 fn restore(world: &mut FakeCluster) -> (String, Vec<Option<RestoredDatabases>>) {
     ask(world, &json!({"backup": "monday"}));
     until(world, RestorePhase::Staging);

@@ -1,9 +1,10 @@
-//! Restores in which something ends at each step: the operator after each of its actions, a node after each pass.
+//! Restores with a crash at every step: the operator crashes after each of its actions, or a node
+//! after each pass.
 
 use super::trouble::load_again;
 use super::*;
 
-/// More passes than a restore takes, whatever ends meanwhile.
+/// More passes than a restore takes, whatever crashes meanwhile.
 const PASSES: usize = 150;
 
 /// A ring with a replica to copy, and a ring that must roll back to its saved data.
@@ -17,7 +18,8 @@ fn ring(racks: usize, fails: bool) -> FakeCluster {
     world
 }
 
-/// Runs to the end, where all nodes have the same data. A person answers each question.
+/// Runs the restore to its end, where all nodes must have the same data. A simulated administrator
+/// makes each decision that the restore asks for.
 fn to_the_end(world: &mut FakeCluster, what: &str) -> RestorePhase {
     for _ in 0..PASSES {
         let plan = world.pass();
@@ -54,7 +56,7 @@ fn an_operator_that_ends_after_any_action_of_a_restore_is_followed_by_one_that_e
             let plan = world.plan();
             for planned in &plan.actions {
                 let mut other = world.clone();
-                // The operator loses its memory.
+                // The operator restarts, and loses its in-memory state.
                 other.observed.bucket_tasks.clear();
                 other.tick();
                 let what = format!("{racks} racks, fails: {fails}, after {actions} actions");
@@ -80,7 +82,7 @@ enum Ends {
 #[test]
 fn a_node_that_ends_at_any_step_of_a_restore_leaves_one_data() {
     for (racks, fails) in RINGS {
-        // The node that loads: others are killed at random elsewhere.
+        // Kill the node that loads. The tests in `random.rs` kill other nodes too.
         let victim = "ring-a-0";
         let mut world = ring(racks, fails);
         for passes in 0..PASSES {

@@ -4,7 +4,7 @@ use dynomite_api::contract::RestoreOrder;
 
 use super::*;
 
-/// A ring of two tokens, and files in its bucket, each told by its header.
+/// A ring of two tokens with files in its bucket. Each file is given as its key and its RDB header.
 fn with(files: &[(&str, &str)], from: &serde_json::Value) -> FakeCluster {
     let mut world = asked(3, 2);
     for (key, header) in files {
@@ -23,7 +23,7 @@ fn tokens(world: &FakeCluster) -> Vec<u32> {
     all.collect::<BTreeSet<u32>>().into_iter().collect()
 }
 
-/// The orders of the staging nodes.
+/// The restore instructions that the staging nodes have received.
 pub(super) fn orders(world: &FakeCluster) -> Vec<RestoreOrder> {
     let desired = world
         .lives
@@ -57,7 +57,7 @@ fn files_of_any_redis_are_shared_out_by_token() {
     ];
     for (from, keys) in [
         (json!({"file": "in/a.rdb"}), vec!["in/a.rdb"]),
-        // The newest format first, because the copy has its header.
+        // The file with the newest RDB format comes first, because the merged file gets its header.
         (
             json!({"files": ["in/b.rdb", "in/a.rdb"]}),
             vec!["in/a.rdb", "in/b.rdb"],
@@ -103,7 +103,8 @@ fn files_of_the_old_manager_go_to_those_that_own_their_keys() {
             1_448_150_400_000 + day * 86_400_000
         )
     };
-    // An old ring of three tokens and two racks. One node has missed the last day.
+    // Backups of an old ring of three tokens and two racks. One node has no backup from the last
+    // day.
     let keys = [
         key("x", 1, 0),
         key("x", 1 << 30, 0),
@@ -138,7 +139,8 @@ fn files_of_the_old_manager_go_to_those_that_own_their_keys() {
     until(&mut world, RestorePhase::Completed);
     world.settle();
     assert_eq!(data(&world), only("new"));
-    // Without a day: the newest are of different days, and one of them would be old.
+    // Without a date, the restore is refused: the tokens' newest files are from different days, so
+    // one of them would be outdated.
     let mut world = with(&files[..4], &json!({"manager": {"base": "backup"}}));
     world
         .storage

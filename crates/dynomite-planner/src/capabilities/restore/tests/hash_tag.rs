@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A new ring that begins with a backup of this tag.
+/// A new ring that is bootstrapped from a backup with this hash tag.
 fn beginning_with(tag: Option<&str>) -> FakeCluster {
     let text = asked(3, 2).storage.objects[&format!("{DIRECTORY}manifest.json")].clone();
     let mut manifest: serde_json::Value = serde_json::from_str(&text).expect("JSON");

@@ -1,4 +1,4 @@
-//! Every wait of a restore ends, and the next restore gets its turn.
+//! A restore never waits for ever, so the next restore can run.
 
 use jiff::SignedDuration;
 

@@ -17,7 +17,7 @@ pub(super) fn lose(world: &mut FakeCluster, ordinal: &str) {
     }
 }
 
-/// Passes until the restore has ended and the ring has settled.
+/// Runs passes until the restore has ended and the ring has settled.
 fn end(world: &mut FakeCluster) -> RestorePhase {
     for _ in 0..120 {
         world.pass();
@@ -55,7 +55,8 @@ fn a_ring_that_has_lost_everything_or_a_part_comes_back_whole() {
     }
 }
 
-/// The data and its saved copy went with the pod. The next pod was never touched, and has neither.
+/// The data and its saved copy were lost with the pod. The replacement pod has loaded nothing, but
+/// it has neither of them.
 #[test]
 fn a_lone_rack_in_memory_that_loses_its_pod_while_it_loads_says_that_its_data_is_lost() {
     for passes in 0..3 {
@@ -96,7 +97,7 @@ fn files_that_no_store_can_load_are_replaced_by_the_backup() {
     }
 }
 
-/// The ring is held meanwhile, and others have the data of before.
+/// The ring serves no clients meanwhile, and the other replicas still have the old data.
 #[test]
 fn a_store_that_does_not_come_up_for_its_load_is_not_waited_for_without_end() {
     let mut world = asked(3, 1);
@@ -138,7 +139,8 @@ fn a_node_that_may_have_the_data_is_waited_for() {
     assert_eq!(end(&mut world), RestorePhase::Completed);
 }
 
-/// Unproven volumes may have the newest data. A failed load must leave the best volume to a person.
+/// Volumes without a proof may have the newest data. After a failed load, the best volume must
+/// still be there for an administrator to accept.
 #[test]
 fn of_nodes_without_a_proof_the_one_with_least_loads() {
     let mut world = asked(3, 1);
@@ -156,7 +158,8 @@ fn of_nodes_without_a_proof_the_one_with_least_loads() {
     }
 }
 
-/// A new ring with the same name and namespace. The token record is left, and perhaps the volumes.
+/// Recreates the ring with the same name and namespace. The token record is kept, and with
+/// `volumes` so are the volumes.
 pub(super) fn again(world: &FakeCluster, volumes: bool) -> FakeCluster {
     let mut resource = world.resource.clone();
     let meta = &mut resource.metadata;
@@ -191,7 +194,8 @@ fn a_ring_made_again_without_its_volumes_begins_with_the_backup() {
     world.settle();
     assert_eq!(data(&world), only("new"));
     assert!(world.observed.restores.contains_key("ring-bootstrap"));
-    // The ring has served since, so a later loss is not silently replaced.
+    // The ring has served since, so a later loss of data must not silently trigger the bootstrap
+    // restore again.
     lose(&mut world, "");
     world.observed.restores.clear();
     for _ in 0..20 {
@@ -200,8 +204,8 @@ fn a_ring_made_again_without_its_volumes_begins_with_the_backup() {
     assert!(world.observed.restores.is_empty());
 }
 
-/// Its nodes get the data from the bucket only when they load it, and nobody waits for them.
-/// The ring has its data before their pods run, and nobody gives copies before it serves.
+/// The restore does not wait for nodes whose pods start late. The ring has its data before they
+/// run, so they copy a replica instead of reading the bucket.
 #[test]
 fn nodes_that_come_late_to_a_ring_that_begins_with_a_backup_copy_it() {
     let lost = asked(3, 2);
@@ -264,7 +268,7 @@ fn a_new_ring_outlasts_a_bucket_that_is_away_and_has_lost_nothing_where_that_doe
             !world.lives.values().any(serving),
             "it does not begin empty"
         );
-        // A person has mended it.
+        // An administrator fixes the cause and deletes the failed restore.
         world.storage.failing_loads.clear();
         world.observed.restores.remove("ring-bootstrap");
         world.settle();
@@ -282,7 +286,8 @@ fn a_ring_made_again_keeps_the_data_of_its_volumes() {
     assert_eq!(data(&world), only("old"));
 }
 
-/// A schedule makes the next backup before the one of a lost token has failed.
+/// With a schedule, the next backup is created before the backup that waits for a lost token has
+/// failed.
 #[test]
 fn a_backup_that_was_asked_for_later_waits() {
     let mut world = asked(3, 1);

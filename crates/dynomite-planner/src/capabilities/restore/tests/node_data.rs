@@ -1,4 +1,5 @@
-//! The table of what is known of a node's data, row by row.
+//! Tests each row of the table in `restore/node_data.rs`, which says whether a node has old or new
+//! data.
 
 use dynomite_api::contract::NodeReport;
 use dynomite_api::contract::ProofKind::{AcceptedLocal, Bootstrap, Restored, Unproven, WarmUp};

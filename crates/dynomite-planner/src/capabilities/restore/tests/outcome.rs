@@ -1,4 +1,4 @@
-//! Which backup a restore chooses, and what it says in the end.
+//! Which backup a restore chooses, and its final message.
 
 use super::limits::{reports, run, says};
 use super::*;
@@ -88,7 +88,8 @@ fn a_sidecar_that_ignores_remove_expiry_fails_the_restore_before_the_ring_is_hel
     );
 }
 
-/// The donor would refuse while it reopens, and people would get the Event `NodeFailed`.
+/// The donor would refuse the copy while it returns to service, which would cause a needless
+/// `NodeFailed` Event.
 #[test]
 fn no_node_is_sent_to_a_donor_that_is_about_to_leave_the_hold() {
     let mut world = asked(3, 1);

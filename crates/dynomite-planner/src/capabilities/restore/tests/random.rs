@@ -1,4 +1,5 @@
-//! Restores while everything happens at once: all of the ring has one data in the end.
+//! Restores with random faults. In the end, all nodes must have the old data or all must have the
+//! new data.
 
 use proptest::prelude::*;
 
@@ -8,9 +9,9 @@ use super::*;
 /// Something that happens to a ring while it is restored.
 #[derive(Clone, Copy, Debug)]
 enum Happens {
-    /// The operator works.
+    /// The operator runs a pass.
     Pass,
-    /// The operator carries out so many actions, then restarts without memory.
+    /// The operator carries out this many actions, then restarts and loses its in-memory state.
     Crash(usize),
     /// A sidecar does not answer.
     Mute(usize),
@@ -18,17 +19,17 @@ enum Happens {
     Deafen(usize),
     /// A sidecar has just started.
     Restart(usize),
-    /// All of that is over.
+    /// The faults of the three variants above end.
     Clear,
     /// A pod is replaced.
     Kill(usize),
-    /// A store ends.
+    /// A store exits.
     End(usize),
     /// A node cannot load.
     FailLoads(usize),
-    /// A person gives the restore up.
+    /// An administrator aborts the restore.
     Abort,
-    /// The bucket goes away, or is there again.
+    /// The bucket becomes unavailable, or available again.
     Bucket(bool),
 }
 
@@ -53,8 +54,8 @@ fn node(world: &FakeCluster, index: usize) -> String {
     names[index % names.len()].clone()
 }
 
-/// Whether a token can spare this node's proof. With several racks each token loses one proof at most:
-/// data that all replicas lose is lost without a restore too.
+/// Whether the test may destroy this node's proof. With several racks, each token loses at most one
+/// proof: if all replicas lost their data, it would be lost without a restore too.
 fn is_spared(spent: &mut BTreeSet<String>, racks: usize, name: &str) -> bool {
     let ordinal = name.rsplit('-').next().unwrap_or_default().to_owned();
     racks == 1 || spent.insert(ordinal)
@@ -110,7 +111,7 @@ fn let_happen(world: &mut FakeCluster, event: Happens, spent: &mut BTreeSet<Stri
     }
 }
 
-/// Removes all faults. A person answers each question.
+/// Removes all faults. A simulated administrator makes each decision that the restore asks for.
 fn heal(world: &mut FakeCluster) {
     world.mute.clear();
     world.deaf.clear();

@@ -1,4 +1,5 @@
-//! Refreshes: the latest backup of another ring on a schedule, and never the ring's own.
+//! Refreshes, which restore the latest backup of another ring on a schedule, and never the ring's
+//! own.
 
 use jiff::SignedDuration;
 

@@ -1,9 +1,9 @@
-//! Restores into a ring whose ranges no longer end at its nodes' tokens.
+//! Restores into a rescaled ring, whose ranges do not end at its nodes' tokens.
 
 use super::*;
 use crate::capabilities::rescale::tests::with_an_emptied_group;
 
-/// The backup is from before the change of size.
+/// A ring that was shrunk, with a restore of a backup from before the rescale.
 fn rescaled(nodes: &[&str]) -> FakeCluster {
     let mut world = asked(2, 3);
     let mut restore = world.observed.restores.remove(NAME).expect("it is there");

@@ -1,5 +1,5 @@
-//! Restores by the old REST call: each request is carried out once, and answered before the restore
-//! begins.
+//! Restores requested through the legacy REST API: each request is carried out once, and answered
+//! before the restore begins.
 
 use dynomite_api::contract::CallRequest;
 
@@ -36,14 +36,14 @@ fn a_call_restores_the_ring_once() {
     for (from, name) in [("latest", "ring.latest-0"), ("monday", "ring.monday-0")] {
         let mut world = ring();
         world.call("ring-a-0", of(from));
-        // A script calls every node.
+        // A script may send the same call to every node.
         world.call("ring-b-0", of(from));
         let both = [Ok(name.to_owned()), Ok(name.to_owned())];
         assert_eq!(world.answers(), both);
         until_completed(&mut world, name);
         assert_eq!(names(&world), [name]);
         assert_eq!(data(&world), only("new"));
-        // A call after the end is a new request.
+        // A call after the restore has ended is a new request.
         world.call("ring-c-0", of(from));
         assert_eq!(world.answers(), [Ok(name.replace("-0", "-1"))]);
     }
@@ -63,7 +63,7 @@ fn a_restore_begins_when_its_caller_is_told_and_not_again_for_the_same_call() {
     world.unheard = false;
     assert_eq!(world.answers(), [Ok("ring.latest-0".to_owned())]);
     until_completed(&mut world, "ring.latest-0");
-    // The node has not heard that it was answered.
+    // The node has not received the answer, and reports the call again.
     let life = world.lives.get_mut("ring-a-0").expect("it is there");
     life.calls.push(call);
     world.pass();

@@ -1,8 +1,9 @@
-//! Restores that are created again: a copy without a status does not run, a new request does.
+//! Recreated restore objects: a copy that has lost its status does not run again, but a new request
+//! does.
 
 use super::*;
 
-/// A restore as a backup tool creates it again.
+/// A copy of a restore, as a Kubernetes backup tool would recreate it.
 fn copy(saved: &DynomiteRestore, uid: &str) -> DynomiteRestore {
     let mut copy = saved.clone();
     copy.metadata.uid = Some(uid.to_owned());
@@ -12,7 +13,7 @@ fn copy(saved: &DynomiteRestore, uid: &str) -> DynomiteRestore {
     copy
 }
 
-/// Runs the restore to this end, and returns a copy of its object from each pass.
+/// Runs the restore until the phase `end`, and returns a copy of its object from each pass.
 fn to_the_end(world: &mut FakeCluster, end: RestorePhase) -> Vec<DynomiteRestore> {
     let mut saved = Vec::new();
     for _ in 0..120 {
@@ -30,7 +31,8 @@ fn to_the_end(world: &mut FakeCluster, end: RestorePhase) -> Vec<DynomiteRestore
     panic!("never {end:?}: {:?} {}", phase(world), message(world));
 }
 
-/// A namespace is brought back from a backup of it: the ring has been written to since.
+/// The namespace's objects are recreated from a Kubernetes backup, and clients have written to the
+/// ring since the restore.
 #[test]
 fn a_copy_that_has_lost_its_status_takes_no_ring_back() {
     for end in [
@@ -55,7 +57,7 @@ fn a_copy_that_has_lost_its_status_takes_no_ring_back() {
         }
         let saved = to_the_end(&mut world, end);
         assert!(!saved.is_empty());
-        // The obstacle is gone.
+        // Remove whatever made the restore fail, so that a second run would succeed.
         world.storage.objects = objects;
         world.storage.failing_loads.clear();
         for life in world.lives.values_mut() {
@@ -103,7 +105,7 @@ fn a_restore_that_a_person_creates_again_runs_again() {
     for life in world.lives.values_mut() {
         life.data = "old".to_owned();
     }
-    // Deleted, and applied from the same file.
+    // The restore is deleted and applied again from the same file, which is a new request.
     world.observed.restores.clear();
     ask(&mut world, &json!({"backup": "monday"}));
     let restore = world.observed.restores.get_mut(NAME).expect("it is there");
@@ -127,8 +129,8 @@ fn a_copied_restore_blocks_no_other_restore() {
     assert_eq!(active.as_deref(), Some("zzz"));
 }
 
-/// A region is lost, and its namespace brought back elsewhere: there is no data to lose yet, so the
-/// ring begins with a backup as it did before.
+/// A region is lost, and its namespace is recreated elsewhere. The new ring has no data to lose, so
+/// its bootstrap restore runs again.
 #[test]
 fn the_copy_of_a_first_restore_begins_a_ring_without_data_and_no_other() {
     let mut ring = lost::again(&asked(2, 1), false);

@@ -1,4 +1,4 @@
-//! Restores of some tokens: their nodes exchange their data, and all others serve on as if nothing were.
+//! Restores of only some tokens: their nodes replace their data, and all other nodes keep serving.
 
 use dynomite_api::Token;
 
@@ -26,7 +26,8 @@ fn is_meant(node: &str) -> bool {
     node.ends_with("-1")
 }
 
-/// Passes until the restore has ended. All other nodes serve their own data throughout.
+/// Runs passes until the restore has ended. The nodes of other tokens must serve their own data
+/// throughout.
 fn to_the_end(world: &mut FakeCluster) -> Vec<RestorePhase> {
     let mut seen = vec![phase(world)];
     for _ in 0..120 {

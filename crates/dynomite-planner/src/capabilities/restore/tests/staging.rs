@@ -1,4 +1,5 @@
-//! Restores that are decided before any node is held.
+//! What happens in a restore before any node stops serving: choosing, checking and downloading the
+//! backup.
 
 use super::*;
 
@@ -49,7 +50,7 @@ fn the_newest_is_the_newest_of_the_ring_that_is_meant() {
     until(&mut world, RestorePhase::Completed);
     let status = world.observed.restores[NAME].status.clone();
     assert_eq!(status.expect("it has one").directory, DIRECTORY);
-    // With its ring named, the other backup is restored.
+    // With `sourceCluster` set to the other ring, that ring's backup is restored.
     let other = json!({"name": "ring-2", "namespace": "data"});
     ask(&mut world, &json!({"latest": true}));
     let restore = world.observed.restores.get_mut(NAME).expect("it is there");
@@ -82,7 +83,7 @@ fn the_latest_backup_is_none_of_those_that_a_ring_took_after_it_had_lost_everyth
         let status = world.observed.restores[NAME].status.clone();
         assert_eq!(status.expect("it has one").directory, expected, "{from}");
     }
-    // The empty backup is taken if it is the only backup.
+    // The empty backup is chosen if it is the only backup.
     let mut world = asked(3, 1);
     ask(&mut world, &json!({"latest": true}));
     let manifest = world
@@ -94,7 +95,8 @@ fn the_latest_backup_is_none_of_those_that_a_ring_took_after_it_had_lost_everyth
     until(&mut world, RestorePhase::Staging);
 }
 
-/// A manifest is small, and comes to another region before the data that it names.
+/// When a bucket is replicated to another region, the small manifest arrives before the objects
+/// that it lists.
 #[test]
 fn the_latest_backup_and_that_of_a_time_are_whole() {
     let later = DIRECTORY.replace("0500Z", "0600Z");
@@ -120,7 +122,7 @@ fn the_latest_backup_and_that_of_a_time_are_whole() {
         let expected = if named { later.as_str() } else { DIRECTORY };
         assert_eq!(status.expect("it has one").directory, expected, "{from}");
     }
-    // None is whole.
+    // No backup is complete.
     let mut world = asked(3, 1);
     ask(&mut world, &json!({"latest": true}));
     let objects = &mut world.storage.objects;
@@ -131,8 +133,8 @@ fn the_latest_backup_and_that_of_a_time_are_whole() {
     assert!(told.contains("-0.rdb is missing"), "{told}");
 }
 
-/// Another ring with the same names has written to the bucket, from another Kubernetes cluster or
-/// earlier.
+/// Another ring with the same name and namespace has written to the bucket: one in another
+/// Kubernetes cluster, or a deleted predecessor.
 #[test]
 fn backups_of_another_ring_of_the_same_name_are_not_taken_for_this_ones() {
     let id = "20260101T000500Z-00000000000000aa-monday";
@@ -161,7 +163,7 @@ fn backups_of_another_ring_of_the_same_name_are_not_taken_for_this_ones() {
         until(&mut world, RestorePhase::Staging);
         assert_eq!(directory(&world), DIRECTORY, "{from}");
     }
-    // This ring has none of its own.
+    // This ring has no backup of its own.
     let mut world = asked(3, 1);
     ask(&mut world, &json!({"latest": true}));
     let only = other(&mut world, "region-b", "06");
@@ -171,7 +173,7 @@ fn backups_of_another_ring_of_the_same_name_are_not_taken_for_this_ones() {
         .remove(&format!("{DIRECTORY}manifest.json"));
     until(&mut world, RestorePhase::Staging);
     assert_eq!(directory(&world), only);
-    // Nobody says which of two is meant.
+    // Two other rings have backups, and the spec does not say which is meant.
     let mut world = asked(3, 1);
     ask(&mut world, &json!({"latest": true}));
     other(&mut world, "region-b", "06");
@@ -189,8 +191,8 @@ fn backups_of_another_ring_of_the_same_name_are_not_taken_for_this_ones() {
     }
 }
 
-/// Passes until the restore is held or has ended, while the volumes of `full` have no room. Returns the
-/// node and time of each failed attempt.
+/// Runs passes until the restore reaches Holding or ends, while the volumes of the nodes in `full`
+/// have no free space. Returns the node and time of each failed attempt.
 fn without_room(world: &mut FakeCluster, full: &[&str]) -> Vec<(String, jiff::Timestamp)> {
     let mut tried = Vec::new();
     for _ in 0..120 {
@@ -255,7 +257,8 @@ fn where_nobody_can_stage_it_is_tried_less_and_less_and_then_given_up() {
     assert_eq!(data(&world), only("old"));
 }
 
-/// No node has a proof, and a lack of room must not cost the best copy.
+/// No node has a proof. A lack of disk space on the other nodes must not cause the best copy to be
+/// overwritten.
 #[test]
 fn the_freshest_of_a_lost_token_is_never_loaded_over() {
     let mut world = asked(3, 1);

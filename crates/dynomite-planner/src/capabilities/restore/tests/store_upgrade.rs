@@ -1,4 +1,4 @@
-//! Backups and restores while a new store waits for a maintenance window.
+//! Backups and restores while an upgrade of the store waits for a maintenance window.
 
 use super::store_kinds::back_up;
 use super::*;
@@ -9,7 +9,7 @@ fn run(world: &mut FakeCluster) {
     }
 }
 
-/// A ring of Valkey 8.1 whose last rack has got 9.1, because its pod was replaced.
+/// A ring of Valkey 8.1 whose last rack already runs 9.1, because its pod was replaced.
 fn mixed() -> FakeCluster {
     let mut world = asked(3, 1);
     world.observed.restores.clear();

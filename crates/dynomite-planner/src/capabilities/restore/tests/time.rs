@@ -1,4 +1,5 @@
-//! Restores to a time, their derived backups, and the time that undoes a restore.
+//! Point-in-time restores, their derived backups, and the undo time (the point in time that undoes
+//! a restore).
 
 use dynomite_api::contract::{SnapshotReport, SnapshotState};
 use dynomite_api::crd::{ConditionType, DynomiteBackupStatus, DynomiteRestoreStatus, condition};
@@ -338,7 +339,7 @@ fn a_derivation_takes_the_pod_of_a_verification_and_runs_beside_backups_and_rest
             .any(|it| status_of(it).verified_at.is_some())
     });
 
-    // Earlier sidecars reject unknown fields.
+    // Sidecars of older releases reject unknown fields.
     let status = restored(&world);
     let loads = world
         .storage

@@ -8,8 +8,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use super::*;
 use crate::observed::Seen;
 
-/// Passes until it has ended and the ring has settled: every node has one data,
-/// by how it ended.
+/// Runs passes until the restore has ended and the ring has settled. Every node must then have the
+/// same data: old or new, depending on the outcome.
 pub(super) fn ends(world: &mut FakeCluster, what: &str) -> RestorePhase {
     for _ in 0..150 {
         let plan = world.pass();
@@ -38,7 +38,7 @@ fn pod_of(world: &FakeCluster, name: &str) -> String {
     world.pod_uid(name)
 }
 
-/// Does what the message says about loading the backup again.
+/// Sets the annotation that the restore's message suggests for loading the backup again.
 pub(super) fn load_again(world: &mut FakeCluster) {
     let message = message(world);
     let words: Vec<&str> = message.split("load-again=").skip(1).collect();
@@ -139,7 +139,7 @@ fn lost_saved_data_is_reported_and_the_ring_is_released() {
     );
 }
 
-/// A node misses one report, at any moment from the commit or the roll-back to the end.
+/// One report of a node is lost, at any moment between the commit or rollback and the end.
 #[test]
 fn one_silent_report_changes_nothing() {
     for (racks, fails) in [(3, false), (3, true), (1, false), (1, true)] {
@@ -153,7 +153,7 @@ fn one_silent_report_changes_nothing() {
                     world.storage.failing_loads.insert("ring-a-0".to_owned());
                 }
                 until(&mut world, RestorePhase::Loading);
-                // The commit, or the turn, comes next.
+                // Run until the restore commits or begins to roll back.
                 while phase(&world) == RestorePhase::Loading {
                     pass(&mut world);
                 }
@@ -191,7 +191,7 @@ fn a_node_that_is_silent_when_the_ring_commits_keeps_it_from_that() {
     assert_eq!(ends(&mut world, "heard again"), RestorePhase::Completed);
 }
 
-/// All tokens are loaded, and then another node falls silent for `minutes`.
+/// All tokens are loaded, and then another node is unreachable for `minutes`.
 fn silent_at_the_commit(racks: usize, minutes: i64) -> FakeCluster {
     let mut world = asked(racks, 1);
     until(&mut world, RestorePhase::Loading);
@@ -204,7 +204,7 @@ fn silent_at_the_commit(racks: usize, minutes: i64) -> FakeCluster {
     world
 }
 
-/// Its machine may never come back, and the ring serves nobody meanwhile.
+/// The unreachable node's machine may never come back, and the ring serves no clients meanwhile.
 #[test]
 fn a_ring_that_waits_in_vain_for_a_silent_node_serves_its_old_data_again() {
     let mut world = silent_at_the_commit(3, 10);
@@ -228,7 +228,8 @@ fn a_ring_that_waits_in_vain_for_a_silent_node_serves_its_old_data_again() {
     assert_eq!(data(&world), only("old"));
 }
 
-/// The silent node has the only old data, and a roll-back without it would lose that data.
+/// The unreachable node has the only copy of the old data, so a rollback without it would lose that
+/// data.
 #[test]
 fn a_silent_node_that_alone_has_the_old_data_is_asked_for_and_not_given_up() {
     let stalled = || {
@@ -244,7 +245,7 @@ fn a_silent_node_that_alone_has_the_old_data_is_asked_for_and_not_given_up() {
     let mut world = stalled();
     world.mute.clear();
     assert_eq!(ends(&mut world, "heard again"), RestorePhase::Completed);
-    // Deleted, and the machine is gone: nobody ends the pod.
+    // The pod is deleted but its machine is gone, so it never finishes terminating.
     let mut world = stalled();
     let now = Time(world.now);
     let pod = world
@@ -263,7 +264,7 @@ fn a_silent_node_that_alone_has_the_old_data_is_asked_for_and_not_given_up() {
         message(&world)
     );
     assert_eq!(world.lives["ring-a-0"].data, "new");
-    // It is heard once more before it goes, and then another one comes in its place.
+    // The pod reports once more before it terminates, and is then replaced.
     world.mute.clear();
     world.tick();
     pass(&mut world);
@@ -272,7 +273,7 @@ fn a_silent_node_that_alone_has_the_old_data_is_asked_for_and_not_given_up() {
     assert_eq!(data(&world), only("new"));
 }
 
-/// A ring that is not held yet may still serve there.
+/// The terminating pod has not been told to stop serving, so it may still serve clients.
 #[test]
 fn a_pod_that_leaves_unheard_keeps_the_ring_from_being_held() {
     let mut world = asked(3, 1);
@@ -293,7 +294,8 @@ fn a_pod_that_leaves_unheard_keeps_the_ring_from_being_held() {
     }
 }
 
-/// Its proof is found again later: it must not look like one that came since.
+/// A restarted sidecar finds its old proof again later. That proof must not be mistaken for a proof
+/// of new data.
 #[test]
 fn a_restarted_sidecar_brings_no_old_data_back() {
     for victim in ["ring-a-0", "ring-b-0"] {
@@ -342,7 +344,8 @@ fn a_rack_that_leaves_meanwhile_serves_no_old_data_beside_the_new() {
                 spec.racks.pop();
                 spec.consistency = dynomite_api::crd::ConsistencySpec::default();
             });
-            // Its data is given up with the others', while it still has its pod.
+            // The removed rack's pod still runs, so its old data is discarded like that of the
+            // other nodes.
             while !phase(&world).is_final() {
                 pass(&mut world);
                 if phase(&world) == RestorePhase::Loading {
@@ -374,7 +377,7 @@ fn a_node_that_was_not_told_to_stop_keeps_the_way_back_open() {
     until(&mut world, RestorePhase::Loading);
     world.pass();
     assert!(loads(&world));
-    // The node has its order, and no new document reaches it.
+    // The node has been told to load, and no new document reaches it.
     world.deaf.push("ring-a-0".to_owned());
     let restore = world.observed.restores.get_mut(NAME).expect("it is there");
     restore.spec.abort = true;
@@ -404,7 +407,7 @@ fn a_backup_that_was_asked_for_before_is_taken_before() {
     assert_eq!(ends(&mut world, "after it"), RestorePhase::Completed);
 }
 
-/// The backup cannot begin at once, because the credentials of its store are unknown.
+/// The backup cannot begin at once, because the credentials of its backup store are unknown.
 #[test]
 fn a_backup_that_was_asked_for_before_and_waits_is_waited_for() {
     let mut world = asked(3, 1);
@@ -501,7 +504,7 @@ fn a_manifest_that_is_not_the_one_that_was_written_is_refused() {
     let told = message(&world);
     assert!(told.starts_with("ManifestDiffers"), "{told}");
     assert_eq!(data(&world), only("old"));
-    // A person may mean it all the same.
+    // A user can still restore that backup by giving its id.
     let mut world = asked(3, 1);
     spoil(&mut world);
     ask(&mut world, &json!({"id": "monday"}));

@@ -1,4 +1,4 @@
-//! How far the kubelet is with the resources that a running pod was given.
+//! The kubelet's progress with the in-place resize of a running pod.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, PodCondition, PodStatus};
@@ -10,8 +10,9 @@ use crate::ring::Node;
 
 /// How long the kubelet may take before the pod is replaced instead.
 const PATIENCE: SignedDuration = SignedDuration::from_mins(5);
-/// The same for a memory limit below the usage. The kubelet counts the file cache as usage, and
-/// waiting does not shrink the cache. This is time for a store that evicts keys.
+/// The shorter timeout for a memory limit below the current usage. Waiting rarely helps, because
+/// the kubelet counts the page cache as usage and the cache does not shrink. It only gives a store
+/// time to evict keys.
 const PATIENCE_WITH_USAGE: SignedDuration = SignedDuration::from_secs(15);
 
 /// Whether a resize is done, under way, or will not happen.
@@ -28,8 +29,8 @@ pub(super) fn of(node: &Node<'_>, pod: &Pod, now: Timestamp) -> Fit {
     }
     let unseen = match status.observed_generation {
         Some(seen) => Some(seen) < pod.metadata.generation,
-        // Kubernetes 1.33 does not report it. The pod of a dead kubelet turns unready, which ends
-        // this wait.
+        // Kubernetes 1.33 does not report `observedGeneration`, so compare the resources. If the
+        // kubelet is dead, the pod becomes unready, which ends this wait.
         None => node.pod_ready() && runs_with_other_resources(pod, status),
     };
     if unseen {

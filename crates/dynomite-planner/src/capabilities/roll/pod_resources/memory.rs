@@ -1,6 +1,6 @@
 //! Decides each store's `maxmemory`, from the spec, the pod's real limit and the size of the data.
 //!
-//! A lower memory limit waits until the data fits into it, and the ring can spare the node.
+//! A lower memory limit is applied only once the data fits into it and the ring can spare the node.
 
 use dynomite_api::contract::StoreSettings;
 use dynomite_protocol::store::Ability;
@@ -15,9 +15,9 @@ use crate::spec::Cluster;
 use crate::wait::Wait;
 use crate::{reason, safety};
 
-/// The store settings of a node. `maxmemory` is a share of the pod's real memory limit. It grows
-/// after the kubelet has granted more, and shrinks before the limit does, as far as the data
-/// allows.
+/// The store settings of a node. `maxmemory` is a share of the pod's real memory limit. It is
+/// raised only after the kubelet has raised the limit. It is lowered before the limit is, provided
+/// that the data still fits.
 pub(crate) fn store_settings(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> StoreSettings {
     let mut settings = cluster.store.clone();
     if let Some(keeps) = lacks_memory(cluster, ring, node) {
@@ -26,12 +26,14 @@ pub(crate) fn store_settings(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>
     }
     let kind = settings.kind;
     if !kind.has(Ability::LiveSettings) && cluster.persistent() && settings.max_memory_bytes > 0 {
-        // The next pod starts with the document on the volume, and must not need a second restart.
+        // This store cannot change its settings while it runs. Use the declared value now: the next
+        // pod starts from the document on the volume, and must not need a second restart.
         return settings;
     }
     let mut limit = node.pod.and_then(|pod| memory_limit(pod, "store"));
     if kind.has(Ability::MemoryOnly) && write_order::is_wanted(cluster, ring) {
-        // A follower takes all that its leader has, whatever its own `maxmemory` says.
+        // Use the smallest limit among the replicas, because a follower stores everything that its
+        // leader has, regardless of its own `maxmemory`.
         let running = ring
             .replicas(node.token)
             .filter(|it| it.address().is_some());
@@ -90,9 +92,10 @@ fn shrinks(node: &Node<'_>, wanted: &Resources) -> bool {
     })
 }
 
-/// The `maxmemory` that a store keeps (bytes, 0 for none) if the spec gives its token less memory
-/// than the data needs. Without eviction, all replicas would refuse every write. A silent node is
-/// judged by its replicas.
+/// If the spec gives a token less memory than its data needs, returns the `maxmemory` that the
+/// store keeps instead (in bytes, 0 for no limit). Without an eviction policy, the lower value
+/// would make all replicas refuse every write. For an unreachable node, the usage of its replicas
+/// counts.
 pub(crate) fn lacks_memory(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Option<u64> {
     let mut settings = cluster.store.settings.iter();
     let evicts = settings.any(|(name, value)| {
@@ -116,7 +119,8 @@ pub(crate) fn lacks_memory(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) 
     })
 }
 
-/// Whether existing `StatefulSet`s stay as they are: a recreated pod needs enough memory for its data.
+/// Whether the existing `StatefulSet`s must stay unchanged because the spec has too little memory
+/// for the data. Otherwise a recreated pod would get the lower limit.
 pub(crate) fn keeps_stateful_sets(pass: &Pass<'_>) -> bool {
     let mut nodes = pass.ring.nodes.iter();
     nodes.any(|node| lacks_memory(pass.cluster, pass.ring, node).is_some())

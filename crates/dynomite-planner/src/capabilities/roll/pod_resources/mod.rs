@@ -8,9 +8,10 @@
 //!                                                  +-> Replace <-+
 //! ```
 //!
-//! Others change a pod's resources too: namespace defaults, policies and people. So the template is
-//! compared with the resources that the operator last gave the pod. The dry run of the next pod
-//! shows which resources a new pod would get.
+//! The trial is a dry run of the next pod, which shows the resources that a new pod would get.
+//! Namespace defaults, admission policies and administrators change a pod's resources too. So the
+//! template is compared with the resources that the operator last gave the pod, not with those that
+//! the pod has.
 
 mod kubelet_progress;
 mod memory;
@@ -42,15 +43,16 @@ pub(crate) use memory::{keeps_stateful_sets, store_settings};
 /// The label in which the `StatefulSet` controller writes a pod's revision.
 pub(crate) const REVISION: &str = "controller-revision-hash";
 
-/// How a pod fits its rack's template.
+/// How a pod compares with its rack's template.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Fit {
     Same,
-    /// It can be resized to these resources; with a digest of the template's resources.
+    /// The pod can be resized in place to these resources. The string is a digest of the template's
+    /// resources.
     Resize(Resources, String),
-    /// The kubelet is resizing it; with the deadline and a message.
+    /// The kubelet is resizing the pod. Holds the deadline and a message.
     Underway(Option<Timestamp>, String),
-    /// Only another pod will do, and why.
+    /// The pod must be replaced, for this reason.
     Replace(String),
 }
 
@@ -86,7 +88,7 @@ pub(crate) fn resize(pass: &Pass<'_>) -> Step {
     if !step.waits.is_empty() {
         return step;
     }
-    // Another rack may have room that this rack's zone lacks.
+    // If a rack's resize is refused, try the other racks: their zones may have more free resources.
     let mut refused: Vec<&str> = Vec::new();
     for (node, resources, said) in next {
         let rack = node.rack.name.as_str();
@@ -115,7 +117,7 @@ pub(crate) fn revision(set: &StatefulSet) -> Option<&str> {
     status.update_revision.as_deref().filter(|_| current)
 }
 
-/// Whether everything `ours` gives is given by `theirs` too.
+/// Whether `theirs` has every request and limit of `ours`, with the same amount.
 fn holds_all(ours: &Resources, theirs: &Resources) -> bool {
     let holds = |ours: &ResourceRequirements, theirs: &ResourceRequirements| {
         amounts(ours).all(|(list, name, amount)| {
@@ -173,7 +175,8 @@ fn amounts(of: &ResourceRequirements) -> impl Iterator<Item = (List, &String, &Q
 }
 
 impl Resources {
-    /// Without the containers that `ours` does not have: others have added them.
+    /// These resources, for the containers of `ours` only. Any other container was injected by
+    /// somebody else.
     fn only(&self, ours: &Self) -> Self {
         let only = |all: &ByContainer, ours: &ByContainer| {
             let is_ours = |(name, _): &&(String, ResourceRequirements)| given(ours, name).is_some();
@@ -202,8 +205,8 @@ impl Resources {
     }
 }
 
-/// How a node's pod fits its rack's template. A pod stays as it is while the controller lags, or
-/// while its store needs its present memory.
+/// How a node's pod compares with its rack's template. A pod is left alone while the `StatefulSet`
+/// controller lags, or while its data needs its present memory.
 pub(crate) fn fit(pass: &Pass<'_>, node: &Node<'_>) -> Fit {
     let Some((set, pod)) = node.set.zip(node.pod).filter(|_| !node.terminating()) else {
         return Fit::Same;
@@ -225,7 +228,8 @@ pub(crate) fn fit(pass: &Pass<'_>, node: &Node<'_>) -> Fit {
     let last = annotation(Some(&pod.metadata), ANNOTATION_RESOURCES);
     let was_said = match last {
         Some(last) => *last == digest,
-        // The pod comes from this template, so any difference comes from others.
+        // The operator has never resized this pod. If it was created from the current template, any
+        // difference was made by somebody else.
         None => !older,
     };
     if was_said && (is_shaped || !older) {
@@ -239,7 +243,7 @@ pub(crate) fn fit(pass: &Pass<'_>, node: &Node<'_>) -> Fit {
     let goal = match successor_check::last_result(pass, node) {
         Successor::Comes(Some(admitted)) => admitted.only(&wanted),
         Successor::Comes(None) => namespace_defaults::added_to(&wanted, pod),
-        // The step tries it, and waits with its reason.
+        // The step `resize` runs the dry run, and reports a refusal.
         Successor::Untried | Successor::Refused => return Fit::Resize(wanted, digest),
     };
     if !names_all(&goal, &has) {
@@ -295,7 +299,7 @@ mod tests {
         desired.store.max_memory_bytes
     }
 
-    /// The spec has changed and the `StatefulSet`s say so.
+    /// A ring whose spec and `StatefulSet`s have a higher memory limit than its pods.
     fn grown() -> FakeCluster {
         let mut world = limited();
         limit(&mut world, "2Gi");
@@ -343,7 +347,7 @@ mod tests {
         assert_eq!(has(&world, "ring-c-0"), Some(2 * GIB));
         assert_eq!(max_memory(&world, "ring-c-0"), 2 * GIB / 100 * 65);
         assert!(world.plan().actions.is_empty());
-        // And back.
+        // Lower the limit again.
         limit(&mut world, "1Gi");
         assert_eq!(max_memory(&world, "ring-a-0"), 2 * GIB / 100 * 65);
         world.settle();
@@ -370,7 +374,7 @@ mod tests {
         assert_eq!(max_memory(&world, "ring-a-0"), GIB / 100 * 65);
         assert_eq!(has(&world, "ring-a-0"), Some(GIB));
         assert_eq!(world.reasons(), ["MemoryInUse"; 3]);
-        // Neither a store that says nothing for a while nor a new pod has less.
+        // A store keeps its memory while it is down, and so does a new pod.
         world
             .broken
             .insert("ring-b-0".to_owned(), FINDING_STORE_CRASHING);
@@ -521,7 +525,8 @@ mod tests {
                 waits,
                 "{kind} {reason} {after}"
             );
-            // The others are given theirs first, or it is replaced.
+            // If the operator does not wait, it either resizes the other pods first or replaces
+            // this pod.
             let goes_on = !rolled.is_empty() || !targets(&plan, StepName::Resize).is_empty();
             assert_eq!(goes_on, !waits, "{kind} {reason} {after}: {reasons:?}");
         }

@@ -1,4 +1,5 @@
-//! The resources that a new pod would get, where a full quota keeps the dry run from naming them.
+//! Estimates the resources that a new pod would get, for when an exhausted quota keeps the dry run
+//! from returning them.
 
 use k8s_openapi::api::core::v1::Pod;
 
@@ -6,7 +7,7 @@ use super::{List, amounts, given};
 use crate::observed::Resources;
 use crate::observed::pod_status::annotation;
 
-/// Lists the defaults that a pod got from a `LimitRange`:
+/// The annotation that lists the defaults that a pod got from a `LimitRange`:
 /// `LimitRanger plugin set: cpu, memory limit for container store; cpu request for init container sidecar`.
 const LIMIT_RANGER: &str = "kubernetes.io/limit-ranger";
 

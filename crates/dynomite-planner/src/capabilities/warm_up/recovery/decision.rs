@@ -12,8 +12,8 @@
 //! an empty home          -> a person promotes another datacenter, or accepts the loss
 //! ```
 //!
-//! Only one replica at a time holds the permission, until it has used it. Two replicas with
-//! different data would each take writes that the other lacks.
+//! Only one replica at a time holds the permission to serve its own data, until it has used it.
+//! Otherwise two replicas with different data could each accept writes that the other misses.
 
 use std::collections::BTreeSet;
 
@@ -42,10 +42,11 @@ use crate::ring::{Node, Ring, home};
 use crate::spec::Cluster;
 use crate::wait::{Lost, Notice, Wait};
 
-/// The wait for a missing replica if a majority has every acknowledged write.
+/// How long to wait for a missing replica if the reachable replicas are known to have every
+/// acknowledged write.
 pub(super) const GRACE: SignedDuration = SignedDuration::from_secs(30);
 
-/// The clock difference that messages mention.
+/// Messages mention a node's clock if it is off by more than this.
 const CLOCK_OFF: SignedDuration = SignedDuration::from_mins(2);
 
 /// Kind, reason and message of an Event.
@@ -53,14 +54,16 @@ type EventText = (EventKind, &'static str, String);
 
 /// The decision about a token without a proven replica.
 enum Decision<'r, 'a> {
-    /// This replica serves what it has.
+    /// This replica serves the data that it has.
     Serves(&'r Node<'a>, EventText),
-    /// The token waits for a replica until this time, with a notice once the wait has lasted.
+    /// The token waits for a missing replica until this time. The notice appears only after
+    /// `GRACE`.
     Waits(Option<Notice>, Timestamp),
-    /// This replica takes values from the others first, at most until this time.
+    /// This replica first merges in values from the other replicas, at most until this time.
     Merges(&'r Node<'a>, CompareOrder, Timestamp),
     Asks(Lost),
-    /// The token is a home without its data, and only a person may let this replica serve.
+    /// This ring is the home datacenter and has lost the token's data. Only an administrator may
+    /// let this replica serve.
     EmptyHome(&'r Node<'a>),
 }
 
@@ -96,7 +99,8 @@ pub(crate) fn tell(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// A cache promises nothing, and a vacant group has no keys.
+/// Whether starting the token empty loses data. A cache makes no promise to keep keys, and a group
+/// without a range has none.
 fn had_keys(pass: &Pass<'_>, token: Token) -> bool {
     !pass.cluster.store.kind.is_cache() && !pass.ring.rescale.is_vacant(token)
 }
@@ -135,8 +139,9 @@ pub(super) fn write_quorum(pass: &Pass<'_>) -> (usize, usize) {
     (racks, pass.cluster.consistency.write.required(fewest))
 }
 
-/// Whether a recreated or copied ring has only empty volumes. A ring that has served since its
-/// creation is not blank: its bootstrap backup does not replace lost data.
+/// Whether a ring was recreated or copied with only empty volumes, so that its bootstrap backup may
+/// be restored. This is false once the ring has served since its creation: the bootstrap backup
+/// must not replace lost data.
 pub(crate) fn is_blank(pass: &Pass<'_>) -> bool {
     if has_served_itself(pass.cluster, pass.observed) != Some(false) {
         return false;
@@ -150,7 +155,7 @@ pub(crate) fn is_blank(pass: &Pass<'_>) -> bool {
     undeclared_claims(pass, 0).is_empty() && tokens.all(is_empty)
 }
 
-/// The replica that holds a permission which it has yet to use.
+/// The replica that has permission to serve its own data, and has not used it yet.
 pub(crate) fn permitted<'r, 'a>(ring: &'r Ring<'a>, token: Token) -> Option<&'r Node<'a>> {
     let mut replicas = ring.holders(token);
     replicas.find(|node| permission(node) == Some(Permission::Open))
@@ -160,7 +165,8 @@ fn permission(node: &Node<'_>) -> Option<Permission> {
     node.heard()?.unproven.as_ref()?.permission
 }
 
-/// Decides about a token; `None` while a replica has a proof or may still get one, also from the home.
+/// Decides how a token recovers. `None` while a replica has a proof or may still get one, including
+/// by copying the home datacenter.
 fn outcome<'r, 'a>(pass: &'r Pass<'a>, token: Token) -> Option<Decision<'r, 'a>> {
     let ring = pass.ring;
     let served = ring.served_since.is_some();
@@ -210,7 +216,8 @@ fn outcome<'r, 'a>(pass: &'r Pass<'a>, token: Token) -> Option<Decision<'r, 'a>>
     if !served || by_person || restored() || !undeclared.is_empty() {
         return Some(Decision::Asks(found.lost(pass)));
     }
-    // The node that holds the permission keeps it, unless its store does not come up.
+    // The node that holds the permission keeps it. If its store does not come up, the permission is
+    // withdrawn before another node gets it.
     let holder = permitted(ring, token);
     if holder.is_some_and(|holder| !heard.iter().any(|node| node.name == holder.name)) {
         return None;
@@ -218,8 +225,8 @@ fn outcome<'r, 'a>(pass: &'r Pass<'a>, token: Token) -> Option<Decision<'r, 'a>>
     Some(found.outcome(pass, holder))
 }
 
-/// Whether a node with a pod counts as missing, so that `spec.recovery` limits the wait for it: its
-/// machine is down, its store container has not started, or its unproven store hangs.
+/// Whether a node counts as missing although it has a pod: its machine is down, its store container
+/// has not started, or its unproven store hangs. `spec.recovery` limits the wait for such a node.
 fn is_unavailable(node: &Node<'_>) -> bool {
     match &node.report {
         Ok(_) => !node.may_be_proven() && node.store_is_stuck() && !node.store_is_broken(),
@@ -232,13 +239,15 @@ fn has_unread_files(node: &Node<'_>) -> bool {
     unproven.is_some_and(|it| it.applied_position == StoredPosition::Unread)
 }
 
-/// Whether the store of a missing node may still run: a machine that seems off may be cut off.
+/// Whether the store of a missing node may still be running. A machine that seems to be down may
+/// only be partitioned off.
 fn may_hold_memory(node: &Node<'_>) -> bool {
     node.address().is_some() && !node.is_waiting("store") && !leaves(node)
 }
 
-/// Names the volume claims of racks that served when the resource was deleted, and that its
-/// successor does not declare. No pod reads them, and they may hold the freshest data.
+/// Lists the volume claims of racks that served when the `DynomiteCluster` was deleted, but are not
+/// in the spec of the recreated cluster. No pod reads these volumes, yet they may hold the freshest
+/// data.
 pub(crate) fn undeclared_claims(pass: &Pass<'_>, ordinal: usize) -> Vec<String> {
     let cluster = pass.cluster;
     let (racks, mut fault) = earlier_racks(cluster, pass.observed);
@@ -257,12 +266,13 @@ pub(crate) fn undeclared_claims(pass: &Pass<'_>, ordinal: usize) -> Vec<String> 
         .collect()
 }
 
-/// The claim of a rack that could never start has no volume.
+/// Whether a claim may hold data. A `Pending` claim, as of a rack that could never start, has no
+/// volume.
 fn may_hold_data(claim: &PersistentVolumeClaim) -> bool {
     pod_status::claim_phase(claim) != Some("Pending")
 }
 
-/// The replicas in racks that left the spec, still count, and have no pod at the moment.
+/// The replicas in removed racks that still count for quorums, and have no pod at the moment.
 fn leaving_without_pod(pass: &Pass<'_>, replicas: &[&Node<'_>]) -> BTreeSet<String> {
     let counted = pass.ring.counted.in_use.iter().flatten();
     counted
@@ -272,7 +282,7 @@ fn leaving_without_pod(pass: &Pass<'_>, replicas: &[&Node<'_>]) -> BTreeSet<Stri
         .collect()
 }
 
-/// Whether a node gets the permission in this pass. The Event is written only then.
+/// Whether a node gets the permission to serve in this pass. The Event is emitted only then.
 fn is_given(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     if permission(node).is_some() {
         return false;
@@ -290,26 +300,29 @@ fn is_given(pass: &Pass<'_>, node: &Node<'_>) -> bool {
         })
 }
 
-/// Whether a node is shutting down. It may still take writes, and only its next pod reports them.
+/// Whether a node is shutting down. It may still accept writes, and only its next pod will report
+/// them.
 fn leaves(node: &Node<'_>) -> bool {
     node.terminating() || node.phase() == Some(NodePhase::Draining)
 }
 
-/// The data that the replicas of a token without a proof have.
+/// What is known about the data of a token's replicas, when none of them has a proof.
 struct Candidates<'r, 'a> {
     token: Token,
-    /// The replica with the freshest data, and until when that took writes.
+    /// The replica with the freshest data. If known, also why it ranks first, and until when its
+    /// data accepted writes.
     best: Option<(&'r Node<'a>, Option<(Basis, Timestamp)>)>,
-    /// The other replicas that are not superseded, with the number of their writes that the
-    /// freshest lacks.
+    /// The other replicas whose data is not superseded, each with the number of its writes that the
+    /// freshest replica is missing.
     others: Vec<(&'r Node<'a>, u64)>,
-    /// Whether every replica that was heard has ended in order, and the best files have no flaw.
+    /// Whether every reachable replica was shut down cleanly, and the freshest replica's files are
+    /// intact.
     in_order: bool,
     /// How many replicas that count for a quorum still have the data that they served.
     witnesses: usize,
-    /// Replicas with a volume that were not heard.
+    /// Replicas that have a volume but could not be asked about their data.
     missing: Vec<String>,
-    /// Replicas that served later and have empty stores now.
+    /// Replicas that served later than the freshest replica, but have empty stores now.
     emptied: Vec<String>,
     /// Replicas with wrong clocks.
     corrected: Vec<String>,
@@ -333,7 +346,8 @@ impl<'r, 'a> Candidates<'r, 'a> {
             Some((*node, Some((basis, volume.until))))
         });
         let most = || {
-            // Nothing else is known: equal nodes in the order of their names.
+            // Nothing is known about freshness. Take the node with the most keys, and break ties by
+            // name.
             let by_keys = |(node, _): &&(&Node<'_>, &NodeReport)| {
                 (node.keys(), std::cmp::Reverse(node.name.clone()))
             };
@@ -346,7 +360,8 @@ impl<'r, 'a> Candidates<'r, 'a> {
         let witnesses = full.iter().filter(|(node, report)| {
             let volume = volumes.iter().find(|volume| volume.node == node.name);
             let has_data = if pass.cluster.is_durable() {
-                // These files go on with their history, so the engines decide whose votes count.
+                // With durability Disk, the nodes resume the log in their files, so the engines
+                // decide whose votes count.
                 volume.zip(own).is_some_and(|(it, best)| {
                     (best.has_all_confirmed() || it.has_all_confirmed()) && it.is_ranked_with(best)
                 })
@@ -372,7 +387,8 @@ impl<'r, 'a> Candidates<'r, 'a> {
             best,
             witnesses: witnesses.count(),
             others: others.collect(),
-            // A replica without files may have served last, and have lost a copy that it had not yet written.
+            // Every replica must have files. One without files may have served last, with a copy
+            // that it had not yet saved to disk.
             in_order: !volumes.is_empty()
                 && volumes.len() == reports.len()
                 && volumes.iter().all(|volume| volume.complete)
@@ -383,7 +399,7 @@ impl<'r, 'a> Candidates<'r, 'a> {
         }
     }
 
-    /// Decides about a token where no person has to be asked first.
+    /// Decides how a token recovers, when no administrator has to be asked first.
     fn outcome(self, pass: &Pass<'_>, holder: Option<&'r Node<'a>>) -> Decision<'r, 'a> {
         if let Some(holder) = holder {
             let event = (EventKind::Normal, reason::FRESHEST_SERVES, String::new());
@@ -405,7 +421,7 @@ impl<'r, 'a> Candidates<'r, 'a> {
             _ if home::data::would_spread_loss(pass.cluster, node, was_empty) => {
                 Decision::EmptyHome(node)
             }
-            // A cache empties its store first, because it may have missed deletions.
+            // A cache always starts empty, because it may have missed deletions.
             _ if in_memory && (node.keys() == 0 || pass.cluster.store.kind.is_cache()) => {
                 let message = "every node that had a token's data was restarted or is missing, and \
                                the ring keeps its data in memory only: the token begins empty";
@@ -440,13 +456,15 @@ impl<'r, 'a> Candidates<'r, 'a> {
             let since = report.unproven.as_ref()?.since;
             since.checked_add(clock_lag(report, pass.now)).ok()
         });
-        // An acknowledged write is on as many replicas as the consistency asks for.
+        // An acknowledged write is on at least `needed` replicas. If fewer are missing, a reachable
+        // replica has every such write.
         let (racks, needed) = write_quorum(pass);
         let has_all = !in_memory && known.is_some_and(|(basis, _)| basis == Basis::AllWrites);
         let has_all = has_all && self.missing.len() < needed && self.witnesses + needed > racks;
         let recovery = &pass.cluster.spec.recovery;
-        // Machines that seem off may be cut off. If they form a quorum, they may still acknowledge
-        // writes, while the replicas that are heard could acknowledge none.
+        // Machines that seem to be down may only be partitioned off. If they form a quorum, they
+        // may still be acknowledging writes, while the reachable replicas could acknowledge none.
+        // So no timeout gives up on them.
         let replicas = pass.ring.holders(self.token);
         let unreached = replicas.filter(|node| node.host_is_down).count();
         let may_go_on = pass.cluster.gives_up_by_timer() && (needed < 2 || unreached < needed);
@@ -463,11 +481,12 @@ impl<'r, 'a> Candidates<'r, 'a> {
         } else {
             wait
         };
-        // An older sidecar does not say since when the token waits.
+        // A sidecar of an older release does not report since when it has been without a proof.
         let after = |wait| since.and_then(|since| since.checked_add(wait).ok());
         match (after(GRACE), after(wait)) {
             (Some(notice_at), Some(limit)) if pass.now < limit => {
-                // Pods that were all restarted come back one after the other.
+                // Show no notice at first: after a restart of all pods, it is normal that they come
+                // back one after the other.
                 let serves = (known.is_some() || in_memory) && may_go_on;
                 let notice =
                     (pass.now >= notice_at).then(|| self.notice(pass, node, limit, serves));
@@ -525,7 +544,7 @@ impl<'r, 'a> Candidates<'r, 'a> {
         format!("{message}. Not heard, and not waited for any longer: {missing}")
     }
 
-    /// The wait for a replica that may have fresher data.
+    /// The notice about waiting for a replica that may have fresher data.
     fn notice(&self, pass: &Pass<'_>, node: &Node<'_>, limit: Timestamp, serves: bool) -> Notice {
         let (token, missing) = (self.token, self.missing.join(", "));
         let then = if serves {
@@ -543,7 +562,7 @@ impl<'r, 'a> Candidates<'r, 'a> {
         Notice::waits(reason::REPLICA_MISSING, message)
     }
 
-    /// The facts that a person needs to decide.
+    /// The facts that an administrator needs in order to decide.
     fn lost(self, pass: &Pass<'_>) -> Lost {
         let until = self.best.and_then(|(_, known)| Some(seconds(known?.1)));
         let holds = |node: &Node<'_>| node.has_proven_files() || node.keys() > 0;
@@ -568,13 +587,13 @@ impl<'r, 'a> Candidates<'r, 'a> {
     }
 }
 
-/// A time for people: to the second.
+/// Rounds a time to whole seconds, for messages.
 fn seconds(time: Timestamp) -> Timestamp {
     time.round(Unit::Second).unwrap_or(time)
 }
 
-/// The command that accepts a node's data. A used annotation must be removed first, so that it
-/// cannot accept a new loss.
+/// The command that accepts a node's data. If the pod still has a used annotation, this is instead
+/// the command that removes it, so that the old annotation cannot accept a new loss.
 fn acceptance(pass: &Pass<'_>, node: &Node<'_>) -> String {
     let (pod, namespace) = (&node.name, &pass.cluster.id.namespace);
     if accepted_by_person(node) {

@@ -1,4 +1,5 @@
-//! When every replica lacks some writes, the freshest takes the rest from the others before it serves.
+//! When every replica is missing some writes, the freshest replica merges in the rest from the
+//! others before it serves.
 
 use dynomite_api::contract::{CompareOrder, Merge};
 use dynomite_api::freshness::clock_lag;
@@ -12,20 +13,22 @@ use crate::ring::Node;
 use crate::wait::Notice;
 
 pub(super) enum MergeProgress {
-    /// The replicas hold this order, at most until this time.
+    /// The replicas are told to run this merge, at most until this time.
     Running(CompareOrder, Timestamp),
-    /// The merge is over or impossible; a sentence for the Event.
+    /// The merge has finished or is impossible. Holds a sentence for the Event.
     Ended(String),
 }
 
-/// The merge into `leader`. Each of `others` comes with the number of its writes that the leader lacks.
+/// The progress of the merge into `leader`. Each of `others` comes with the number of its writes
+/// that the leader is missing.
 pub(super) fn progress(
     pass: &Pass<'_>,
     leader: &Node<'_>,
     others: &[(&Node<'_>, u64)],
 ) -> MergeProgress {
     let (racks, needed) = write_quorum(pass);
-    // Without a quorum, a replica that has no further write could only bring deleted keys back.
+    // If writes need no quorum, leave out replicas that have no additional writes. They could only
+    // bring deleted keys back.
     let others = others
         .iter()
         .filter(|(_, missing)| needed > 1 || *missing > 0);
@@ -75,7 +78,8 @@ pub(super) fn progress(
     }
     let order = CompareOrder {
         pod_uid: String::new(),
-        // The same stores give the same round, also after a restart of the operator.
+        // The round number is derived from the stores' identities, so it stays the same after a
+        // restart of the operator.
         round: basis
             .get(..8)
             .and_then(|digits| u64::from_str_radix(digits, 16).ok())
@@ -91,7 +95,8 @@ pub(super) fn progress(
     MergeProgress::Running(order, limit)
 }
 
-/// A spec that waits for no missing node still gets the writes of the nodes that are there.
+/// How long a merge may take. It is at least `GRACE`, so that a spec that waits for no missing node
+/// still gets the writes of the reachable nodes.
 fn time_limit(pass: &Pass<'_>) -> SignedDuration {
     SignedDuration::from_secs(i64::from(pass.cluster.spec.recovery.wait_seconds)).max(GRACE)
 }

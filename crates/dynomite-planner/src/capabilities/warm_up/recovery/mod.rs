@@ -1,8 +1,7 @@
 //! Recovers a token without a proven replica, as after a power cut.
 //!
-//! `dynomite_api::freshness` ranks the replicas, and
-//! `decision` decides whether and when the first serves. Before that, `merge` may bring it
-//! the writes of the others.
+//! `dynomite_api::freshness` ranks the replicas, and `decision` decides whether and when the
+//! freshest serves. Before that, `merge` may bring it the writes of the other replicas.
 
 mod decision;
 mod merge;

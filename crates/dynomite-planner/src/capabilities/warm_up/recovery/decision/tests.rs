@@ -37,14 +37,15 @@ fn events(world: &mut FakeCluster, passes: usize) -> Vec<String> {
     heard
 }
 
-/// The nodes that serve what their own files had.
+/// The nodes that were allowed to serve the data from their own files.
 fn accepted(world: &FakeCluster) -> Vec<&str> {
     let lives = world.lives.iter();
     let accepted = lives.filter(|(_, life)| life.proof == Some(ProofKind::AcceptedLocal));
     accepted.map(|(name, _)| name.as_str()).collect()
 }
 
-/// A ring that was off. Each node has the minute until which it served, and its number of keys.
+/// A ring after a complete outage. `lives` gives, for each node, the time until which it served and
+/// its number of keys.
 fn off(lives: [(i64, u64); 3]) -> FakeCluster {
     let mut world = FakeCluster::settled(3, 1);
     for (node, (until, keys)) in NODES.iter().zip(lives) {
@@ -55,8 +56,8 @@ fn off(lives: [(i64, u64); 3]) -> FakeCluster {
     world
 }
 
-/// A ring that was off. Each node has an account: its time, its last write, and whether it ended in
-/// order.
+/// A ring after a complete outage, whose nodes have an account (a record of the writes that they
+/// have). `lives` gives each node's time, its last write, and whether it shut down cleanly.
 fn noted(lives: [(i64, u64, bool); 3]) -> FakeCluster {
     let mut world = off(lives.map(|(until, ..)| (until, 5)));
     for (node, (until, last, complete)) in NODES.iter().zip(lives) {
@@ -89,13 +90,13 @@ fn stalled(world: &FakeCluster) -> String {
 #[test]
 fn the_node_with_all_writes_serves_whatever_clock_and_keys_say() {
     for (lives, expected, text) in [
-        // All ended in order, the last of them with every write.
+        // All nodes shut down cleanly, and one of the last has every write.
         (
             [(50, 7, true), (60, 8, true), (59, 9, true)],
             "ring-c-0",
             "ring-c-0 ended in order with every write of the token, the last at 1970-01-01T00:00:59Z",
         ),
-        // One ended in order, and the others were killed later.
+        // One node shut down cleanly, and the others were killed later.
         (
             [(50, 7, true), (62, 9, false), (61, 8, false)],
             "ring-b-0",
@@ -116,8 +117,8 @@ fn the_node_with_all_writes_serves_whatever_clock_and_keys_say() {
 
 #[test]
 fn without_accounts_the_node_that_served_last_serves() {
-    // Node c was away for a week, in which keys were deleted. Of those that ended together the
-    // keys decide.
+    // Node c was down for a week, during which keys were deleted. Nodes a and b stopped at about
+    // the same time, so their numbers of keys decide.
     let mut world = off([(WEEK, 5), (WEEK - 60, 6), (0, 9)]);
     let heard = events(&mut world, 4);
     assert_eq!(accepted(&world), ["ring-b-0"]);
@@ -127,7 +128,7 @@ fn without_accounts_the_node_that_served_last_serves() {
 
 #[test]
 fn a_clock_that_is_wrong_makes_no_data_fresher() {
-    // Node a served four minutes longer than c, and each wrote down what its clock said.
+    // Node a served four minutes longer than c, and each node recorded the time by its own clock.
     for (node, off_by) in [("ring-a-0", -300), ("ring-c-0", 300)] {
         let mut world = off([(WEEK, 5), (0, 6), (WEEK - 240, 9)]);
         for _ in 0..2 {
@@ -237,7 +238,7 @@ fn a_missing_node_is_waited_for_as_long_as_the_spec_says() {
         assert!(message.contains("fresher data: ring-c-0;"), "{message}");
         assert!(message.contains("accept-loss="), "{message}");
         assert!(!message.contains("backup"), "there is none: {message}");
-        // It comes back, and nobody has to decide any more.
+        // The missing node comes back, so no administrator has to decide.
         (world.blocked, world.broken) = (Vec::new(), std::collections::BTreeMap::new());
         world.observed.pods.remove("ring-c-0");
         world.settle();
@@ -252,7 +253,7 @@ fn a_missing_node_is_not_waited_for_long_where_a_majority_has_every_write() {
     assert_eq!(events(&mut world, 4), [""; 0]);
     assert_eq!(events(&mut world, 8).len(), 1);
     assert_eq!(accepted(&world), ["ring-b-0"]);
-    // One replica may have acknowledged writes alone: it is waited for.
+    // At DC_ONE, the missing replica alone may have acknowledged writes, so the token waits for it.
     let mut world = noted([(50, 7, true), (60, 8, true), (59, 9, true)]);
     let one = dynomite_api::contract::ConsistencyLevel::DcOne;
     world.edit(|spec| spec.consistency.write = one);
@@ -357,7 +358,7 @@ fn a_ring_that_was_copied_without_its_data_begins_with_the_backup_of_its_spec() 
             world.publish(&plan);
             let makes = |planned: &&Planned| matches!(planned.action, Action::MakeRestore(_));
             begun += plan.actions.iter().filter(makes).count();
-            // The nodes come up, and nothing else is done.
+            // Carry out all actions except creating the restore.
             for planned in plan.actions {
                 if !matches!(planned.action, Action::MakeRestore(_)) {
                     world.act(&planned.action);
@@ -384,7 +385,7 @@ fn no_store_starts() {
 #[test]
 fn a_second_node_is_permitted_only_when_the_first_has_given_its_permission_back() {
     let mut world = noted([(50, 7, true), (60, 8, true), (59, 9, true)]);
-    // Node c has its permission, and its store is not ready to use it.
+    // Node c gets the permission to serve, but its store is not ready to use it.
     world.slow.push("ring-c-0".to_owned());
     events(&mut world, 3);
     let holds = |world: &FakeCluster| -> Vec<String> {
@@ -402,7 +403,7 @@ fn a_second_node_is_permitted_only_when_the_first_has_given_its_permission_back(
     });
     events(&mut world, 3);
     assert_eq!(holds(&world), ["ring-c-0"], "it may use it at any moment");
-    // Its store does not come up: the permission is taken back, and only then given to another.
+    // Its store does not come up. The permission is withdrawn, and only then given to another node.
     world
         .broken
         .insert("ring-c-0".to_owned(), FINDING_STORE_CRASHING);
@@ -676,7 +677,7 @@ fn a_ring_that_is_applied_again_without_a_rack_asks_unless_the_rack_was_retired(
     }
 }
 
-/// What a replica brings back from a power cut. A number is the last entry in its files.
+/// What a replica has on disk after a power cut. A number is the last log entry in its files.
 #[derive(Clone, Copy, Debug)]
 enum Files {
     Follower(u64),
@@ -687,7 +688,8 @@ enum Files {
     Missing,
 }
 
-/// A ring that has lost its power. Clocks and accounts speak for the first node.
+/// A ring after a power cut. Judged by clocks and by the records of writes alone, the first node
+/// would be the freshest.
 fn after_power_cut(volumes: [Files; 3], is_durable: bool) -> FakeCluster {
     let mut world = noted([(90, 9, false), (60, 8, false), (50, 7, false)]);
     world.edit(|spec| spec.recovery.wait_seconds = 0);
