@@ -1,6 +1,8 @@
-//! The one question before data is given up: which acknowledged writes would no replica have afterwards?
+//! The safety check before a replica's data is discarded: which acknowledged writes would no
+//! replica have afterwards?
 //!
-//! The gate sees the replicas of one token, and groups of writes that the same replicas have:
+//! This check is called the gate. It sees the replicas of one token, and groups of writes. All
+//! writes of a group are on the same replicas:
 //!
 //! ```text
 //!             a       b        c
@@ -9,10 +11,11 @@
 //! fate        Stays   Leaves   Copies(a) -> only the 3 writes are at risk
 //! ```
 //!
-//! Nothing remembers who has acknowledged a write. So half of the voters must keep a quorum's write, or
-//! the next step would take it for a write that has failed.
+//! There is no record of which replicas acknowledged a write. So after each step, at least half of
+//! the voters must still have a quorum's write. Otherwise the check for the next step would mistake
+//! it for a write that never reached a quorum.
 //!
-//! `safety/writes` describes each step in these terms, and decides what a risk leads to.
+//! `safety/writes` describes each step in these terms, and decides what to do about a risk.
 
 use std::cmp::Reverse;
 
@@ -28,12 +31,13 @@ pub(crate) struct Replica {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Hold {
     Has,
-    /// They are in flight on a connection that works.
+    /// The writes are in flight to the replica, on a connection that works.
     Coming,
-    /// It lacks them, and has lost its connection to their coordinator. They may still arrive.
+    /// The replica is missing the writes, and has lost its connection to their coordinator. They
+    /// may still arrive.
     InDoubt,
     Missed,
-    /// The replica does not say, and may have them.
+    /// The replica does not report its writes, so it may have them.
     Unknown,
 }
 
@@ -50,7 +54,7 @@ impl Hold {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Writes {
     pub(crate) count: u64,
-    /// One for each replica.
+    /// For each replica, whether it has these writes.
     pub(crate) holds: Vec<Hold>,
 }
 
@@ -59,20 +63,21 @@ pub(crate) struct Writes {
 pub(crate) enum Fate {
     Stays,
     Leaves,
-    /// Its data is replaced by the present data of this replica.
+    /// Its data is replaced by a copy of the present data of the replica with this index.
     Copies(usize),
 }
 
-/// A step may lose a group of writes.
+/// The risk that a step loses a group of writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Risk {
     /// Whether a quorum may have acknowledged the writes.
     pub(crate) of_quorum: bool,
-    /// A replica whose data stays, and at which the writes may still arrive.
+    /// A replica whose data is kept, and at which the writes may still arrive.
     pub(crate) in_doubt: Option<usize>,
 }
 
-/// Whether these fates may lose a group of writes.
+/// The risk of losing a group of writes if the replicas meet these fates. `None` if there is no
+/// risk.
 pub(crate) fn risk(replicas: &[Replica], holds: &[Hold], fates: &[Fate]) -> Option<Risk> {
     let all = || 0..replicas.len();
     let source = |x: usize| match fates[x] {
@@ -86,7 +91,8 @@ pub(crate) fn risk(replicas: &[Replica], holds: &[Hold], fates: &[Fate]) -> Opti
     let gives_up = |x: usize| fates[x] != Fate::Stays;
 
     let loses_quorum = unknown_holders(replicas, holds).is_some_and(|needed| {
-        // At worst, the unknown holders are the replicas that give up their data.
+        // Assume the worst: of the replicas in an unknown state, those that have the writes are the
+        // ones that discard their data.
         let unknown = needed.saturating_sub(voters(&|x| holds[x] == Hold::Unknown && gives_up(x)));
         let is_held = unknown > 0 || all().any(keeps);
         !is_held || voters(&keeps) + unknown < half(voters(&|x| source(x).is_some()))
@@ -104,7 +110,8 @@ pub(crate) fn may_be_of_quorum(replicas: &[Replica], holds: &[Hold]) -> bool {
     unknown_holders(replicas, holds).is_some()
 }
 
-/// How many unknown voters must have these writes if a quorum has acknowledged them; `None` if too few are unknown.
+/// If a quorum has acknowledged these writes, how many of the voters in an unknown state must have
+/// them. `None` if there are too few such voters, so that no quorum can have the writes.
 fn unknown_holders(replicas: &[Replica], holds: &[Hold]) -> Option<usize> {
     let voters = |is: fn(Hold) -> bool| voters(replicas, holds, is);
     let needed = half(voters(|_| true)).saturating_sub(voters(Hold::gets));
@@ -116,12 +123,14 @@ fn voters(replicas: &[Replica], holds: &[Hold], is: fn(Hold) -> bool) -> usize {
     pairs.filter(|(it, hold)| it.votes && is(**hold)).count()
 }
 
-/// The least quorum. Of an even number of voters, half were a majority before a rack came or went.
+/// The smallest possible quorum. With an even number of voters, half of them may have been a
+/// majority before a rack was added or removed.
 fn half(voters: usize) -> usize {
     voters.div_ceil(2)
 }
 
-/// The candidate that the other replicas copy, because that loses the least.
+/// Chooses the reference: the candidate that the other replicas should copy, because that loses the
+/// fewest writes.
 pub(crate) fn reference(
     replicas: &[Replica],
     writes: &[Writes],
@@ -145,11 +154,12 @@ pub(crate) fn reference(
         };
         let alike = (0..replicas.len()).filter(|y| is_alike(*y)).count();
         (
-            // A comparison repairs only voters.
+            // Avoid a non-voter that is missing writes, because a comparison repairs only voters.
             total > 0 && !replicas[*x].votes,
             lacks(&of_majority),
             (of_quorum > 0, total > 0),
-            // When racks have gone, the rest may no longer show that these racks had the majority's writes.
+            // Prefer a rack that stays in the spec. Once racks are removed, the remaining replicas
+            // may not show that those racks had the majority's writes.
             !replicas[*x].is_declared,
             (of_quorum, Reverse(alike), total),
         )

@@ -1,5 +1,5 @@
-//! Enumerates the gate for three to five replicas. A set of replicas is a bit mask here, and the tests
-//! compute the truth from those sets.
+//! Tests the gate exhaustively for three to five replicas. A set of replicas is a bit mask here,
+//! and the tests compute the expected results from those sets.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,8 @@ fn subsets(set: Set) -> impl Iterator<Item = Set> + Clone {
     (0..=set).filter(move |it| it & !set == 0)
 }
 
-/// Each size of a ring, with the racks that count. At most two do not.
+/// Rings of each size, as all racks and the racks that count for quorums. At most two racks do not
+/// count.
 fn rings() -> impl Iterator<Item = (Set, Set)> {
     let first = |count: u32| (1 << count) - 1;
     (3..=5).flat_map(move |all| (3..=all).map(move |voters| (first(all), first(voters))))
@@ -33,7 +34,7 @@ fn is_half(holders: Set, voters: Set) -> bool {
     2 * (holders & voters).count_ones() >= voters.count_ones()
 }
 
-/// Some replicas leave, and others copy one donor.
+/// A step in which some replicas are removed, and others copy one donor.
 #[derive(Clone, Copy, Debug)]
 struct Step {
     leave: Set,
@@ -99,7 +100,8 @@ fn a_step_has_a_risk_exactly_if_some_state_of_the_unreachable_replicas_loses_a_w
     let (mut safe, mut risky) = (0, 0);
     for (all, voters) in rings() {
         let steps = subsets(all).flat_map(|leave| {
-            // The first replica stands for the voters, and the last for the others.
+            // Two donors cover all cases: the first replica represents the voters, and the last the
+            // non-voters.
             let donors = [0, members(all).count() - 1];
             subsets(all & !leave)
                 .flat_map(move |copy| donors.map(|donor| Step { leave, copy, donor }))
@@ -123,7 +125,8 @@ fn a_step_has_a_risk_exactly_if_some_state_of_the_unreachable_replicas_loses_a_w
                     );
                     let risk = view.ask(seen, step);
                     let found = (risk.is_some(), risk.is_some_and(|it| it.of_quorum));
-                    // The gate does not count on what an unreachable donor has.
+                    // The gate may overestimate the risk if the donor is unreachable, because it
+                    // does not rely on that donor's data.
                     let is_exact = !has(unreachable, step.donor) || step.copy == 0;
                     let agrees =
                         |expected: bool, found: bool| found == expected || found && !is_exact;
@@ -139,7 +142,8 @@ fn a_step_has_a_risk_exactly_if_some_state_of_the_unreachable_replicas_loses_a_w
     assert!(safe > 10_000 && risky > 10_000, "{safe} {risky}");
 }
 
-/// The gate has no memory, and other replicas may be unreachable at each step.
+/// The gate remembers nothing between steps, and different replicas may be unreachable at each
+/// step.
 #[test]
 fn no_order_of_permitted_steps_loses_a_write_of_a_majority() {
     for (all, voters) in rings() {
@@ -153,7 +157,7 @@ fn no_order_of_permitted_steps_loses_a_write_of_a_majority() {
                 };
                 members(left).flat_map(with)
             });
-            // Some rack always counts.
+            // At least one voter must remain.
             for step in steps.filter(|it| voters & left & !it.leave != 0) {
                 let view = |unreachable| View {
                     all: left,
@@ -190,7 +194,8 @@ fn a_ring_shrinks_to_any_of_its_racks_after_a_partition_and_keeps_the_majoritys_
     }
 }
 
-/// Takes the planner's steps: the declared replicas copy the reference, and the others go, those that differ first.
+/// Shrinks a ring as the planner does: the remaining replicas copy the reference, and the others
+/// are removed, first those that differ from it.
 fn shrink(mut all: Set, declared: Set, mut holders: [Set; 2]) -> [Set; 2] {
     loop {
         let view = View {
@@ -216,7 +221,8 @@ fn shrink(mut all: Set, declared: Set, mut holders: [Set; 2]) -> [Set; 2] {
             return holders;
         };
         let step = Step { leave, copy, donor };
-        // Two of five become half of four, and then cost a needless comparison.
+        // When five replicas shrink to four, a minority of two becomes half. The gate then asks for
+        // a needless comparison, which is tolerated.
         let has_grown = all.count_ones() == 4 && is_half(holders[1], all);
         let is_refused =
             view.refuses(holders[0], step) || view.refuses(holders[1], step) && !has_grown;

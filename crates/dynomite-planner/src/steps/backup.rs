@@ -1,6 +1,6 @@
-//! The backup step: advances the status of each backup, then retention and verification.
+//! The backup step: advances the status of each backup, then runs retention and verification.
 //!
-//! `node_documents` reads these statuses and sends the orders to the nodes.
+//! `node_documents` reads these statuses and tells the nodes which snapshots to take.
 
 use dynomite_api::annotations::{APP_NAME, LABEL_NAME};
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteBackupStatus, missing_finished};
@@ -42,7 +42,8 @@ pub(super) fn snapshot(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// The part of this step that goes on while a restore exchanges the ring's data.
+/// Advances the derived backups. This is the only part of the step that also runs while a restore
+/// replaces the ring's data.
 pub(super) fn derivations(view: &BackupView<'_>, step: &mut Step) {
     let all = view.observed.backups.values();
     for backup in all.filter(|it| backups::is_being_derived(it)) {
@@ -53,7 +54,8 @@ pub(super) fn derivations(view: &BackupView<'_>, step: &mut Step) {
     backup::release_scratch(view.observed, step);
 }
 
-/// Updates a status that an older operator wrote: it may lack the condition Finished, or have a secret.
+/// Updates a status that an operator of an older release wrote: the condition Finished may be
+/// missing, or a URL may contain a secret.
 fn update_status(backup: &DynomiteBackup, step: &mut Step) {
     let name = backup.metadata.name.as_deref().unwrap_or_default();
     let Some(before) = backup.status.as_ref().filter(|_| !step.writes_backup(name)) else {
@@ -70,8 +72,8 @@ fn update_status(backup: &DynomiteBackup, step: &mut Step) {
     }
 }
 
-/// Annotates a backup with its outcome. A backup from an earlier operator also gets the protection from
-/// pruning.
+/// Annotates a backup with its outcome. A backup that an older operator created also gets the
+/// annotations that protect it from pruning.
 fn annotate(backup: &DynomiteBackup, step: &mut Step) {
     let name = backup.name_any();
     let mut annotations = backup::missing_annotations(backup).unwrap_or_default();
@@ -93,7 +95,8 @@ fn annotate(backup: &DynomiteBackup, step: &mut Step) {
 fn advance_one(view: &BackupView<'_>, backup: &DynomiteBackup, busy: &mut Busy, step: &mut Step) {
     let name = backup.name_any();
     let before = backup::status_of(backup);
-    // A backup that ended while its annotation is present would be refused as an earlier backup.
+    // Do not begin until the requesting annotation is removed. If the backup finished first, the
+    // request would be refused because a finished backup has that name.
     let begins = matches!(before.phase, None | Some(BackupPhase::Pending));
     let asked = begins && view.cluster.backup_asked.as_ref() == Some(&name);
     if asked || backup::needs_finalizer(backup) && !backup::has_finalizer(backup) {

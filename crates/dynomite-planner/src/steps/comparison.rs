@@ -1,6 +1,8 @@
-//! Hands out and withdraws comparison orders, one token at a time, and reports keys that differ.
+//! Tells the nodes to start and stop comparing their keys, one token at a time, and reports keys
+//! that differ.
 //!
-//! The order is not part of a document's digest, because it does not affect the node's lifecycle.
+//! The instruction to compare is not part of a desired document's digest, because it does not
+//! affect the node's lifecycle.
 
 use dynomite_api::contract::CompareOrder;
 
@@ -16,7 +18,7 @@ pub(crate) fn order_and_report(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     let next = pass.compared;
     step.wake_all(next.due);
-    // The data of leaving nodes counts too, if no replica has all writes.
+    // Include the nodes of removed racks: if no replica has all writes, their data counts too.
     for node in pass.ring.all() {
         let Some(said) = node.comparison() else {
             continue;
@@ -41,7 +43,8 @@ pub(crate) fn order(pass: &Pass<'_>, node: &Node<'_>) -> Option<CompareOrder> {
         .or_else(|| schedule::order(pass.cluster, pass.ring, pass.compared, node))
 }
 
-/// Sends a node its document if only the order changes. Otherwise `node_documents` sends the order.
+/// Sends a node its document if only the instruction to compare has changed. Otherwise
+/// `node_documents` sends it along with the other changes.
 fn assign(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     if let Some((desired, address)) = node_documents::if_up_to_date(pass, node) {
         let why = "its replicas are to be compared, or have been";
@@ -117,7 +120,7 @@ mod tests {
         world.tick();
     }
 
-    /// The nodes that a plan hands a document, with the round they are told of.
+    /// The nodes to which a plan sends a document, each with the comparison round in that document.
     fn told(plan: &Plan) -> Vec<(String, Option<u64>)> {
         let assigned = plan.actions.iter().filter_map(|p| match &p.action {
             Action::Assign { node, desired, .. } => Some((
@@ -214,7 +217,7 @@ mod tests {
             level.map(|c| (c.status.as_str(), c.reason.as_str())),
             Some(("False", "ReplicasDiffer"))
         );
-        // Some were repaired, so the others are tried soon.
+        // Some keys were repaired, so the remaining keys are retried soon.
         later(&mut world, 61);
         assert_eq!(told(&world.pass()), of(&FIRST, Some(2)));
         assert_eq!(world.reasons(), ["ReplicasDiffer"], "until it has ended");

@@ -1,7 +1,8 @@
 //! The ring's last backup and restore, for the nodes' documents.
 //!
-//! The objects are the source. People and retention delete objects, so what the nodes hold counts
-//! too: a deleted restore has still happened.
+//! They are read from the `DynomiteBackup` and `DynomiteRestore` objects. Users and retention
+//! delete such objects, so the history in the nodes' current documents counts too: a deleted
+//! restore has still happened.
 
 use dynomite_api::contract::{LastRun, RingHistory, RunStatus};
 use dynomite_api::crd::{
@@ -39,13 +40,15 @@ pub(crate) fn of(
     }
 }
 
-/// A pending run goes first, so that a script which polls never takes an earlier run for its own.
+/// The last run. A pending run takes precedence, so that a script that polls never mistakes an
+/// earlier run for its own.
 fn last(
     objects: impl Iterator<Item = LastRun>,
     held: impl Iterator<Item = LastRun>,
     now: Timestamp,
 ) -> Option<LastRun> {
-    // A held run that is pending counts only if its object is gone, which has cancelled it.
+    // A pending run in a node's document matters only if its object was deleted. That has cancelled
+    // the run, so it counts as unsuccessful.
     let held = held.map(|run| match run.status {
         RunStatus::Pending => LastRun {
             status: RunStatus::Unsuccessful,
@@ -55,7 +58,7 @@ fn last(
     });
     let held = held.max_by_key(|run| (run.time, run.status == RunStatus::Completed));
     let is_pending = |run: &LastRun| run.status == RunStatus::Pending;
-    // Of equal runs the later in this chain wins, which is an object.
+    // On a tie, `max_by_key` returns the last item, so an object wins over what the nodes remember.
     let all = held.into_iter().chain(objects);
     all.max_by_key(|run| (is_pending(run), !is_ahead(run.time, now), run.time))
 }
@@ -69,7 +72,8 @@ fn of_backup(cluster: &Cluster, object: &DynomiteBackup) -> Option<LastRun> {
     }
     let status = object.status.as_ref()?;
     let is_own = status.cluster_uid == cluster.id.uid;
-    // A backup that failed before it began names no cluster. A failed import is no backup.
+    // A backup that failed before it began has no cluster UID. A failed import does not count as a
+    // backup.
     let was_tried =
         (is_own || status.cluster_uid.is_empty()) && backups::imported_directory(object).is_none();
     match status.phase? {
@@ -83,7 +87,7 @@ fn of_backup(cluster: &Cluster, object: &DynomiteBackup) -> Option<LastRun> {
             let end = failed.map(|it| &it.last_transition_time);
             run(RunStatus::Unsuccessful, end, &object.metadata)
         }
-        // Its deletion has cancelled it.
+        // The backup is unfinished and being deleted, which cancels it.
         phase if was_tried && !phase.is_final() => {
             let end = object.metadata.deletion_timestamp.as_ref();
             run(RunStatus::Unsuccessful, end, &object.metadata)
@@ -99,7 +103,7 @@ fn of_restore(cluster: &Cluster, observed: &Observed, object: &DynomiteRestore) 
     let status = object.status.as_ref()?;
     let is_own = status.cluster_uid.is_empty() || status.cluster_uid == cluster.id.uid;
     let outcome = match status.phase? {
-        // A copy of an earlier restore's object has not run.
+        // A recreated copy of an earlier restore has not run, so it does not count.
         phase if !phase.is_final() || !is_own || status.reason == reason::DONE_BEFORE => {
             return None;
         }

@@ -1,12 +1,14 @@
 //! The steps of a plan, in order.
 //!
-//! Steps that only add or report (`provision`, `access`, `volume_claims`, `node_documents`, `warm_up`, `renewal`)
-//! act in the same pass: a node must be able to start while another object waits. Steps that may
-//! delete a pod (`replace`, `dead_container`, `removed_racks`, `resize`, `roll`) come last, yield to earlier
-//! changes of a `StatefulSet`, and do one thing in a pass. Backups begin when nothing
-//! is being deleted, and comparisons (`comparison`) when no backup runs. A step that finds the state
-//! unsafe, such as contradicting tokens, stops the pass. While a restore runs, some steps wait:
-//! see `suspension`. A change of size comes after all other steps, and gives way to them.
+//! - Steps that only add or report (`provision`, `access`, `volume_claims`, `node_documents`, `warm_up`,
+//!   `renewal`) all act in the same pass: a node must be able to start while another object waits.
+//! - Steps that may delete a pod (`replace`, `dead_container`, `removed_racks`, `resize`, `roll`) come
+//!   after them. They wait for earlier changes to a `StatefulSet`, and do one thing in each pass.
+//! - Backups begin when no pod is being deleted, and comparisons (`comparison`) when no backup runs.
+//! - A rescale comes last, and waits for all other steps.
+//!
+//! A step that finds the state unsafe, such as contradicting tokens, stops the pass. While a
+//! restore runs, some steps are skipped: see `suspension`.
 
 mod backup;
 mod comparison;
@@ -40,7 +42,7 @@ use suspension::{is_left_alone, tell_last_wait, yields_to_restore};
 
 pub use suspension::blocked_by_spec;
 
-/// A step: it sees everything and what earlier steps of the pass decided.
+/// A step. It sees the whole state, and what earlier steps of the pass have decided.
 type StepFn = fn(&Pass<'_>) -> Step;
 
 const STEPS: &[(StepName, StepFn)] = &[
@@ -70,7 +72,7 @@ const STEPS: &[(StepName, StepFn)] = &[
 /// Decides what to do now.
 ///
 /// The same input gives the same plan. A settled cluster gives an empty plan. While `spec.paused`
-/// is set, only the archive, and deletions of the resource and of its backups continue.
+/// is set, only log archiving and the deletion of the cluster or of its backups continue.
 pub fn plan(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Plan {
     let ring = Ring::new(cluster, observed);
     let underway = &Underway::new(cluster, observed, &ring, now);
@@ -142,7 +144,8 @@ fn record(plan: &mut Plan, step: StepName, decided: Step) {
     plan.wake_at = plan.wake_at.into_iter().chain(decided.wake_at).min();
 }
 
-/// Answers the calls that wait, tells the nodes the ring's history, names each typo, and warns of stores.
+/// Answers pending REST calls, sends the ring's last backup and restore to the nodes, and reports
+/// typos and problems with stores.
 pub(super) fn answer(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     rest_calls::answer(pass, &mut step);

@@ -1,4 +1,5 @@
-//! Builds each node's desired document, and sends it to nodes that hold another document.
+//! Builds each node's desired document (the configuration for its sidecar), and sends it to the
+//! nodes whose document is outdated.
 
 use dynomite_api::contract::{
     ArchiveOrder, DesiredLog, NodeDesired, NodeIdentity, NodeReport, Peer,
@@ -25,7 +26,7 @@ use crate::safety;
 use crate::spec::settings::{InvalidSetting, without_values};
 use crate::wait::Wait;
 
-/// Sends documents. A silent node gets none, because its current document is unknown.
+/// Sends documents. An unreachable node gets none, because its current document is unknown.
 pub(crate) fn configure(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     step.wait_all(remotes::waits(pass.cluster, pass.observed));
@@ -39,9 +40,11 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
     for node in &pass.ring.nodes {
         step.wait_all(override_notice(pass.cluster, pass.ring, node));
     }
-    // Nodes that leave still take writes and pass them on: they must know the others.
+    // Include the nodes of removed racks. They still accept and forward writes, so they must know
+    // their peers.
     for node in pass.ring.all() {
-        // A terminating pod cannot pass its last writes on without the new address of a restarted replica.
+        // A terminating pod gets a document only if it has lost contact with a replica. It needs a
+        // restarted replica's new address to pass on its last writes.
         let misses_replica =
             (node.order()).is_some_and(|it| it.unheard_seconds.is_some() || !it.is_in_step());
         let address = node.address().filter(|_| misses_replica);
@@ -100,7 +103,8 @@ pub(crate) fn histories(pass: &Pass<'_>, step: &mut Step) {
         let (Ok(report), Some(address)) = (&node.report, node.live_address()) else {
             continue;
         };
-        // Most passes end here, before a document is built.
+        // A cheap check first: in most passes the history is unchanged, and no document has to be
+        // built.
         let held = report.desired.as_ref().and_then(|held| held.history);
         if held.is_none_or(|held| held == pass.history) || !is_known(pass, node, report) {
             continue;
@@ -113,8 +117,8 @@ pub(crate) fn histories(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// Sends documents that differ only in the snapshot order. They do not count as a change of the
-/// ring.
+/// Sends documents that differ only in the request for a snapshot. They do not count as a change of
+/// the ring.
 pub(crate) fn orders(pass: &Pass<'_>, step: &mut Step) {
     for node in &pass.ring.nodes {
         let (Ok(report), Some(address)) = (&node.report, node.live_address()) else {
@@ -127,7 +131,8 @@ pub(crate) fn orders(pass: &Pass<'_>, step: &mut Step) {
         let held = report.desired.as_ref().map(|held| held.digest.as_str());
         let is_sent = !holds_undigested(report, &desired) || lacks_history(report, &desired);
         let is_current = is_sent || held == Some(&desired.digest());
-        // A repeated distrust would count as another disruption.
+        // Do not resend a document with `distrust`, which takes the node out of service: that would
+        // count as another disruption.
         let is_leaving = desired.distrust.is_some() && desired.snapshot.is_none();
         if is_current || is_leaving || !only_order_differs(pass, node, &desired, held) {
             continue;
@@ -140,7 +145,8 @@ pub(crate) fn orders(pass: &Pass<'_>, step: &mut Step) {
 /// Whether everything is known that a node's document needs.
 fn is_known(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> bool {
     let access = &pass.ring.access;
-    // An earlier sidecar would drop the ring map, and its engine would route by the ids.
+    // A sidecar of an older release would drop the ring map. Its engine would then route by group
+    // ids as if they were tokens.
     let takes_map =
         pass.ring.rescale.desired().is_none() || report.has_feature(NodeDesired::FEATURE_RESCALE);
     restore_terms(pass, node, report).is_some()
@@ -151,8 +157,9 @@ fn is_known(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> bool {
         && !access.holds_back(pass.cluster, pass.observed, report)
 }
 
-/// Whether a node holds the wanted quorum racks, order, log and access, which the digest does not cover.
-/// A field that the sidecar does not know counts as held, to avoid endless resending.
+/// Whether a node has the wanted `quorum_racks`, `order`, `log` and `access`, which the digest does
+/// not cover. A field that the sidecar does not know counts as up to date, to avoid resending it
+/// for ever.
 fn holds_undigested(report: &NodeReport, desired: &NodeDesired) -> bool {
     let held = report.desired.as_ref();
     let known = held.and_then(|held| held.quorum_racks.as_ref());
@@ -167,14 +174,16 @@ fn holds_undigested(report: &NodeReport, desired: &NodeDesired) -> bool {
             .is_none_or(|log| log == desired.log)
 }
 
-/// Whether a node is sent its document for the history alone. No other step waits for that. A
-/// document with a distrust counts as a disruption, so it is not repeated for this.
+/// Whether a node's document must be resent only to update the last backup and restore. No other
+/// step waits for that. A document with `distrust` is not resent for this, because that counts as a
+/// disruption.
 fn lacks_history(report: &NodeReport, desired: &NodeDesired) -> bool {
     let held = report.desired.as_ref().and_then(|held| held.history);
     held.is_some_and(|held| held != desired.history) && desired.distrust.is_none()
 }
 
-/// Whether a node holds its desired document except for the snapshot order, and for whether its archiver may rest.
+/// Whether a node has its desired document, apart from the request for a snapshot and the archive's
+/// `may_idle`.
 fn only_order_differs(
     pass: &Pass<'_>,
     node: &Node<'_>,
@@ -257,7 +266,8 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         grant,
         distrust,
         hold: terms.hold,
-        // Opened for all at once, and only once it stands in the token record.
+        // All nodes begin to serve at once, and only after the token record says that the ring
+        // serves.
         serve: warm_up::gate_is_open(pass),
         majority_elsewhere: pass.ring.is_served_elsewhere(cluster, node),
         consistency: cluster.consistency,
@@ -274,7 +284,8 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         store,
         health: cluster.health.clone(),
     };
-    // An earlier sidecar drops these fields, and would get its document again in every pass.
+    // A sidecar of an older release drops these fields. Leave them out, or its document would be
+    // resent in every pass.
     desired.log.is_durable &= report.has_feature(DesiredLog::FEATURE_DURABILITY);
     if !report.has_feature(DesiredLog::FEATURE_DATABASES) {
         desired.log.first_group = None;
@@ -291,7 +302,8 @@ fn leaving_modules(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> Mod
         .without(pass.cluster.spec.modules().iter().collect())
 }
 
-/// The document and the address of a node that is up to date, apart from its comparison order.
+/// The document and the address of a node that is up to date, apart from its instruction to compare
+/// keys.
 pub(crate) fn if_up_to_date<'n>(
     pass: &Pass<'_>,
     node: &'n Node<'_>,
@@ -305,7 +317,7 @@ pub(crate) fn if_up_to_date<'n>(
     (holds && !lacks_history(report, &desired)).then_some((desired, address))
 }
 
-/// The restore's terms for a node; `None` while they are unknown.
+/// The settings that the active restore puts into a node's document. `None` while they are unknown.
 fn restore_terms(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> Option<Terms> {
     let view = restore::RestoreView {
         cluster: pass.cluster,
@@ -319,22 +331,22 @@ fn restore_terms(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> Optio
     restore::terms(&view, node, report)
 }
 
-/// Whether a node that answers holds the document that it should have.
+/// Whether a node is reachable and has the document that it should have.
 pub(crate) fn holds_desired(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     node.heard().is_some_and(|report| {
         is_known(pass, node, report) && holds(pass, node, report, &desired(pass, node, report))
     })
 }
 
-/// Whether a node holds this document, apart from the snapshot order.
+/// Whether a node has this document, apart from the request for a snapshot.
 fn holds(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport, desired: &NodeDesired) -> bool {
     let held = report.desired.as_ref().map(|held| held.digest.as_str());
     let holds = held == Some(&desired.digest()) || only_order_differs(pass, node, desired, held);
     holds && holds_undigested(report, desired)
 }
 
-/// All other nodes, sorted: declared nodes, leaving nodes that still have pods, and remote
-/// nodes.
+/// All other nodes, sorted: the nodes of the spec, nodes that are being removed but still have
+/// pods, and the nodes of other datacenters.
 fn peers(pass: &Pass<'_>, node: &Node<'_>) -> Vec<Peer> {
     let cluster = pass.cluster;
     let declared = pass.ring.nodes.iter().map(|other| {
@@ -403,8 +415,8 @@ mod tests {
             let held = &life.desired.as_ref().expect("it has one").engine.settings;
             assert!(held.keys().eq(["hash_tag"]), "{held:?}");
         }
-        // Another engine may take a value that ours does not, but sidecars write no
-        // key that nobody knows.
+        // Another engine may accept a value that ours rejects. But an unknown key is still refused,
+        // because sidecars do not write it.
         world.defaults.engine_image = "netflix:1".to_owned();
         let told = world.waits().into_iter().filter_map(|wait| match wait {
             Wait::SettingRefused { message } => Some(message),
@@ -437,7 +449,7 @@ mod tests {
         assert!(message.contains("kubectl delete pod ring-a-0"), "{message}");
     }
 
-    /// Deleted with `--cascade=orphan` and applied again.
+    /// The cluster is deleted with `--cascade=orphan` and applied again.
     #[test]
     fn a_cluster_made_again_around_its_pods_takes_them_over() {
         let mut world = FakeCluster::settled(3, 2);
@@ -446,7 +458,8 @@ mod tests {
         let pods = world.uids();
         let meta = &mut world.resource.metadata;
         meta.uid = Some("cluster-uid-2".to_owned());
-        // Its generation starts again, which is no stale view.
+        // The generation starts at 1 again, which must not be mistaken for a stale view of the
+        // spec.
         meta.generation = Some(1);
         let made = jiff::SignedDuration::from_hours(1);
         let made = world.now.checked_add(made).expect("in range");
@@ -526,7 +539,7 @@ mod tests {
         assert_eq!(world.plan().actions, []);
         let reasons = world.reasons();
         assert!(reasons.iter().all(|r| *r == "NewerDocument"), "{reasons:?}");
-        // The deletion of the resource overrides all of these.
+        // Deleting the cluster takes precedence over these waits.
         let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(world.now);
         world.resource.metadata.deletion_timestamp = Some(now);
         assert!(!world.reasons().contains(&"NewerDocument"));

@@ -1,4 +1,4 @@
-//! Fails backups and restores that have no cluster, so that nobody waits for them.
+//! Fails backups and restores whose cluster does not exist, so that nobody waits for them for ever.
 
 use dynomite_api::crd::{
     DynomiteBackup, DynomiteBackupStatus, DynomiteRestore, DynomiteRestoreStatus,
@@ -18,13 +18,13 @@ const GRACE: SignedDuration = SignedDuration::from_mins(5);
 #[derive(Clone, Debug, PartialEq)]
 pub enum Orphaned<Status> {
     Stays,
-    /// The cluster may still be created until this time.
+    /// The object waits until this time, because its cluster may still be created.
     Waits(Timestamp),
-    /// It gets this status.
+    /// The object fails, with this status.
     Fails(Status),
 }
 
-/// Decides about a backup without a cluster. An object that only shows a stored backup stays.
+/// Decides about a backup without a cluster. A finished or imported backup is left alone.
 pub fn orphaned_backup(object: &DynomiteBackup, now: Timestamp) -> Orphaned<DynomiteBackupStatus> {
     if !backups::is_being_made(object) {
         return Orphaned::Stays;

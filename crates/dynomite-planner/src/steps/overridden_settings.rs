@@ -1,4 +1,4 @@
-//! The finding for store settings that are accepted, but do not do what they say.
+//! The finding for store settings that are accepted, but are overridden or have no effect.
 
 use dynomite_api::settings::{EffectiveSettings, FEATURE_CLIENT_LIMITS};
 use dynomite_protocol::store::lifted_limits::{ClientLimits, DEFAULT_CLIENTS};
@@ -10,10 +10,12 @@ use crate::spec::Cluster;
 use crate::spec::settings::runs_our_engine;
 use crate::wait::Notice;
 
-/// How many settings one finding explains, because each node's status repeats it.
+/// The most settings that one finding explains. It is limited because each node's status repeats
+/// the finding.
 const EXPLAINED: usize = 8;
 
-/// The finding only informs: earlier releases accepted these settings, so their rings stay ready.
+/// The finding for a node's overridden settings. It does not affect readiness, because older
+/// releases accepted these settings.
 pub(crate) fn override_notice(
     cluster: &Cluster,
     ring: &Ring<'_>,

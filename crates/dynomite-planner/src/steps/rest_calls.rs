@@ -1,4 +1,5 @@
-//! Answers the old REST calls that ask for a backup or a restore.
+//! Answers calls to the legacy REST API (that of Dynomite-manager) that request a backup or a
+//! restore.
 //!
 //! ```text
 //!  a node reports a call
@@ -8,7 +9,8 @@
 //! ```
 //!
 //! An object carries the id of its call, so a repeated call maps to the same object, even after a
-//! restart of the operator. A node drops a call when the caller has gone or has its answer.
+//! restart of the operator. A node forgets a call when the caller has disconnected or has its
+//! answer.
 
 use dynomite_api::annotations::ANNOTATION_CALL;
 use dynomite_api::contract::{Call, CallAnswer, CallOutcome, CallRequest};
@@ -36,7 +38,7 @@ enum Reply {
     Refused(String),
 }
 
-/// Answers the calls that wait at the nodes, oldest first.
+/// Answers the pending calls that the nodes report, oldest first.
 pub(crate) fn answer(pass: &Pass<'_>, step: &mut Step) {
     let (cluster, observed, ring) = (pass.cluster, pass.observed, pass.ring);
     let mut made = false;
@@ -55,7 +57,8 @@ pub(crate) fn answer(pass: &Pass<'_>, step: &mut Step) {
             CallRequest::Restore { from } => on_restore_call(cluster, observed, call, from),
         };
         match reply {
-            // One object per pass: the same object may answer the next call too.
+            // Create at most one object in each pass, because the same object may satisfy the next
+            // call too.
             Reply::Make(_) if made => {}
             Reply::Make(action) => {
                 step.act(action, "a person asks for it by REST");
@@ -82,8 +85,8 @@ pub(crate) fn answer(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// Whether a restore call is unanswered. A restore that ended before the answer would be started
-/// again.
+/// Whether a call for a restore is still unanswered. No restore begins meanwhile: if it finished
+/// before the answer, the call would start it again.
 pub(crate) fn asks_for_restore(ring: &Ring<'_>) -> bool {
     waiting(ring).any(|(_, call)| matches!(call.request, CallRequest::Restore { .. }))
 }
@@ -168,8 +171,8 @@ fn on_backup_call(pass: &Pass<'_>, call: &Call, name: Option<&str>) -> Reply {
     Reply::Make(Action::MakeBackup(Box::new(backup)))
 }
 
-/// Handles a REST call for a restore, by the rules of the annotation.
-/// If the call's restore has ended already, it is not repeated.
+/// Handles a REST call for a restore, by the same rules as the restore annotation. If the call's
+/// restore has ended already, it is not repeated.
 fn on_restore_call(cluster: &Cluster, observed: &Observed, call: &Call, from: &str) -> Reply {
     let there = |name: &str| Reply::There {
         object: "DynomiteRestore",

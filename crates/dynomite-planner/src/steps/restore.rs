@@ -1,6 +1,7 @@
-//! The restore step: advances the active restore, queues the others, and releases ended restores.
+//! The restore step: advances the active restore, queues the others, and removes the finalizers of
+//! finished restores.
 //!
-//! `node_documents` reads the status and sends the orders to the nodes.
+//! `node_documents` reads the status and sends the instructions to the nodes.
 
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use kube::ResourceExt;
@@ -51,7 +52,8 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
     let Some(active) = pass.underway.restore() else {
         return step;
     };
-    // A restore that ended while its request is present would be repeated.
+    // Do not begin while the annotation or REST call is still pending. If the restore finished
+    // first, the request would start it again.
     let asked = pass.cluster.restore_asked.is_some() || rest_calls::asks_for_restore(pass.ring);
     if asked && restores::phase(active) == RestorePhase::Pending {
         return step;

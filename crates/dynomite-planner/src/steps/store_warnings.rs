@@ -1,4 +1,5 @@
-//! Warns of stores that are not tested, that differ between datacenters, or that have rejected a write.
+//! Warns of stores whose version is untested or differs between datacenters, and of stores that
+//! have rejected a replicated write.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +8,8 @@ use crate::reason;
 use crate::ring::{Node, Ring, home, rejection, releases};
 use crate::wait::Notice;
 
-/// One fault may hit every follower of a large ring, and the operator remembers only so many Events.
+/// The most warnings that also become Events. One fault may hit every follower of a large ring, and
+/// the operator remembers only a limited number of Events to avoid repeating them.
 const EVENTS_MAX: usize = 8;
 
 pub(crate) fn report(pass: &Pass<'_>, step: &mut Step) {
@@ -24,7 +26,8 @@ pub(crate) fn report(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// The counts are left to the metrics, because each new message is another Event.
+/// The notice for a follower whose store has rejected writes of its leader. The counts are only in
+/// the metrics, because each changed message would be another Event.
 fn rejected(ring: &Ring<'_>, node: &Node<'_>) -> Option<Notice> {
     let seen = node.rejections()?;
     let cost = match (seen.repaired, seen.copied) {

@@ -1,7 +1,7 @@
-//! Decides which steps wait: all in a paused ring, and some while a restore runs.
+//! Decides which steps are skipped: all of them in a paused ring, and some while a restore runs.
 //!
-//! Backups and restores while their own steps do not run, as in a paused ring: deletions go on, and new
-//! objects say why they wait, and fail after an hour.
+//! Also handles backups and restores while their own steps are skipped. Deletions still proceed.
+//! New objects report why they wait, and fail after an hour.
 
 use dynomite_api::crd::{DynomiteBackup, DynomiteRestore, RestorePhase};
 use jiff::{SignedDuration, Timestamp};
@@ -19,14 +19,15 @@ use crate::turns::{backups, restore_mark};
 /// How long a backup or a restore waits for a blocked ring.
 const LIMIT: SignedDuration = SignedDuration::from_hours(1);
 
-/// Whether no step runs. A paused ring is neither changed nor healed, but it can be deleted.
+/// Whether all steps are skipped. A paused ring is neither changed nor repaired, but it can be
+/// deleted.
 pub(super) fn is_left_alone(cluster: &Cluster) -> bool {
     cluster.paused() && !cluster.deleting
 }
 
-/// Whether a step waits for a restore. While the ring's data is exchanged, no other step takes
-/// nodes out or decides which data counts. Until the ring is held, lost nodes are still replaced:
-/// the restore may wait for that.
+/// Whether a step is skipped during this phase of a restore. While the ring's data is replaced, no
+/// other step may take nodes out of service or decide which data is valid. Until the phase Holding,
+/// lost nodes are still replaced, because the restore may be waiting for them.
 pub(super) fn yields_to_restore(step: StepName, phase: RestorePhase) -> bool {
     match step {
         StepName::WarmUp | StepName::Replace => phase >= RestorePhase::Holding,
@@ -50,7 +51,8 @@ pub fn blocked_by_spec<'a>(
     actions.map(|(action, _)| action).collect()
 }
 
-/// Runs when the ring is paused, or an earlier step has stopped the pass.
+/// Marks new backups and restores as blocked, and fails them after `LIMIT`. Runs when the ring is
+/// paused, or an earlier step has stopped the pass.
 pub(super) fn block<'a>(
     backups: impl Iterator<Item = &'a DynomiteBackup>,
     restores: impl Iterator<Item = &'a DynomiteRestore>,
@@ -81,8 +83,9 @@ pub(super) fn block<'a>(
     step
 }
 
-/// Runs while a restore keeps the backup step from running. Backups queue without a limit, unless the
-/// restore needs a person: then schedules fire and their backups fail, so that the gap is noticed.
+/// Replaces the backup step while a restore runs. Backups queue without a timeout, unless the
+/// restore waits for an administrator. In that case, schedules still create backups, which then
+/// fail, so that the missing backups are noticed.
 pub(super) fn behind_restore(view: &BackupView<'_>, active: &DynomiteRestore) -> Step {
     let (observed, now) = (view.observed, view.now);
     let name = active.metadata.name.as_deref().unwrap_or_default();
@@ -104,7 +107,7 @@ pub(super) fn behind_restore(view: &BackupView<'_>, active: &DynomiteRestore) ->
     step
 }
 
-/// Starts the clock unless it runs. Returns the last message once the limit has passed.
+/// Starts the timer unless it is running. Returns the failure message once the limit has passed.
 fn overdue(since: &mut Option<Time>, why: &str, now: Timestamp) -> Option<String> {
     let waited = now.duration_since(wait_start(since, now));
     let minutes = LIMIT.as_mins();
@@ -113,8 +116,8 @@ fn overdue(since: &mut Option<Time>, why: &str, now: Timestamp) -> Option<String
     })
 }
 
-/// Handles deleted backups. A person or a whole namespace waits for the deletion, so neither a pause
-/// nor a restore delays it.
+/// Handles deleted backups. A user, or the deletion of a namespace, is waiting for that, so neither
+/// `spec.paused` nor a restore delays it.
 pub(super) fn deletions(view: &BackupView<'_>) -> Step {
     let mut step = Step::default();
     let leaves = |backup: &&DynomiteBackup| backup.metadata.deletion_timestamp.is_some();
@@ -127,7 +130,7 @@ pub(super) fn deletions(view: &BackupView<'_>) -> Step {
     step
 }
 
-/// Tells new backups and restores the wait that has ended the pass.
+/// Writes the reason that has stopped the pass into the statuses of new backups and restores.
 pub(super) fn tell_last_wait(plan: &mut Plan, observed: &Observed, now: Timestamp) {
     let why = plan.waits.last().map(|waiting| waiting.wait.message());
     let (backups, restores) = (observed.backups.values(), observed.restores.values());

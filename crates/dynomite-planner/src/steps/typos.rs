@@ -1,4 +1,5 @@
-//! Typing errors that pass admission. Each gets a message with the right form, and none stops the operator from healing the ring.
+//! Reports typos that admission does not catch. Each gets a message with the correct form, and no
+//! typo stops the operator from repairing the ring.
 
 use std::sync::LazyLock;
 
@@ -23,7 +24,7 @@ use crate::wait::Notice;
 pub(super) const CLUSTER: &str = "the DynomiteCluster";
 const POD: &str = "a node's pod";
 
-/// The annotations that people set, and the object that each belongs on.
+/// The annotations that users set, and the object that each belongs on.
 const ANNOTATIONS: [(&str, &str); 14] = [
     (ANNOTATION_CHECK_SIZE, CLUSTER),
     (ANNOTATION_ACCEPT_DC_ONE, CLUSTER),
@@ -41,7 +42,7 @@ const ANNOTATIONS: [(&str, &str); 14] = [
     (ANNOTATION_LOAD_AGAIN, "a DynomiteRestore"),
 ];
 
-/// How many characters of a wrong value a message repeats.
+/// How many characters of a wrong value a message quotes.
 const SHOWN: usize = 80;
 
 /// A notice for each typo in the resource and on the pods of its ring.
@@ -100,7 +101,8 @@ fn wrong_key(key: &str, kind: &str, object: &str) -> Option<String> {
     })
 }
 
-/// A list of racks without leaders that names an unknown rack, or leaves none.
+/// Checks the annotation that keeps leaders out of racks: it must not list an unknown rack, or
+/// every rack.
 fn wrong_racks(cluster: &Cluster) -> Option<String> {
     let (named, racks) = (
         &cluster.no_leaders_in,
@@ -133,7 +135,8 @@ fn wrong_autoscaler(cluster: &Cluster) -> Option<String> {
     })
 }
 
-/// An approval that names no image. The image of an earlier upgrade is no typo.
+/// Checks that the annotation that approves an upgrade contains an image. The image of an earlier
+/// upgrade does not count as a typo.
 fn wrong_approval(cluster: &Cluster) -> Option<String> {
     let value = cluster.approved_image.as_ref()?;
     let image = &cluster.defaults.sidecar_image;
@@ -146,7 +149,8 @@ fn wrong_approval(cluster: &Cluster) -> Option<String> {
     })
 }
 
-/// These annotations give up data, so a value that is nearly right is never acted on.
+/// Checks the annotations on a node's pod. They discard data, so a value that is nearly right is
+/// reported and never acted on.
 fn on_pod(cluster: &Cluster, node: &Node<'_>) -> Vec<String> {
     let (name, uid, namespace) = (&node.name, node.pod_uid(), &cluster.id.namespace);
     let annotations = node.pod.and_then(|pod| pod.metadata.annotations.as_ref());
@@ -173,7 +177,8 @@ fn shown(value: &str) -> String {
     without_url_secrets(value).chars().take(SHOWN).collect()
 }
 
-/// Amounts with a wrong unit that admission accepts in a new ring, because the ring runs with them.
+/// Sizes that are missing their unit or have the wrong one. Admission accepts them in a new ring,
+/// because the ring still runs with them.
 fn tiny_amounts(cluster: &Cluster) -> impl Iterator<Item = String> {
     let spec = &cluster.spec;
     let containers = [

@@ -1,6 +1,8 @@
-//! The warm-up step: says what each node waits for, and opens the serve gate of a new ring.
+//! The warm-up step: reports what each node waits for, and opens the serve gate, which lets a new
+//! ring begin to serve.
 //!
-//! It starts no copy. `node_documents::desired` gives each node its donors and its turn, and the node begins.
+//! This step starts no copy. `node_documents::desired` gives each node its donors and the earliest
+//! time to begin, and the node starts the copy itself.
 
 use dynomite_api::contract::{NodePhase, OrderFacts};
 
@@ -15,13 +17,13 @@ use crate::spec::settings;
 use crate::wait::{Notice, Wait};
 use crate::{objects, reason};
 
-/// Opens the gate when it is time, and says what every node waits for.
+/// Opens the serve gate when the ring is ready, and reports what every node waits for.
 pub(crate) fn warm_up(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     for node in &pass.ring.nodes {
         progress(pass, node, &mut step);
     }
-    // A ring that gets the data of a backup first begins to serve after that.
+    // A new ring that is being restored from a backup begins to serve only after the restore.
     let restored = pass.underway.restore_at_nodes().is_some();
     if pass.ring.served_since.is_none() && !restored {
         gate(pass, &mut step);
@@ -31,7 +33,7 @@ pub(crate) fn warm_up(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// Reports why a node is not ready, unless it only waits for the gate.
+/// Reports why a node is not ready, unless it only waits for the serve gate.
 pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     if let Some(blocker) = node.external_cause() {
         step.wait(Wait::Blocked {
@@ -44,7 +46,8 @@ pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     }
     let name = node.name.clone();
     let Ok(report) = &node.report else {
-        // No other step reports a terminating pod.
+        // `node_documents` reports an unreachable pod, but not one that is terminating or has no
+        // address.
         if node.live_address().is_none() {
             step.wait(Wait::Starting {
                 node: name,
@@ -98,9 +101,9 @@ pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     }
 }
 
-/// Opens the gate when all nodes wait for the gate, or enough racks do and the others are blocked or
-/// late. No node may still hold a bootstrap grant: it could start empty after the others took
-/// writes.
+/// Opens the serve gate when all nodes are ready for it, or when enough racks are and the others
+/// are blocked or late. No node may still hold a bootstrap grant, because that node could start
+/// empty after the others have accepted writes.
 pub(crate) fn gate(pass: &Pass<'_>, step: &mut Step) {
     let ring = pass.ring;
     let missing: Vec<&Node<'_>> = ring
@@ -152,8 +155,9 @@ pub(crate) fn gate(pass: &Pass<'_>, step: &mut Step) {
     step.act(event, "the ring begins to serve");
 }
 
-/// Whether a node has no history, although all its replicas have begun the order. If those crashed later, they would
-/// take its empty store for the result of a recovery, and copy it.
+/// Whether a node has not yet followed a first leader, although all replicas of its token have
+/// started leader-based replication. Such a node has no log history. If the other replicas crashed
+/// later, they would mistake its empty store for the result of a recovery, and copy it.
 fn misses_first_election(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     let has_begun = |it: &Node<'_>| it.waits_for_gate() && it.order().is_some();
     let lacks_history =
@@ -163,8 +167,9 @@ fn misses_first_election(pass: &Pass<'_>, node: &Node<'_>) -> bool {
         && pass.ring.replicas(node.token).all(has_begun)
 }
 
-/// Whether a node may still hold a bootstrap grant. A pod without an address never got a document,
-/// and a terminating pod will not use it. A silent pod may hold the grant.
+/// Whether a node may still hold a bootstrap grant, which lets it start empty. A pod without an
+/// address never got a document, and a terminating pod will not use it. An unreachable pod may hold
+/// the grant.
 fn may_begin_empty(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     if node.live_address().is_none() {
         return false;

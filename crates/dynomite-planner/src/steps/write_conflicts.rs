@@ -1,4 +1,5 @@
-//! Tells of writes that were given up after a partition, and of clocks that differ.
+//! Reports conflicting writes that were discarded after a partition, and clock skew between
+//! replicas.
 
 use crate::reason;
 use crate::ring::Ring;
@@ -11,7 +12,8 @@ pub(crate) fn notices(ring: &Ring<'_>) -> Vec<Notice> {
         let Some(facts) = facts(node) else { continue };
         let name = &node.name;
         if facts.clock_ahead_ms != 0 {
-            // The measured difference varies, and each new message would be another Event.
+            // Leave the measured skew out of the message: it varies, and each changed message would
+            // be another Event.
             let side = if facts.clock_ahead_ms > 0 {
                 "ahead of"
             } else {
@@ -23,7 +25,7 @@ pub(crate) fn notices(ring: &Ring<'_>) -> Vec<Notice> {
             notices.push(Notice::informs(reason::CLOCK_DIFFERS, message).about(name));
         }
         if facts.conflicts > 0 && facts.losses.is_none() {
-            // No finding: nothing is wrong with the node.
+            // This is not a finding about the node, because nothing is wrong with the node.
             let message = format!(
                 "both sides of a partition wrote {} keys of token {} at DC_ONE, and the values of node {name} stayed: write at DC_QUORUM if no acknowledged write may be given up",
                 facts.conflicts, node.token

@@ -14,7 +14,7 @@ pub(crate) fn phase(backup: &DynomiteBackup) -> Option<BackupPhase> {
     backup.status.as_ref()?.phase
 }
 
-/// When a backup has completed or failed.
+/// The time at which a backup completed or failed.
 pub(crate) fn finished_at(backup: &DynomiteBackup) -> Option<Timestamp> {
     let mut conditions = backup.status.iter().flat_map(|it| &it.conditions);
     let finished = conditions.find(|it| it.type_ == CONDITION_FINISHED && it.status == "True")?;
@@ -27,12 +27,14 @@ pub(crate) fn is_active(backup: &DynomiteBackup) -> bool {
         && !phase(backup).is_some_and(BackupPhase::is_final)
 }
 
-/// Whether a backup's data comes from the archived log. It says nothing about the ring's present data.
+/// Whether a backup is derived: computed for a past time from the archived log. Such a backup says
+/// nothing about the ring's present data.
 pub(crate) fn is_derived(backup: &DynomiteBackup) -> bool {
     backup.spec.time.is_some() || backup.status.as_ref().is_some_and(|it| !it.time.is_empty())
 }
 
-/// Whether the backup is being stored or will be. An import stores nothing.
+/// Whether the backup is being written to the backup store, or will be. An imported backup writes
+/// nothing.
 pub(crate) fn is_being_made(backup: &DynomiteBackup) -> bool {
     is_active(backup) && imported_directory(backup).is_none()
 }
@@ -46,7 +48,7 @@ pub(crate) fn is_taken(backup: &DynomiteBackup) -> bool {
     is_being_made(backup) && !is_derived(backup)
 }
 
-/// Whether a backup is to be made and has not begun.
+/// Whether a backup is waiting to begin. Imports do not count.
 pub(crate) fn is_new(backup: &DynomiteBackup) -> bool {
     is_being_made(backup) && matches!(phase(backup), None | Some(BackupPhase::Pending))
 }
@@ -64,9 +66,11 @@ pub(super) fn running_snapshots(observed: &Observed) -> impl Iterator<Item = Tok
     tokens.filter_map(|it| (it.phase == BackupTokenPhase::Running).then_some(it.token))
 }
 
-/// The directory of an imported backup: an object that describes a stored backup and takes no new
-/// backup. Either its spec names the directory, or an earlier object with this name took it. Tools that
-/// restore objects drop the status and the UID, and a restored `monday` must not get today's data.
+/// The directory of an imported backup: an object that describes an existing backup and takes no
+/// new one. Either its spec has the directory, or its annotation shows that an earlier object of
+/// this name took that backup. The second case arises when a Kubernetes backup tool recreates the
+/// object without its status and UID: a recreated backup `monday` must not be filled with today's
+/// data.
 pub(crate) fn imported_directory(backup: &DynomiteBackup) -> Option<&str> {
     if let Some(directory) = &backup.spec.directory {
         return Some(directory);
@@ -79,7 +83,8 @@ pub(crate) fn imported_directory(backup: &DynomiteBackup) -> Option<&str> {
     (id.name() == name && own != Some(id)).then_some(directory)
 }
 
-/// The suffix that keeps directories apart. It comes from the UID, which is random and unique.
+/// The suffix that makes a backup's directory unique. It is derived from the object's UID, which is
+/// random and unique.
 pub(crate) fn suffix_of(backup: &DynomiteBackup) -> u64 {
     let uid = backup.metadata.uid.as_deref().unwrap_or_default();
     let hash = Sha256::digest(uid.as_bytes());

@@ -6,7 +6,8 @@ use jiff::{SignedDuration, Timestamp};
 use crate::spec::Cluster;
 use crate::spec::cron::{Due, due};
 
-/// Tells a person whose request waits for a roll how to get on.
+/// Advice for a user whose request waits for a roll: where to follow the roll, or how to open a
+/// maintenance window for it.
 pub(crate) fn advice(cluster: &Cluster, now: Timestamp) -> String {
     if is_open(cluster, now) {
         return "status.plan of the DynomiteCluster shows how that roll goes".to_owned();

@@ -1,7 +1,9 @@
-//! Says which work is under way, so that capabilities take turns without importing each other.
+//! Reports which operations are in progress, so that capabilities can wait for each other without
+//! importing each other.
 //!
-//! Every step reads the same [`Underway`], and decides for itself whether it waits. A matrix could not
-//! hold these rules, because they depend on phases, single tokens and time limits.
+//! Every step reads the same [`Underway`], and decides for itself whether it waits. A simple
+//! conflict matrix could not express these rules, because they depend on phases, single tokens and
+//! timeouts. In the table, a *move* is the transfer of one key range during a rescale.
 //!
 //! | under way | what waits for it |
 //! |---|---|
@@ -15,9 +17,10 @@
 //! | [`store_upgrade`](Underway::store_upgrade) | the next move, new groups, a restore that needs the new store |
 //! | a closed [window](Underway::is_window_open) | a roll of healthy pods |
 //!
-//! Of a backup and a restore, the earlier request goes first: see [`restores::goes_before`] and
-//! [`restores::earlier_backup`]. `Pass::is_moving` adds what earlier steps of the same pass have decided.
-//! A derived backup needs no node, so it takes no part in these turns.
+//! Between a backup and a restore, the earlier request runs first: see [`restores::goes_before`]
+//! and [`restores::earlier_backup`]. `Pass::is_moving` adds what earlier steps of the same pass
+//! have decided. A derived backup, which is computed from the archived log, needs no node, so these
+//! rules do not apply to it.
 
 pub(crate) mod backups;
 pub(crate) mod maintenance;

@@ -1,18 +1,19 @@
-//! When the owners of ranges are unsettled.
+//! Whether a rescale is changing the owners of key ranges at the moment.
 
 use dynomite_protocol::rescale::RescaleTask;
 
 use crate::ring::rescale::has_saved;
 use crate::ring::{Node, Ring};
 
-/// The message of a backup or a restore that waits for a change of size.
+/// The message of a backup or a restore that waits for a rescale.
 pub(crate) const AWAITS_MOVE: &str =
     "waits until the move of a range has ended: see status.rescale of the ring";
 
 pub(super) fn changes_owners(ring: &Ring<'_>) -> bool {
     ring.rescale.desired().is_some_and(|desired| {
         let lacks_map = |node: &Node<'_>| node.ready() && !has_saved(node, &desired.map);
-        // A following ring takes the home's map before its earlier groups get the keys that have moved.
+        // A following ring adopts the home's ring map before its old groups have received the keys
+        // that moved to them.
         let awaits_keys = ring.home.is_followed() && !ring.rescale.is_swept();
         matches!(desired.task, Some(RescaleTask::HandOver(_)))
             || awaits_keys

@@ -1,4 +1,4 @@
-//! Which racks leave the ring, have stopped for a hibernation, or wake from it.
+//! Which racks are being removed, are stopped for hibernation, or are waking from it.
 
 use dynomite_api::annotations::{ANNOTATION_STOPPED, LABEL_RACK};
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -8,7 +8,8 @@ use kube::ResourceExt;
 use crate::observed::owned_by;
 use crate::spec::Cluster;
 
-/// The values of [`ANNOTATION_STOPPED`]. The annotation goes when the set gets the spec's template.
+/// The values of [`ANNOTATION_STOPPED`]. The annotation is removed when the `StatefulSet` gets the
+/// spec's pod template.
 pub(crate) const STOPPED: &str = "true";
 
 pub(crate) const WAKING: &str = "waking";
@@ -17,7 +18,8 @@ pub(crate) fn is_stopped(set: &StatefulSet) -> bool {
     mark(set) == Some(STOPPED)
 }
 
-/// Whether a set still has the template with which it hibernated.
+/// Whether a `StatefulSet` is scaled up again, but still has the pod template with which it
+/// hibernated.
 pub(crate) fn is_waking(set: &StatefulSet) -> bool {
     mark(set) == Some(WAKING)
 }
@@ -28,7 +30,7 @@ pub(crate) fn mark(set: &StatefulSet) -> Option<&str> {
         .map(String::as_str)
 }
 
-/// Whether an object is ours and of a rack that the spec does not name.
+/// Whether an object is ours and belongs to a rack that was removed from the spec.
 pub(crate) fn is_leaving(cluster: &Cluster, metadata: &ObjectMeta) -> bool {
     let rack = metadata.labels.as_ref().and_then(|l| l.get(LABEL_RACK));
     owned_by(metadata, &cluster.id.uid)

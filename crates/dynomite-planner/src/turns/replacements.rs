@@ -1,19 +1,19 @@
-//! Which nodes a person has asked to replace.
+//! Which nodes an administrator has asked to replace, with the annotation `dynomite.io/replace`.
 
 use dynomite_api::annotations::ANNOTATION_REPLACE;
 
 use crate::ring::Node;
 
-/// The suffix of the annotation's value that accepts any loss.
+/// The suffix of the annotation's value that forces the replacement, even if data is lost.
 pub(crate) const FORCE: &str = ",force";
 
-/// Whether a person has asked for a fresh volume for the node.
+/// Whether an administrator has asked for a fresh volume for the node.
 pub(crate) fn is_requested(node: &Node<'_>) -> bool {
     request(node).is_some()
 }
 
-/// Whether the annotation that names this pod forces the replacement; `None` without such an
-/// annotation.
+/// Whether the requested replacement is forced. `None` unless the annotation is present and has
+/// this pod's UID.
 pub(crate) fn request(node: &Node<'_>) -> Option<bool> {
     let (text, uid) = (node.pod_annotation(ANNOTATION_REPLACE)?, node.pod_uid());
     let (named, forced) = match text.strip_suffix(FORCE) {

@@ -1,14 +1,15 @@
-//! A restore runs once, even if its object comes back without a status.
+//! Ensures that a restore runs only once, even if its object is recreated without a status.
 //!
-//! Namespace backup tools drop the status, and such an object would reset the ring to old data again.
-//! So an annotation records the UID at the start, and the outcome at the end:
+//! Tools that back up a namespace drop the status, and the recreated object would reset the ring to
+//! old data again. So an annotation, the *mark*, records the object's UID at the start and the
+//! outcome at the end:
 //!
-//! | the annotation              | the object                                           |
-//! |-----------------------------|------------------------------------------------------|
-//! | is not there                | is a new request, also if a person created it again  |
-//! | has its own UID             | is under way, or about to begin                      |
-//! | has its own UID, and an end | has ended, whatever became of its status             |
-//! | has another UID             | is a copy                                            |
+//! | the annotation                  | the object                                           |
+//! |---------------------------------|------------------------------------------------------|
+//! | is absent                       | is a new request, even if a user created it again    |
+//! | has its own UID                 | is running, or about to begin                        |
+//! | has its own UID, and an outcome | has ended, even if its status was lost               |
+//! | has another UID                 | is a copy, and must not run                          |
 
 use dynomite_api::annotations::ANNOTATION_BEGUN;
 use dynomite_api::crd::{DynomiteRestore, RestorePhase};
@@ -36,7 +37,7 @@ fn mark(restore: &DynomiteRestore) -> Option<Mark<'_>> {
     Some(Mark { uid, end })
 }
 
-/// The final phase that the annotation names.
+/// The final phase that the annotation records.
 pub(crate) fn marked_end(restore: &DynomiteRestore) -> Option<&str> {
     mark(restore)?.end
 }
@@ -46,7 +47,7 @@ pub(crate) fn is_marked(restore: &DynomiteRestore) -> bool {
     mark(restore).is_some_and(|mark| mark.uid == uid(restore))
 }
 
-/// The annotation that an ended restore still lacks.
+/// The annotation value with the outcome, if a finished restore does not have it yet.
 pub(crate) fn end_mark(restore: &DynomiteRestore) -> Option<String> {
     let phase = phase(restore);
     let of_this = |mark: Mark<'_>| mark.uid == uid(restore) && mark.end.is_none();
@@ -55,13 +56,13 @@ pub(crate) fn end_mark(restore: &DynomiteRestore) -> Option<String> {
     due.then(|| format!("{},{phase:?}", uid(restore)))
 }
 
-/// Whether the annotation names another object, or an end.
+/// Whether the annotation has the UID of another object, or records an outcome.
 pub(super) fn is_copy(restore: &DynomiteRestore) -> bool {
     mark(restore).is_some_and(|mark| mark.uid != uid(restore) || mark.end.is_some())
 }
 
-/// Whether a restore began earlier and has lost its status. A bootstrap restore is repeated if the ring
-/// has no data to lose.
+/// Whether a restore has run before and lost its status. This is false for a bootstrap restore in a
+/// ring that has no data to lose, so that restore runs again.
 pub(crate) fn was_begun(cluster: &Cluster, observed: &Observed, restore: &DynomiteRestore) -> bool {
     let begins_ring = || {
         restore.metadata.name == cluster.bootstrap_restore()

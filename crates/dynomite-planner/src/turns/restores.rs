@@ -24,7 +24,7 @@ pub(super) fn active<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'
     })
 }
 
-/// Whether a restore is of this ring and has not ended.
+/// Whether a restore belongs to this ring and has not ended.
 pub(crate) fn is_open(cluster: &Cluster, observed: &Observed, restore: &DynomiteRestore) -> bool {
     let begun = phase(restore) > RestorePhase::Pending;
     let ours = restore
@@ -37,7 +37,8 @@ pub(crate) fn is_open(cluster: &Cluster, observed: &Observed, restore: &Dynomite
     open && wanted && !restore_mark::was_begun(cluster, observed, restore)
 }
 
-/// The earlier restore that a pending backup waits for. Otherwise a schedule could starve the restore.
+/// The earlier restore that a pending backup must wait for. Without this rule, scheduled backups
+/// could starve the restore.
 pub(crate) fn goes_before<'a>(underway: &Underway<'a>, backup: &DynomiteBackup) -> Option<&'a str> {
     let begun = backups::phase(backup).is_some_and(|phase| phase != BackupPhase::Pending);
     let restore = underway

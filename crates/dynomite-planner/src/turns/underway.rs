@@ -12,7 +12,8 @@ use crate::observed::Observed;
 use crate::ring::Ring;
 use crate::spec::Cluster;
 
-/// Computed once for each pass, before its first step.
+/// The operations in progress in a ring. This is computed once for each pass, before its first
+/// step.
 pub(crate) struct Underway<'a> {
     restore: Option<&'a DynomiteRestore>,
     backup: Option<&'a DynomiteBackup>,
@@ -51,7 +52,7 @@ impl<'a> Underway<'a> {
         self.restore
     }
 
-    /// The restore, from the moment at which nodes begin to fetch its data.
+    /// The active restore, from the phase Staging on, when nodes begin to download its data.
     pub(crate) fn restore_at_nodes(&self) -> Option<&'a DynomiteRestore> {
         self.restore
             .filter(|it| restores::phase(it) >= RestorePhase::Staging)
@@ -68,27 +69,29 @@ impl<'a> Underway<'a> {
         self.backup
     }
 
-    /// The tokens of which a node takes a snapshot.
+    /// The tokens for which a node is taking a snapshot.
     pub(crate) fn snapshots(&self) -> &BTreeSet<Token> {
         &self.snapshots
     }
 
-    /// Whether a range is copied or handed over. The sweep of its old copy does not count.
+    /// Whether a rescale is copying a key range or handing it over. Deleting the old copy
+    /// afterwards does not count.
     pub(crate) fn moves_range(&self) -> bool {
         self.moves_range
     }
 
-    /// Whether a range is handed over, or a serving node lacks the newest ring map or its keys.
+    /// Whether a key range is being handed over, or a serving node does not have the newest ring
+    /// map or its keys yet.
     pub(crate) fn changes_owners(&self) -> bool {
         self.changes_owners
     }
 
-    /// The sets of the racks that the spec no longer names.
+    /// The `StatefulSet`s of the racks that were removed from the spec.
     pub(crate) fn leaving_racks(&self) -> &[&'a StatefulSet] {
         &self.leaving_racks
     }
 
-    /// The store's image that a roll has yet to give to some pod.
+    /// The new store image, if a roll has not given it to all pods yet.
     pub(crate) fn store_upgrade(&self) -> Option<&'a str> {
         self.store_upgrade
     }
