@@ -128,13 +128,13 @@ pub(crate) fn explain(ring: &Ring<'_>, node: &Node<'_>, error: &str) -> String {
         .and_then(|pod| MESHES.iter().find(|mesh| mesh.intercepts(pod)));
     if let Some(Mesh { kind, .. }) = mesh {
         return format!(
-            "{error}. The pod is in the service mesh {kind:?}, which may refuse the operator: set spec.mesh to {kind:?}, so that its proxy leaves port {PORT_SECURE} alone"
+            "{error}. The pod is in the service mesh {kind:?}, which may refuse the operator: set spec.mesh to {kind:?}, so that port {PORT_SECURE} bypasses its proxy"
         );
     }
     if ring.nodes.iter().any(|other| other.report.is_ok()) {
         return error.to_owned();
     }
     format!(
-        "{error}. No node answers: check that their machines have processor time to spare, and that no NetworkPolicy and no service mesh, such as Istio with STRICT mutual TLS, keeps the operator from port {PORT_SECURE} of the pods"
+        "{error}. No node answers: check that their machines have spare CPU time, and that no NetworkPolicy and no service mesh, such as Istio with STRICT mutual TLS, keeps the operator from port {PORT_SECURE} of the pods"
     )
 }

@@ -63,7 +63,7 @@ pub(crate) fn single_stack_notice(cluster: &Cluster, ring: &Ring<'_>) -> Option<
         !variables.any(|variable| variable.name == env::POD_IPS)
     });
     outdated.then(|| {
-        let message = "spec.service.ipFamilyPolicy asks for both address families, but pods that are older than the operator may accept clients by IPv4 only: approve their upgrade with the command of UpgradeAwaitsApproval";
+        let message = "spec.service.ipFamilyPolicy asks for both address families, but pods of an older release may accept clients by IPv4 only: approve their upgrade with the command of UpgradeAwaitsApproval";
         Notice::informs(reason::SINGLE_STACK_PODS, message)
     })
 }

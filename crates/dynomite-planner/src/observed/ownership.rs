@@ -33,7 +33,7 @@ pub(crate) fn obstacle(cluster: &Cluster, kind: ObjectKind, metadata: &ObjectMet
         None if is_labelled(cluster, metadata) => None,
         None => {
             let ring = other_ring(cluster, metadata).map(|it| format!("it belongs to ring {it}"));
-            let owner = ring.unwrap_or_else(|| "somebody else made it".to_owned());
+            let owner = ring.unwrap_or_else(|| "it was not created by this operator".to_owned());
             Some(Wait::NameTaken { kind, name, owner })
         }
     }
@@ -80,7 +80,7 @@ pub(crate) fn name_taken(
         return Notice::waits(reason::PREVIOUS_OWNER, message);
     }
     let message =
-        format!("{name} is not written, because it is not of this ring: remove or rename it");
+        format!("{name} is not written, because it does not belong to this ring: remove or rename it");
     Notice::new(weight, reason::NAME_TAKEN, message)
 }
 

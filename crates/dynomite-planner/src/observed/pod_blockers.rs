@@ -69,7 +69,7 @@ pub(crate) fn why_not_running(pod: &Pod, claim: Option<&PersistentVolumeClaim>) 
         _ if pod_status::has_ended(pod) => {
             let said = pod.status.as_ref().and_then(|it| it.message.as_deref());
             let why = said.unwrap_or("the kubelet gives no cause");
-            format!("its pod has ended ({why}), and Kubernetes makes another")
+            format!("its pod has terminated ({why}), and Kubernetes creates another")
         }
         (Some(_), _) => NO_ADDRESS.into(),
         (None, None) => "its pod waits for the scheduler".into(),
@@ -127,7 +127,7 @@ fn unschedulable(
         return Some(blocker(
             reason::VOLUME_NOT_BOUND,
             format!(
-                "volume claim {} is not bound: see that {class} exists and can make volumes for this zone",
+                "volume claim {} is not bound: check that {class} exists and can provision volumes in this zone",
                 claim.metadata.name.as_deref().unwrap_or_default()
             ),
         ));
@@ -135,7 +135,7 @@ fn unschedulable(
     (scheduled.reason.as_deref() == Some("Unschedulable")).then(|| {
         blocker(
             reason::UNSCHEDULABLE,
-            format!("no Kubernetes node takes the pod: {said}"),
+            format!("no Kubernetes node can run the pod: {said}"),
         )
     })
 }
@@ -192,7 +192,7 @@ fn container_blocker(container: &ContainerStatus, reason: &str, said: &str) -> O
         ),
         "CrashLoopBackOff" => blocker(
             reason::CRASH_LOOP,
-            format!("container {name} ends again and again: see its log"),
+            format!("container {name} keeps crashing: see its log"),
         ),
         _ => return None,
     };

@@ -66,7 +66,7 @@ pub(crate) fn conflict(cluster: &Cluster, observed: &Observed) -> Option<Wait> {
     let declared = cluster.store.kind.name();
     let (object, name, kind) = claims.chain(pods).find(|(.., kind)| *kind != declared)?;
     let message = format!(
-        "spec.store.kind is {declared}, but {object} {name} has data of kind {kind:.40} ({ANNOTATION_STORE_KIND}): set storage.retention to Retain and create the cluster again with that kind or with another name, or give the data up by deleting the old claims and pods"
+        "spec.store.kind is {declared}, but {object} {name} has data of kind {kind:.40} ({ANNOTATION_STORE_KIND}): set storage.retention to Retain and create the cluster again with that kind or with another name, or discard the data by deleting the old claims and pods"
     );
     Some(Notice::asks_person(reason::STORE_KIND_MISMATCH, message).into())
 }

@@ -132,7 +132,7 @@ pub(crate) fn order<'a>(
     }
     let turn = state.map_or(0, |state| state.failures) % carriers.len().max(1);
     let Some(carrier) = carriers.get(turn) else {
-        let error = TaskError::no_answer("no node of the ring can be asked");
+        let error = TaskError::no_answer("no node of the ring is reachable");
         return TaskProgress::Failing(error, SignedDuration::ZERO);
     };
     carrier.hand_credentials(step, place);

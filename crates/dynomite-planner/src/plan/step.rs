@@ -160,7 +160,7 @@ impl Step {
         let value = value.to_owned();
         let take = Action::TakeAnnotation { annotation, value };
         self.act(take, "an Event answers the annotation");
-        self.act(event, format!("a person asked by {annotation}"));
+        self.act(event, format!("requested by the annotation {annotation}"));
     }
 
     /// Withdraws the request for a task. The operator then forgets the result, so the next request

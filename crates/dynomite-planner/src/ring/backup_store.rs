@@ -48,7 +48,7 @@ pub(crate) fn place(
         && let Some(node) = sidecar_without(observed, BackupPlace::FEATURE_PROXY)
     {
         return Err(NoPlace::Credentials(format!(
-            "the sidecar of {node} is too old for a proxy: renew the pods with the annotation dynomite.io/update-images"
+            "the sidecar of {node} is too old for a proxy: upgrade the pods with the annotation dynomite.io/update-images"
         )));
     }
     if !needs_secrets(cluster, store) {

@@ -150,7 +150,7 @@ pub(crate) fn awaits_upgrade(ring: &Ring<'_>) -> bool {
 fn unaware_node(ring: &Ring<'_>) -> Option<Obstacle> {
     let node = ring.node_without(Feature::Databases)?;
     let message = format!(
-        "the engine or the sidecar of node {} does not know databases 1 to 15: run the sidecar and engine of the operator's image on every node",
+        "the engine or the sidecar of node {} does not support databases 1 to 15: run the sidecar and engine of the operator's image on every node",
         node.name
     );
     Some((reason::ENGINE_UNAWARE, message))
@@ -180,12 +180,12 @@ fn awaited_order(ring: &Ring<'_>) -> Option<Obstacle> {
 /// What a ring still waits for when all its nodes support databases.
 fn awaited(cluster: &Cluster, ring: &Ring<'_>) -> Option<Obstacle> {
     if let Some(home) = ring.home.followed() {
-        let event = "this ring hears that its home has them: see the home's condition Databases";
+        let event = "the home reports that it has them: see the home's condition Databases";
         return named_in(ring, home).is_none().then(|| until(event));
     }
     // A ring of one rack has a replication log only during the rescale.
     if ring.rescale.is_changing() {
-        return Some(until("the change of size has ended"));
+        return Some(until("the rescale has ended"));
     }
     let is_able = |name: &str, id: Token| {
         let mut news = news_of(ring.holders(id), DatacenterId::of(name)).peekable();

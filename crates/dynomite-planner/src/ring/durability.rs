@@ -29,14 +29,14 @@ pub(crate) fn condition(
     }
     if let Some(node) = ring.node_without(Feature::Durability) {
         let message = format!(
-            "the engine or the sidecar of node {} does not know spec.consistency.durability: run the sidecar and engine of the operator's image on every node",
+            "the engine or the sidecar of node {} does not support spec.consistency.durability: run the sidecar and engine of the operator's image on every node",
             node.name
         );
         return Some((Some(false), reason::ENGINE_UNAWARE, message));
     }
     if ring.home.is_followed() {
         let message =
-            "this ring follows a home, so the home's condition Durable says what a write survives";
+            "this ring follows a home, so see the home's condition Durable for how durable a write is";
         return Some((None, reason::FOLLOWS_HOME, message.to_owned()));
     }
     // A restarted engine also reports `Beginning` for a moment, which must not make the condition
@@ -51,7 +51,7 @@ pub(crate) fn condition(
         let node = voters().find(|node| !has_held && !syncs(node))?;
         Some((
             node,
-            "is down or may not vote yet, and has not shown that it syncs",
+            "is down or may not vote yet, and has not shown that it syncs writes to disk",
         ))
     };
     let found = voters().find_map(|node| Some((node, breach(node)?)));
@@ -83,7 +83,7 @@ fn breach(node: &Node<'_>) -> Option<&'static str> {
             "keeps its earlier maxmemory-policy, which may evict any key: set it to noeviction in spec.store.settings",
         )
     } else if node.has_unreliable_files() {
-        Some("has files that are not whole, or a volume that fails: see its findings")
+        Some("has incomplete files, or a failing volume: see its findings")
     } else if syncs(node) {
         None
     } else if pending.iter().any(|it| it.starts_with("store.")) {

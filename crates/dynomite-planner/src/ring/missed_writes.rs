@@ -261,9 +261,9 @@ impl SyncState {
     /// The message for a pair from [`all_cut_off`](Self::all_cut_off).
     pub(crate) fn describe_cut_off(&self, node: &str, other: &str) -> String {
         if self.is_ordered(node) {
-            format!("node {node} is not in step with node {other}, which leads its token")
+            format!("node {node} is not in sync with node {other}, which leads its token")
         } else {
-            format!("node {node} does not hear node {other}")
+            format!("node {node} is disconnected from node {other}")
         }
     }
 
@@ -272,7 +272,7 @@ impl SyncState {
         let why = if self.is_ordered(node) {
             "they do not follow one leader"
         } else {
-            "their coordinator was heard just now, or may still run"
+            "the coordinator of those writes has only just disconnected, or may still be running"
         };
         format!("node {node} may lack writes that node {other} has: {why}")
     }

@@ -72,7 +72,7 @@ fn why_kept(ring: &Ring<'_>, module: Module, wanted: Modules) -> Option<String> 
     {
         if module == Module::Search {
             return Some(
-                "because indexes need it. Name the module again, or drop the indexes that FT._LIST names"
+                "because indexes need it. Add the module again, or drop the indexes that FT._LIST lists"
                     .to_owned(),
             );
         }
@@ -80,7 +80,7 @@ fn why_kept(ring: &Ring<'_>, module: Module, wanted: Modules) -> Option<String> 
         let types = DATA_TYPES.iter().filter(|it| it.module == Some(module));
         let types: Vec<&str> = types.map(|it| it.name).collect();
         return Some(format!(
-            "because keys need it. Name the module again, or delete the keys of type {} in all databases, which SCAN finds with its option TYPE{}",
+            "because keys need it. Add the module again, or delete the keys of type {} in all databases, which SCAN finds with its option TYPE{}",
             types.join(", "),
             indexes.unwrap_or_default()
         ));

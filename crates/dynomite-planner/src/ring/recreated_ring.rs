@@ -138,7 +138,7 @@ pub(crate) fn placement_conflict(
         |value| format!("with {setting}: {value:?}"),
     );
     let message = format!(
-        "the ring's keys were placed with another {setting}, and would not be found: set storage.retention to Retain, and create the cluster again on its volumes, {remedy} in dynomite.settings"
+        "the ring's keys were stored with another {setting}, and would not be found: set storage.retention to Retain, and create the cluster again on its volumes, {remedy} in dynomite.settings"
     );
     Some(Notice::asks_person(reason::PLACEMENT_MISMATCH, message).into())
 }

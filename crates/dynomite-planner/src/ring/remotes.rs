@@ -56,7 +56,7 @@ pub(crate) fn waits<'a>(
         let known = nodes(remote, observed);
         let why = match observed.described.get(&remote.name) {
             Some(described) => described.trouble.clone()?,
-            None if known.is_none() => "it was not asked yet".to_owned(),
+            None if known.is_none() => "it has not been queried yet".to_owned(),
             None => return None,
         };
         let effect = match known.map_or(0, <[Peer]>::len) {

@@ -184,7 +184,7 @@ pub(crate) fn condition(
         ),
         Some(Unwanted::Unaware(node)) => (
             reason::ENGINE_UNAWARE,
-            format!("the engine or the sidecar of node {node} does not know one order: run the sidecar and engine of the operator's image on every node"),
+            format!("the engine or the sidecar of node {node} does not support one order: run the sidecar and engine of the operator's image on every node"),
         ),
     };
     Some((false, reason, message))

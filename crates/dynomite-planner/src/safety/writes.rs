@@ -112,7 +112,7 @@ pub(crate) fn outvoted(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> Vec<
             reason: LossReason::WritesDropped,
             writes,
             message: format!(
-                "up to {writes} writes at DC_ONE of node {name} are given up: most replicas lack them, and their values win the comparison"
+                "up to {writes} writes at DC_ONE of node {name} are discarded: most replicas lack them, and their values win the comparison"
             ),
         })
     };
@@ -134,7 +134,7 @@ pub(crate) fn undecided(ring: &Ring<'_>, token: Token) -> Vec<GivenUp> {
             )
         } else {
             format!(
-                "node {} has crashed while its replicas differed: if its machine has lost the last writes, their comparison may undo those",
+                "node {} has crashed while its replicas differed: if its machine has lost the last writes, the comparison of the replicas may undo those writes",
                 node.name
             )
         },
@@ -526,7 +526,7 @@ impl Question<'_, '_> {
         } else if let Some(behind) = behind.filter(|it| it.drops > 0 && is_dropped) {
             let (reference, writes) = (&behind.reference, behind.drops);
             let message = format!(
-                "no replica of the token of node {name} has all writes: what node {reference} has counts, and {writes} writes of node {name} that {reference} lacks are given up"
+                "no replica of the token of node {name} has all writes: what node {reference} has is kept, and {writes} writes of node {name} that {reference} lacks are discarded"
             );
             (LossReason::WritesDropped, writes, message)
         } else if is_unseen {

@@ -146,7 +146,7 @@ pub(crate) fn check_refresh(
         push(
             found,
             "spec.refresh",
-            "excludes spec.remoteDatacenters: the other datacenters would keep, and send, what this one gives up",
+            "excludes spec.remoteDatacenters: the other datacenters would keep, and send, the data that a refresh discards",
         );
     }
 }

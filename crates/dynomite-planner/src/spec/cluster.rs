@@ -243,7 +243,7 @@ impl Cluster {
             push(
                 &mut left_out,
                 format!("spec.remoteDatacenters[{i}].describe"),
-                format!("is no URL of a description: {why}"),
+                format!("is not a valid describe URL: {why}"),
             );
         });
         let served_since = status.and_then(|s| s.served_since.as_ref()).map(|t| t.0);

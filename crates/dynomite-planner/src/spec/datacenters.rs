@@ -58,13 +58,13 @@ pub(crate) fn host_and_port(
 ) -> Result<(&str, u16), &'static str> {
     let (host, port) = match authority.strip_prefix('[') {
         Some(rest) => {
-            let (host, port) = rest.split_once(']').ok_or("its host is no address")?;
+            let (host, port) = rest.split_once(']').ok_or("its host is not an address")?;
             host.parse::<std::net::Ipv6Addr>()
-                .map_err(|_| "its host is no address")?;
+                .map_err(|_| "its host is not an address")?;
             let port = if port.is_empty() {
                 None
             } else {
-                Some(port.strip_prefix(':').ok_or("its port is no number")?)
+                Some(port.strip_prefix(':').ok_or("its port is not a number")?)
             };
             (host, port)
         }
@@ -78,7 +78,7 @@ pub(crate) fn host_and_port(
     }
     let port = port.map_or(Ok(default_port), str::parse);
     let port = port.ok().filter(|port| *port > 0);
-    Ok((host, port.ok_or("its port is no number from 1 to 65535")?))
+    Ok((host, port.ok_or("its port is not a number from 1 to 65535")?))
 }
 
 /// The datacenters of a spec that have a `describe` URL. Calls `wrong` with the index and the error

@@ -169,7 +169,7 @@ impl StatusInput<'_> {
     fn stalled(&self) -> ConditionValue {
         match self.stalling() {
             Some(wait) => yes(wait.reason(), wait.message()),
-            None => no(reason::NOT_STALLED, "nothing waits for a person"),
+            None => no(reason::NOT_STALLED, "no manual action is needed"),
         }
     }
 
@@ -229,7 +229,7 @@ impl StatusInput<'_> {
         let mut leaving = self.ring.leaving.iter();
         if let Some((node, why)) = leaving.find_map(|node| Some((node, node.in_doubt()?))) {
             let message = format!(
-                "node {} of a rack that leaves may have writes that the others missed, and cannot be asked: {why}",
+                "node {} of a removed rack may have writes that the other replicas missed, and cannot be queried: {why}",
                 node.name
             );
             return unknown(reason::NODE_UNKNOWN, message);
@@ -256,11 +256,11 @@ impl StatusInput<'_> {
         let remotes = &self.cluster.remotes;
         let asked = |remote: &Remote| self.observed.described.contains_key(&remote.name);
         if remotes.is_empty() && remotes::are_reached(self.cluster, self.ring) {
-            let message = "the nodes of every datacenter elsewhere are reached";
+            let message = "the nodes of every remote datacenter are reachable";
             return Some(yes(reason::REACHED, message));
         }
         if remotes.is_empty() && self.cluster.spec.home.is_some() {
-            return Some(yes(reason::REACHED, "every linked datacenter is heard"));
+            return Some(yes(reason::REACHED, "every linked datacenter is reachable"));
         }
         if remotes.is_empty() || !remotes.iter().all(asked) {
             return None;
@@ -270,7 +270,7 @@ impl StatusInput<'_> {
             Some(wait) => no(wait.reason(), wait.message()),
             None => yes(
                 reason::DESCRIBED,
-                "every datacenter elsewhere describes itself, and its nodes are followed",
+                "every remote datacenter answers at its describe URL, and its list of nodes is kept up to date",
             ),
         })
     }

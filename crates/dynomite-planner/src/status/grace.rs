@@ -98,7 +98,7 @@ impl<'a> Calm<'a> {
 
     pub(crate) fn lacks(&self, node: &Node<'_>) -> String {
         if self.unplaced.contains(&node.name) {
-            "its pod waits for a place on a Kubernetes node".to_owned()
+            "its pod waits to be scheduled on a Kubernetes node".to_owned()
         } else if self.starting.contains(&node.name) && !node.terminating() {
             "its containers are starting".to_owned()
         } else {
@@ -129,7 +129,7 @@ impl<'a> Calm<'a> {
             }
             Wait::Blocked { node, .. } if is_new => Some(Wait::Starting {
                 node: node.clone(),
-                message: "its pod waits for a place on a Kubernetes node".to_owned(),
+                message: "its pod waits to be scheduled on a Kubernetes node".to_owned(),
             }),
             // One missed report is not enough: a pod that has been copying or loading for a long
             // time is also not ready, and may miss a single report.
@@ -137,7 +137,7 @@ impl<'a> Calm<'a> {
             Wait::NoProvenReplica(lost) if is_new => Some(passing(
                 wait,
                 format!(
-                    "no replica of token {} has shown yet that its data is whole",
+                    "no replica of token {} has shown yet that its data is complete",
                     lost.token
                 ),
             )),

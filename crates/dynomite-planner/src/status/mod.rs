@@ -166,7 +166,7 @@ pub fn invalid_status(
     status.observed_generation = generation;
     status.operator_version = Some(env!("CARGO_PKG_VERSION").to_owned());
     status.phase = Some(ClusterPhase::Stalled);
-    let message = format!("the spec cannot be carried out: {violations}");
+    let message = format!("the spec is invalid: {violations}");
     let mut set = |of, value, message: &str| {
         let verdict = ConditionValue::new(value, reason::INVALID_SPEC, message);
         verdict.set(of, &mut status.conditions, generation, now);
@@ -175,11 +175,11 @@ pub fn invalid_status(
     set(ConditionType::Reconciling, Some(false), &message);
     set(ConditionType::Stalled, Some(true), &message);
     if status.served_since.is_some() {
-        let unwatched = "the nodes are left alone, and are not asked until the spec is corrected";
+        let unwatched = "the operator neither changes nor checks the nodes until the spec is corrected";
         set(ConditionType::Available, None, unwatched);
     }
     if status.access.is_some() {
-        let unread = "no change of access is applied until the spec is corrected, so every user keeps its earlier rights";
+        let unread = "no change of access is applied until the spec is corrected, so every user keeps its old permissions";
         set(ConditionType::Closed, None, unread);
     }
     status.plan = vec![PlanStatus {

@@ -171,11 +171,11 @@ impl<'a> StatusInput<'a> {
     fn admission_notice(&self, token: Token) -> Notice {
         let (cluster, restarted) = (self.cluster, names(self.unadmitted(token)));
         let missing = match names(self.missing(token)) {
-            names if names.is_empty() => "the replica that the engines do not hear".to_owned(),
+            names if names.is_empty() => "the replica that the engines cannot reach".to_owned(),
             names => names,
         };
         let end = self.end_of_admission_wait(token).map_or_else(
-            || "The wait has no end".to_owned(),
+            || "The wait has no timeout".to_owned(),
             |end| format!("The wait ends by {end}"),
         );
         let message = format!(
@@ -193,7 +193,7 @@ impl<'a> StatusInput<'a> {
                 "spec.recovery"
             };
             format!(
-                "{message}. To go on and lose the writes that only it has, run this, and set {fields} back afterwards: {}",
+                "{message}. To continue and lose the writes that only it has, run this, and set {fields} back afterwards: {}",
                 self.command_to_end_wait()
             )
         };

@@ -91,7 +91,7 @@ impl StatusInput<'_> {
         let own = self.waits.iter().find(|it| it.step == StepName::Rescale);
         match own.map(|it| &it.wait).or_else(|| self.obstacles().last()) {
             Some(wait) => (wait.reason(), wait.message()),
-            None => (reason::RESCALING, "the change of size goes on".to_owned()),
+            None => (reason::RESCALING, "the rescale is in progress".to_owned()),
         }
     }
 

@@ -11,7 +11,7 @@ use crate::ring::quorum_racks::Headroom;
 use crate::ring::{Node, write_order};
 
 /// The common ending of the two messages about stores that refuse writes.
-const FINDINGS: &str = "memory or room on its volume, stands in status.racks[].nodes[].findings";
+const FINDINGS: &str = "memory or free space on its volume, is shown in status.racks[].nodes[].findings";
 
 /// Why the replicas of a token accept no writes, if their stores are the cause.
 pub(super) fn why(replicas: &[&Node<'_>], required: usize) -> Option<String> {
@@ -37,7 +37,7 @@ pub(super) fn why(replicas: &[&Node<'_>], required: usize) -> Option<String> {
     }
     let names: Vec<&str> = refusing.iter().map(|node| node.name.as_str()).collect();
     Some(format!(
-        "{taking} replicas take writes, the consistency needs {required}. The stores of {} refuse \
+        "{taking} replicas accept writes, the consistency needs {required}. The stores of {} refuse \
          them: what each needs, {FINDINGS}",
         names.join(", ")
     ))

@@ -284,7 +284,7 @@ fn no_promise_roll_or_hibernation_relies_on_files_that_are_not_whole() {
         finds(&mut world, B, reason);
         assert_says(
             &mut world,
-            "False NotSyncing: node ring-b-0 has files that are not whole",
+            "False NotSyncing: node ring-b-0 has incomplete files",
         );
         let cluster = world.cluster();
         let ring = Ring::new(&cluster, &world.observed);

@@ -222,7 +222,7 @@ fn the_home_gets_a_module_after_the_datacenters_that_follow_it() {
     assert!(
         world
             .says(MODULE_REFUSED)
-            .contains("Name it in spec.store.modules of far"),
+            .contains("Add it to spec.store.modules of far"),
         "{:?}",
         world.waits()
     );

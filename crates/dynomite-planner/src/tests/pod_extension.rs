@@ -220,7 +220,7 @@ fn a_container_that_crashes_is_named_and_reaches_one_pod_only() {
     assert_eq!(replaced(&world, &before), 1);
     let status = json!(world.resource.status).to_string();
     assert!(
-        status.contains("container shipper ends again and again"),
+        status.contains("container shipper keeps crashing"),
         "{status}"
     );
 

@@ -84,7 +84,7 @@ impl fmt::Display for LeaveRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::OtherNodeDown { other, message } => {
-                write!(f, "node {other} is not ready ({message}), and one at a time may leave")
+                write!(f, "node {other} is not ready ({message}), and only one node may be down at a time")
             }
             Self::PeerWarmingUp { peer } => {
                 write!(f, "node {peer} of the same token is copying its data")
@@ -97,10 +97,10 @@ impl fmt::Display for LeaveRefusal {
                 "the store of node {other} is full, so a copy would miss the next writes as well: give it more memory, let keys expire, or set maxmemory-policy to evict keys"
             ),
             Self::ComparedFirst => f.write_str(
-                "no replica of the token has all writes, so their keys are compared first, as soon as all of them serve and take writes",
+                "no replica of the token has all writes, so their keys are compared first, as soon as all of them serve and accept writes",
             ),
             Self::CannotCompare => f.write_str(
-                "no replica of the token has all writes of a majority, and their keys cannot be compared: set spec.compare.enabled and spec.compare.repair to true. With spec.recovery.afterwards: Serve, those writes are given up",
+                "no replica of the token has all writes of a majority, and their keys cannot be compared: set spec.compare.enabled and spec.compare.repair to true. With spec.recovery.afterwards: Serve, those writes are discarded",
             ),
             Self::UpgradedFirst => f.write_str(
                 "its store is too old to follow the leader, so its pod gets the new image first",
@@ -108,29 +108,29 @@ impl fmt::Display for LeaveRefusal {
             Self::StoreTooOld { why } => write!(f, "{why} as spec.store.image"),
             Self::OtherCutOff { other } => write!(
                 f,
-                "node {other} does not hear every coordinator: a partition lasts"
+                "node {other} is cut off from another node: the network is partitioned"
             ),
             Self::NoHeadroom { ready, required } => write!(
                 f,
                 "{ready} ready replicas of its token would stay and the consistency needs {required}"
             ),
             Self::SettingRefused => f.write_str(
-                "a setting of the spec is refused, and nodes are not restarted into it: correct it first",
+                "a setting of the spec is refused, so no node is restarted: correct it first",
             ),
             Self::NotOnDisk { other } => write!(
                 f,
-                "node {other} has what it copied in memory only: its store still writes its files"
+                "node {other} has its copied data in memory only: its store is still writing it to disk"
             ),
             Self::FilesUnreliable { other } => write!(
                 f,
-                "the files of node {other} are not whole, or its volume fails: its findings say what it needs"
+                "the files of node {other} are incomplete, or its volume is failing: its findings say what it needs"
             ),
             Self::OtherUnknown {
                 other,
                 why,
             } => write!(
                 f,
-                "node {other} may have writes that no other node has, and cannot be asked ({why}): bring it back"
+                "node {other} may have writes that no other node has, and cannot be queried ({why}): bring it back"
             ),
             Self::StillCounted { rack } => {
                 write!(f, "not every engine has taken rack {rack} off the racks that count for a quorum")
@@ -141,7 +141,7 @@ impl fmt::Display for LeaveRefusal {
             ),
             Self::WritesUnmerged { holder } => write!(
                 f,
-                "node {holder} has acknowledged writes that no other replica has: repair its network. After spec.recovery.waitSeconds without its replicas, those writes are given up, unless spec.recovery.afterwards is Ask"
+                "node {holder} has acknowledged writes that no other replica has: repair its network. After spec.recovery.waitSeconds without its replicas, those writes are discarded, unless spec.recovery.afterwards is Ask"
             ),
             Self::OnlyCopy => f.write_str("no other node is known to hold its data"),
             Self::WouldLoseData => f.write_str(

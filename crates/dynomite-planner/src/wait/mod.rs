@@ -164,7 +164,7 @@ impl Wait {
     pub fn message(&self) -> String {
         match self {
             Self::Notice(notice) => notice.message.clone(),
-            Self::Paused => "spec.paused is true: set it to false to go on".to_owned(),
+            Self::Paused => "spec.paused is true: set it to false to continue".to_owned(),
             Self::Restoring {
                 restore, message, ..
             } if message.is_empty() => {
@@ -196,7 +196,7 @@ impl Wait {
                 recorded,
                 wanted,
             } => format!(
-                "node {node} has token {recorded}, but it should be {wanted}: a node keeps its token for life; declare the racks and tokens as they were"
+                "node {node} has token {recorded}, but it should be {wanted}: a node's token cannot change; declare the racks and tokens as they were"
             ),
             Self::ReportUnknown { node, why } => {
                 format!("node {node} does not answer the operator: {why}")
@@ -214,37 +214,37 @@ impl Wait {
                 format!("node {node} is to be replaced and may not leave yet: {refusal}")
             }
             Self::RackStays { set, refusal } => format!(
-                "StatefulSet {set} is of a rack that left the spec, and stays until the other racks can do without it: {refusal}"
+                "StatefulSet {set} belongs to a rack that was removed from the spec, and stays until the other racks can do without it: {refusal}"
             ),
             Self::MayNotReplace {
                 node,
                 why,
                 refusal,
                 command: None,
-            } => format!("node {node} is to be replaced ({why}) and may not yet: {refusal}"),
+            } => format!("node {node} is to be replaced ({why}) but not yet: {refusal}"),
             Self::MayNotReplace {
                 node,
                 why,
                 refusal,
                 command: Some(command),
             } => format!(
-                "node {node} is to be replaced ({why}) and may not yet: {refusal}. To replace it all the same, and lose what only it has: {command}"
+                "node {node} is to be replaced ({why}) but not yet: {refusal}. To replace it anyway, and lose what only it has: {command}"
             ),
             Self::Silent {
                 node,
                 host,
                 command,
             } => format!(
-                "node {node} has not been heard for some minutes, and only you know whether Kubernetes node {host} comes back. If it does not, you lose the writes that only this node has. Then delete that Kubernetes node or taint it with node.kubernetes.io/out-of-service=nodeshutdown:NoExecute, or act on this node alone: {command}"
+                "node {node} has been unreachable for some minutes, and only you know whether Kubernetes node {host} comes back. If it does not, you lose the writes that only this node has. Then delete that Kubernetes node or taint it with node.kubernetes.io/out-of-service=nodeshutdown:NoExecute, or act on this node alone: {command}"
             ),
             Self::CutOff { node, coordinator } => format!(
-                "node {node} does not hear node {coordinator}, although its replicas do: check the network between the two; the node is repaired when the connection returns"
+                "node {node} is disconnected from node {coordinator}, although its replicas are connected: check the network between the two; the node is repaired when the connection returns"
             ),
             Self::RevisionPending { name } => {
-                format!("StatefulSet {name} has not taken over its newest spec yet")
+                format!("StatefulSet {name} has not processed its latest spec yet")
             }
             Self::SettingRefused { message } | Self::Resizing { message, .. } => message.clone(),
-            Self::PodsLeaving { pods } => format!("still leaving: {}", pods.join(", ")),
+            Self::PodsLeaving { pods } => format!("pods are still terminating: {}", pods.join(", ")),
         }
     }
 
@@ -292,7 +292,7 @@ impl Lost {
         let begin = format!("no node of token {} has proven data", self.token);
         let Some((node, _)) = &self.proposal else {
             return format!(
-                "{begin}, and no store of it starts: {}; what is wrong with each stands in status.racks[].nodes[].findings",
+                "{begin}, and no store of it starts: {}; for the cause on each node, see status.racks[].nodes[].findings",
                 self.unheard.join(", ")
             );
         };
@@ -325,7 +325,7 @@ impl Lost {
             String::new()
         } else {
             let names = self.corrected.join(", ");
-            format!(" (the clock of {names} is minutes off, which is allowed for)")
+            format!(" (the clock of {names} is minutes off, which is corrected for)")
         };
         let served = match self.until {
             _ if self.empty => {
@@ -341,7 +341,7 @@ impl Lost {
         }
         let names = self.unheard.join(", ");
         format!(
-            "of the stores that were heard, {served}. NOT heard, and may have fresher data: \
+            "of the reachable stores, {served}. NOT reachable, and may have fresher data: \
              {names}; bring them back first if you can. Quorum requests may wait for them even \
              after your decision (docs/runbooks/no-proven-replica.md)"
         )

@@ -131,7 +131,7 @@ impl<'a> Packing<'a> {
         let refused = |obstacle: Obstacle| {
             let rack = pod.labels().get(LABEL_RACK).map_or("", String::as_str);
             let why = format!(
-                "after {} of the {} new pods, a pod of rack {rack} finds no place, because {}",
+                "after {} of the {} new pods, a pod of rack {rack} cannot be scheduled, because {}",
                 self.placed,
                 self.growth.pod_count(),
                 obstacle.why
@@ -157,7 +157,7 @@ impl<'a> Packing<'a> {
             let amount = words(&resource, usage(&spec, &resource));
             obstacle = Obstacle::new(
                 format!("no Kubernetes node that it may run on has {amount} of {resource} left"),
-                "Add Kubernetes nodes, or free room on them",
+                "Add Kubernetes nodes, or free up resources on them",
             );
         }
         Err(refused(obstacle))

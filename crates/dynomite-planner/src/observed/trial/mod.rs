@@ -40,6 +40,6 @@ pub(crate) fn field_of(container: &str) -> &'static str {
         "store" => "spec.store.resources",
         "dynomite" => "spec.dynomite.resources",
         "sidecar" => "spec.pod.sidecarResources",
-        _ => "the resources of what is added to the pods",
+        _ => "the resources of the added container",
     }
 }

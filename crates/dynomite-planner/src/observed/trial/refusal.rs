@@ -142,9 +142,9 @@ fn remedy(message: &str, spec: &PodSpec) -> Option<String> {
     } else if is("violates PodSecurity") {
         "Change spec.pod, or the Pod Security level of the namespace".to_owned()
     } else if is("failed calling webhook") {
-        "Repair that webhook: no pod of this namespace can be made meanwhile".to_owned()
+        "Repair that webhook: until then no pod can be created in this namespace".to_owned()
     } else if is("denied") {
-        "Change what the policy names in the DynomiteCluster, or the policy".to_owned()
+        "Change the DynomiteCluster to satisfy the policy, or change the policy".to_owned()
     } else {
         return None;
     })

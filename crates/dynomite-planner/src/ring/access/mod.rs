@@ -47,7 +47,7 @@ impl RingAccess {
             Ok(Some(secret)) if secret.is_ours(cluster) => secret,
             Ok(Some(_)) => {
                 return Self::Unknown(format!(
-                    "{name} is needed and is not of this ring: if it stays, remove or rename it"
+                    "{name} is needed and does not belong to this ring: if it stays, remove or rename it"
                 ));
             }
             Ok(None) if cluster.has_access() => return Self::Unrecorded,
@@ -61,7 +61,7 @@ impl RingAccess {
                 Self::Recorded(Box::new((record, for_nodes)))
             }
             Err(why) => Self::Unknown(format!(
-                "{name} cannot be used, because {why}: delete it, and the ring takes its spec at once, without an overlap"
+                "{name} cannot be used, because {why}: delete it, and the ring applies its spec at once, without an overlap"
             )),
         }
     }
@@ -152,7 +152,7 @@ impl RingAccess {
                     .to_owned(),
             ),
             (None, _) => Following::Cannot(
-                "its engine has no passwords and no TLS, so remove spec.dynomite.image or name a later one"
+                "its engine supports neither passwords nor TLS, so remove spec.dynomite.image or set a newer image"
                     .to_owned(),
             ),
         }

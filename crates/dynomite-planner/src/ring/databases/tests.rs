@@ -84,7 +84,7 @@ fn a_new_ring_names_ordinal_0_in_its_first_documents() {
 #[test]
 fn an_existing_ring_waits_until_every_node_is_known_to_be_able() {
     let mut world = FakeCluster::settled(3, 1);
-    assert_reaches(&mut world, None, "does not know databases");
+    assert_reaches(&mut world, None, "does not support databases");
     world.mute.push("ring-c-0".to_owned());
     let mut world = able(world);
     assert_reaches(&mut world, None, "node ring-c-0 answers");
@@ -187,7 +187,7 @@ fn a_home_waits_for_the_other_datacenter_only_once() {
 fn a_following_ring_takes_the_homes_group_and_keeps_it_alone() {
     let mut world = serving(3, 2);
     world.follow_far();
-    assert_reaches(&mut world, None, "its home has them");
+    assert_reaches(&mut world, None, "the home reports that it has them");
     world.settle();
     world.far().first_group = Some(dynomite_protocol::token::Token(SECOND));
     assert_reaches(&mut world, Some(SECOND), "node 1 of each rack");

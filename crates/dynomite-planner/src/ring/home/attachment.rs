@@ -55,7 +55,7 @@ pub(super) fn closed_links(ring: &Ring<'_>) -> Option<Notice> {
         let message = "writes and quorum reads fail, because this ring is detached from its home; DC_ONE reads get old data. If `kubectl dynomite scale` was interrupted, run it again. Otherwise run `kubectl dynomite join` to follow the home again";
         return Some(Notice::informs(reason::DETACHED, message));
     }
-    let message = "writes and quorum reads fail until this ring has taken the home's ring map: see status.rescale";
+    let message = "writes and quorum reads fail until this ring has adopted the home's ring map: see status.rescale";
     placement::is_joining(ring).then(|| Notice::informs(reason::AWAITING_HOME, message))
 }
 

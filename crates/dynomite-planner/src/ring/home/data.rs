@@ -92,7 +92,7 @@ pub(super) fn risk_of_beginning(
     if let Some(other) = sightings().find(|it| it.epoch.is_named()) {
         let (name, command) = (&other.datacenter, cluster.acceptance_command());
         let message = format!(
-            "this ring is new, and datacenter {name} has the data of an earlier home. To keep that data, run `kubectl dynomite promote --force` on the ring of {name}. To give it up: {command}"
+            "this ring is new, and datacenter {name} has the data of an earlier home. To keep that data, run `kubectl dynomite promote --force` on the ring of {name}. To discard it: {command}"
         );
         return Some(Notice::asks_person(reason::HOME_EMPTY, message));
     }
@@ -100,7 +100,7 @@ pub(super) fn risk_of_beginning(
         .remote_names()
         .find(|name| sightings().all(|it| it.datacenter != *name))?;
     let message = format!(
-        "this new home begins when it hears that datacenter {name} has no data of an earlier home: check the link Secrets and spec.home of both rings. If that ring cannot return, see docs/runbooks/datacenters.md"
+        "this new home begins when it has confirmed that datacenter {name} has no data of an earlier home: check the link Secrets and spec.home of both rings. If that ring cannot return, see docs/runbooks/datacenters.md"
     );
     Some(Notice::waits(reason::AWAITING_DATACENTER, message))
 }
@@ -125,7 +125,7 @@ pub(crate) fn risk_of_link(
         let otherwise = if ring.home.awaits_first_copy {
             ""
         } else {
-            " Only if the home was made again without its data, run `kubectl dynomite promote --force` on this ring, which erases the keys of that new ring."
+            " Only if the home was recreated without its data, run `kubectl dynomite promote --force` on this ring, which erases the keys of that new ring."
         };
         let message = format!(
             "the home {name} has a new CA, so it may be a new ring, whose data would replace the data here.{otherwise} If only the CA is new, or to take that ring's data: {}",
@@ -147,7 +147,7 @@ pub(crate) fn would_spread_loss(cluster: &Cluster, node: &Node<'_>, ended_empty:
 /// home. `command` accepts the loss.
 pub(crate) fn loss_notice(token: Token, command: &str) -> Notice {
     let message = format!(
-        "token {token} has lost its data in the home, and another datacenter may still have it. To keep that data, run `kubectl dynomite promote --force` on the ring there, which loses the writes of all tokens that have not arrived there. To give it up in all datacenters: {command}"
+        "token {token} has lost its data in the home, and another datacenter may still have it. To keep that data, run `kubectl dynomite promote --force` on the ring there, which loses the writes of all tokens that have not arrived there. To discard it in all datacenters: {command}"
     );
     Notice::asks_person(reason::HOME_EMPTY, message)
 }

@@ -30,7 +30,7 @@ pub(super) fn obstacle(cluster: &Cluster, ring: &Ring<'_>, desired: DesiredHome)
     };
     if ring.rescale.is_changing() {
         Some(waits(
-            "the change of size has ended: see status.rescale".to_owned(),
+            "the rescale has ended: see status.rescale".to_owned(),
         ))
     } else if let Some(notice) = too_old(ring) {
         Some(notice)
@@ -73,12 +73,12 @@ fn request_for_consent(cluster: &Cluster, ring: &Ring<'_>, desired: DesiredHome)
         .remote_name(desired.epoch().home)
         .unwrap_or("the present home");
     let files = if cluster.persistent() {
-        "Each node keeps its files in kept-aside for up to a week, if its volume has room"
+        "Each node keeps its files in kept-aside for up to a week, if its volume has enough free space"
     } else {
         "This ring keeps no files, so take a backup first"
     };
     let message = format!(
-        "spec.home would replace all keys of datacenter {own} with the data of {home}, and keys that only {own} has would be gone. {files}. To keep the data, remove spec.home. To go on: {}",
+        "spec.home would replace all keys of datacenter {own} with the data of {home}, and keys that only {own} has would be gone. {files}. To keep the data, remove spec.home. To continue: {}",
         cluster.acceptance_command()
     );
     Some(Notice::asks_person(reason::DATA_WOULD_BE_REPLACED, message))

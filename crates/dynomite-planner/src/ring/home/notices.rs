@@ -59,7 +59,7 @@ pub(crate) fn unheard(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
         .remote_names()
         .filter(|_| cluster.spec.home.is_some());
     let name = names.find(|name| !DatacenterLag::in_ring(name, ring).is_reachable)?;
-    let message = format!("datacenter {name} is not heard: see the condition DatacentersLevel");
+    let message = format!("datacenter {name} is unreachable: see the condition DatacentersLevel");
     Some(Notice::informs(reason::DATACENTER_UNREACHABLE, message))
 }
 
@@ -146,7 +146,7 @@ fn failover(cluster: &Cluster, ring: &Ring<'_>) -> String {
         return String::new();
     }
     format!(
-        ". If that ring runs and has lost its link, run `kubectl dynomite join` again. Only if that ring is lost for good, give up its writes that have not arrived here: {}",
+        ". If that ring runs and has lost its link, run `kubectl dynomite join` again. Only if that ring is lost for good, fail over and lose its writes that have not arrived here: {}",
         promotion(cluster)
     )
 }
@@ -284,7 +284,7 @@ pub(super) fn home_unreachable(cluster: &Cluster, ring: &Ring<'_>) -> Option<Not
     };
     if ring.tokens.by_ordinal.iter().any(has_stopped) {
         let message = format!(
-            "{failing} fail, because this ring has handed the home over, and hears no new home. Check that ring and the link{}",
+            "{failing} fail, because this ring has handed the home over, and cannot reach the new home. Check that ring and the link{}",
             interrupted_switchover(cluster, ring)
         );
         return Some(Notice::informs(reason::HOME_UNREACHABLE, message));
@@ -308,7 +308,7 @@ pub(super) fn home_unreachable(cluster: &Cluster, ring: &Ring<'_>) -> Option<Not
         "is unreachable"
     };
     let message = format!(
-        "{failing} fail, because {} {cause}; {working} go on. If this lasts, check that ring and the link{}",
+        "{failing} fail, because {} {cause}; {working} still work. If this lasts, check that ring and the link{}",
         the_home(cluster, *home),
         last_resort(cluster, ring, *home)
     );
@@ -372,14 +372,14 @@ fn distance(ring: &Ring<'_>, name: &str) -> Option<Notice> {
     }
     Some(if seen.is_reachable {
         let message = format!(
-            "this ring and datacenter {name} are not in step: the following side catches up or copies. See status.home.remotes"
+            "this ring and datacenter {name} are not in sync: the following datacenter is catching up or copying. See status.home.remotes"
         );
         Notice::informs(reason::DATACENTER_BEHIND, message)
     } else {
         let what =
-            link_error(ring, name).unwrap_or_else(|| format!("datacenter {name} is not heard"));
+            link_error(ring, name).unwrap_or_else(|| format!("datacenter {name} is unreachable"));
         let message = format!(
-            "{what}. Check its ring, its gateway and the link Secrets of both rings. Afterwards the following side catches up from the home's backlog, or copies if that has overflowed"
+            "{what}. Check its ring, its gateway and the link Secrets of both rings. Afterwards the following datacenter catches up from the home's backlog, or copies if that has overflowed"
         );
         Notice::informs(reason::DATACENTER_UNREACHABLE, message)
     })

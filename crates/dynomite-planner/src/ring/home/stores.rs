@@ -102,7 +102,7 @@ fn missing_module(
 ) -> Option<String> {
     let module = leads.without(follows).iter().next()?;
     Some(format!(
-        "{}: with {home} as the home, datacenter {follower} stops serving when a client uses the module {module}. Name it in spec.store.modules of {follower}",
+        "{}: with {home} as the home, datacenter {follower} stops serving when a client uses the module {module}. Add it to spec.store.modules of {follower}",
         HomeStatus::STORE_RISK
     ))
 }

@@ -90,7 +90,7 @@ impl Setback {
 pub(crate) fn hint_at_keys(cluster: &Cluster) -> String {
     let id = &cluster.id;
     format!(
-        "`kubectl dynomite obstacles {} --namespace {}` names the keys concerned",
+        "`kubectl dynomite obstacles {} --namespace {}` lists the affected keys",
         id.name, id.namespace
     )
 }
