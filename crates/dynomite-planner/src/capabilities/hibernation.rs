@@ -152,7 +152,7 @@ fn obstacle(pass: &Pass<'_>) -> Option<Notice> {
                 ))
             } else if node.proven() && node.has_unreliable_files() {
                 Some(format!(
-                    "node {name} has whole files again: its findings say what it needs"
+                    "node {name} has intact files again: its findings say what it needs"
                 ))
             } else {
                 let is_unsaved = node.proven() && !node.heard()?.proof.before;

@@ -139,7 +139,7 @@ pub(super) fn write(backup: &DynomiteBackup, status: DynomiteBackupStatus, step:
     let before = backup::status_of(backup);
     if status != before {
         let event = event_for(name, &before, &status);
-        step.write_backup(backup, status, "the backup went on");
+        step.write_backup(backup, status, "the backup has progressed");
         if let Some(event) = event {
             step.act(event, "a backup began or ended");
         }

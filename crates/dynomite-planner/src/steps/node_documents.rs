@@ -137,7 +137,7 @@ pub(crate) fn orders(pass: &Pass<'_>, step: &mut Step) {
         if is_current || is_leaving || !only_order_differs(pass, node, &desired, held) {
             continue;
         }
-        let why = "its order of a snapshot is not what it should be";
+        let why = "its snapshot request has changed";
         step.assign(address, desired, why);
     }
 }

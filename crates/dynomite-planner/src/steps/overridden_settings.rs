@@ -27,7 +27,7 @@ pub(crate) fn override_notice(
         .heard()
         .is_some_and(|it| !it.has_feature(FEATURE_CLIENT_LIMITS));
     let lack = if runs_our_engine(&cluster.spec, &cluster.defaults) {
-        is_earlier.then_some("has no effect until the pod has the operator's image, because earlier engines do not enforce it")
+        is_earlier.then_some("has no effect until the pod has the operator's image, because engines of older releases do not enforce it")
     } else {
         Some(
             "has an effect only with the operator's own engine, and this ring names another engine image",

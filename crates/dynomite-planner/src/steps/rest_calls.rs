@@ -51,7 +51,7 @@ pub(crate) fn answer(pass: &Pass<'_>, step: &mut Step) {
         let reply = match &call.request {
             _ if cluster.deleting => Reply::Refused("the cluster is being deleted".to_owned()),
             _ if cluster.spec.backup.is_none() => Reply::Refused(
-                "the cluster has no spec.backup, which says where backups lie".to_owned(),
+                "the cluster has no spec.backup, which says where backups are stored".to_owned(),
             ),
             CallRequest::Backup { name } => on_backup_call(pass, call, name.as_deref()),
             CallRequest::Restore { from } => on_restore_call(cluster, observed, call, from),
@@ -61,12 +61,12 @@ pub(crate) fn answer(pass: &Pass<'_>, step: &mut Step) {
             // call too.
             Reply::Make(_) if made => {}
             Reply::Make(action) => {
-                step.act(action, "a person asks for it by REST");
+                step.act(action, "a REST call requests it");
                 made = true;
             }
             Reply::There { object, name } => {
                 let (by, at) = (&call.by, &node.name);
-                let message = format!("{object} {name} is there, as {by} asks by REST at {at}");
+                let message = format!("{object} {name} exists, as {by} requested by REST at {at}");
                 let namespace = cluster.id.namespace.clone();
                 let reason = match call.request {
                     CallRequest::Backup { .. } => reason::BACKUP_REQUESTED,
@@ -78,7 +78,7 @@ pub(crate) fn answer(pass: &Pass<'_>, step: &mut Step) {
                     name,
                 };
                 say(node, call, outcome, step);
-                step.act(Action::normal(reason, message), "a person asked by REST");
+                step.act(Action::normal(reason, message), "a REST call requested it");
             }
             Reply::Refused(why) => say(node, call, CallOutcome::Refused { why }, step),
         }
@@ -124,7 +124,7 @@ fn say(node: &Node<'_>, call: &Call, outcome: CallOutcome, step: &mut Step) {
             outcome,
         }),
     };
-    step.act(answer, "a person waits for it");
+    step.act(answer, "the caller waits for the answer");
 }
 
 /// Handles a REST call for a backup. A call without a name joins the running backup of an earlier call:
@@ -150,7 +150,7 @@ fn on_backup_call(pass: &Pass<'_>, call: &Call, name: Option<&str>) -> Reply {
     }
     let chosen = match name {
         Some(name) if !is_name(name) => {
-            return Reply::Refused(format!("{name:?} cannot be a name: take {NAME_RULE}"));
+            return Reply::Refused(format!("{name:?} cannot be a name: use {NAME_RULE}"));
         }
         Some(name) => match observed.backups.get(name) {
             Some(backup) if is_taken(backup) => return there(name),

@@ -59,7 +59,7 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
         return step;
     }
     for (waiting, status) in restore::queued(pass.cluster, pass.observed, active, pass.now) {
-        write(&mut step, waiting, status, "it waits for another one");
+        write(&mut step, waiting, status, "it waits for another restore");
     }
     let name = active.name_any();
     step.poll(pass.now);
@@ -97,7 +97,7 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
         );
     }
     if status != before {
-        write(&mut step, active, status, "the restore went on");
+        write(&mut step, active, status, "the restore has progressed");
     }
     step
 }
@@ -136,7 +136,7 @@ fn event_for(
             Action::normal(reason::RESTORE_STARTED, message)
         }
         RestorePhase::Holding => {
-            let message = with("clients are not served while the data is exchanged");
+            let message = with("clients are not served while the data is replaced");
             Action::warning(reason::RING_HELD, message)
         }
         RestorePhase::Leveling => {

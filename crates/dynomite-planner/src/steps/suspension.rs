@@ -92,7 +92,7 @@ pub(super) fn behind_restore(view: &BackupView<'_>, active: &DynomiteRestore) ->
     let status = active.status.as_ref();
     let taken = observed.backups.values().filter(|it| backups::is_taken(it));
     if status.is_some_and(|status| restore::waits_for_person(status, now)) {
-        let why = format!("DynomiteRestore {name} needs a person: see its status");
+        let why = format!("DynomiteRestore {name} needs an administrator: see its status");
         let mut step = block(taken, std::iter::empty(), &why, now);
         backup::triggers(view, &mut step);
         super::backup::derivations(view, &mut step);

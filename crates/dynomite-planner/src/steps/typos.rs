@@ -113,7 +113,7 @@ fn wrong_racks(cluster: &Cluster) -> Option<String> {
             .collect::<Vec<_>>(),
     );
     let fault = match named.iter().find(|it| !racks.contains(it)) {
-        Some(unknown) => format!("{:?}, which is no rack", shown(unknown)),
+        Some(unknown) => format!("{:?}, which is not a rack", shown(unknown)),
         None if racks.iter().all(|it| named.contains(it)) => {
             "every rack, and one must lead".to_owned()
         }

@@ -66,7 +66,7 @@ pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
             step.wait(Notice::waits(reason::WARMING_UP, message));
         }
         _ if node.held() => {
-            let message = format!("node {name} stays out: {}", report.message);
+            let message = format!("node {name} is held out of service: {}", report.message);
             step.wait(Notice::waits(reason::NODE_HELD, message).about(&name));
         }
         NodePhase::Failed if node.awaits_donor_since().is_none() => step.wait(Wait::NodeFailed {
@@ -93,7 +93,7 @@ pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
             "annotate the cluster with kubectl.kubernetes.io/restartedAt"
         };
         let message = format!(
-            "node {} will take {} only when it restarts: {remedy}",
+            "node {} will apply {} only when it restarts: {remedy}",
             node.name,
             settings::field_names(&report.restart_required).join(", ")
         );

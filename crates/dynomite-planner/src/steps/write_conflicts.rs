@@ -27,7 +27,7 @@ pub(crate) fn notices(ring: &Ring<'_>) -> Vec<Notice> {
         if facts.conflicts > 0 && facts.losses.is_none() {
             // This is not a finding about the node, because nothing is wrong with the node.
             let message = format!(
-                "both sides of a partition wrote {} keys of token {} at DC_ONE, and the values of node {name} stayed: write at DC_QUORUM if no acknowledged write may be given up",
+                "both sides of a partition wrote {} keys of token {} at DC_ONE, and the values of node {name} were kept: write at DC_QUORUM if no acknowledged write may be lost",
                 facts.conflicts, node.token
             );
             notices.push(Notice::informs(reason::WRITES_CONFLICTED, message));

@@ -10,7 +10,7 @@ use crate::spec::cron::{Due, due};
 /// maintenance window for it.
 pub(crate) fn advice(cluster: &Cluster, now: Timestamp) -> String {
     if is_open(cluster, now) {
-        return "status.plan of the DynomiteCluster shows how that roll goes".to_owned();
+        return "status.plan of the DynomiteCluster shows the progress of that roll".to_owned();
     }
     format!(
         "that roll waits for a maintenance window, which `kubectl dynomite maintenance {} --namespace {}` opens now",

@@ -84,7 +84,7 @@ pub(super) fn publish(
                 kind: cluster.store.kind.client_protocol().binding,
                 entries: entries(cluster, binding),
             };
-            let why = "applications connect by it";
+            let why = "applications need it to connect";
             write(cluster, step, (&name, seen), content, why);
             step.actions.len() == planned
         }

@@ -71,7 +71,7 @@ pub(crate) fn condition(
         && !matches!(ring.access, RingAccess::Open)
         && !access::was_open(cluster, observed)
     {
-        let message = "the nodes keep what they have, so every user keeps its earlier rights, and new nodes wait; the condition Ready says why";
+        let message = "the nodes keep their current access settings, so every user keeps its earlier permissions, and new nodes wait; the condition Ready says why";
         return (None, reason::ACCESS_UNKNOWN, message.to_owned());
     }
     let (credential, login) = if cluster.store.kind.has(Ability::Passwords) {
@@ -109,7 +109,7 @@ pub(crate) fn condition(
         let late: Vec<String> = late.map(|node| node.name.clone()).collect();
         if !late.is_empty() {
             let late = some_of(&late);
-            open.push(format!("these nodes do not follow yet: {late}"));
+            open.push(format!("these nodes have not applied the access settings yet: {late}"));
             kept_users = record
                 .and_then(|it| it.unconfirmed.clone())
                 .unwrap_or_default();

@@ -30,7 +30,7 @@ pub(super) fn nodes_follow(pass: &Pass<'_>, record: &AccessRecord, step: &mut St
                 all_can = false;
                 let name = &node.name;
                 let message =
-                    format!("node {name} does not follow spec.access and spec.tls: {why}");
+                    format!("node {name} does not enforce spec.access and spec.tls: {why}");
                 step.wait(Notice::asks_person(reason::ACCESS_NOT_ENFORCED, message).about(name));
             }
         }

@@ -98,7 +98,7 @@ fn issue(
         return None;
     }
     let content = Content::Certificate(names.into_iter().collect());
-    let why = "the certificate for clients is missing, outdated or near its end";
+    let why = "the certificate for clients is missing, outdated or about to expire";
     write(cluster, step, (&name, seen), content, why);
     if is_damaged {
         tell_repair(&name.name, step);

@@ -97,7 +97,7 @@ fn write_record(
         entries: [(RECORD_ENTRY.to_owned(), record.text())].into(),
     };
     let seen = sources.get(&name).ok().flatten();
-    let why = "access takes its next step";
+    let why = "the access record has changed";
     write(cluster, step, (&name, seen), content, why);
 }
 
@@ -145,7 +145,7 @@ fn advance(
     step.wake_all(record.overlap_ends().filter(|end| pass.now < *end));
     if let Some(end) = record.overlap_ends().max() {
         let mut message = format!(
-            "until {end:.0} the ring also accepts what applications had before: they must read Secret {} again by then",
+            "until {end:.0} the ring also accepts the previous credentials: applications must read Secret {} again by then",
             cluster.app_secret()
         );
         let users = list_users(record.users_in_overlap());
@@ -161,7 +161,7 @@ fn advance(
 /// Emits Events about new passwords and CAs that applications must pick up.
 fn tell_changes(cluster: &Cluster, was: &AccessRecord, is: &AccessRecord, step: &mut Step) {
     let (secret, overlap) = (cluster.app_secret(), is.overlap_seconds);
-    let why = "applications must follow";
+    let why = "applications must pick up the change";
     if is.published.password.is_some() && is.published.password != was.published.password {
         let message = format!(
             "Secret {secret} gets a new password: applications must read it within {overlap} s"

@@ -57,7 +57,7 @@ fn keep_one(
         }
         (None, seen) => {
             let seen = seen.ok().flatten().filter(|seen| seen.is_ours(cluster));
-            let why = "the spec wants none";
+            let why = "the spec asks for no network policy";
             write(cluster, step, (name, seen), Content::Nothing, why);
         }
     }

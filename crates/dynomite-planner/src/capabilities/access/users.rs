@@ -215,5 +215,5 @@ fn join(files: &[File<'_>], earlier: &Users) -> Joined {
 
 pub(super) fn still_log_in<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     let names = list_users(names);
-    format!("these users still log in with their earlier rights: {names}")
+    format!("these users still log in with their earlier permissions: {names}")
 }

@@ -26,7 +26,7 @@ pub(super) fn on_annotation(view: &BackupView<'_>, name: &str, step: &mut Step) 
         Action::warning(reason::BACKUP_REFUSED, message)
     } else if let Some(there) = view.observed.backups.get(name) {
         if is_taken(there) {
-            let message = format!("DynomiteBackup {name} is there, as the annotation asks");
+            let message = format!("DynomiteBackup {name} exists, as the annotation requests");
             Action::normal(reason::BACKUP_REQUESTED, message)
         } else {
             Action::warning(reason::BACKUP_REFUSED, name_taken(name, there))
@@ -48,7 +48,7 @@ pub(crate) fn name_taken(name: &str, there: &DynomiteBackup) -> String {
     let made = there.metadata.creation_timestamp.as_ref();
     let made = made.map_or_else(String::new, |at| format!(" of {}", at.0));
     format!(
-        "DynomiteBackup {name}{made} is there already, with nothing that was written since: choose \
+        "DynomiteBackup {name}{made} already exists, and does not contain later writes: choose \
          another name"
     )
 }

@@ -89,7 +89,7 @@ fn read_into_status(
             return Err(NotImported::Never(reason::NO_SUCH_BACKUP, why));
         }
         TaskProgress::Done(other) => {
-            let why = format!("the node answered something else: {other:?}");
+            let why = format!("unexpected answer from the node: {other:?}");
             return Err(NotImported::Yet(reason::UNEXPECTED_ANSWER, why));
         }
         TaskProgress::Failing(error, _) if error.is_transient() => {
@@ -106,7 +106,7 @@ fn read_into_status(
     let manifest = Manifest::read(text.as_bytes()).map_err(|why| unreadable(why.to_string()))?;
     if manifest.backup.id != directory.id.to_string() || manifest.ring.uid != directory.place.uid()
     {
-        return Err(unreadable("the manifest is of another backup".to_owned()));
+        return Err(unreadable("the manifest belongs to another backup".to_owned()));
     }
     status.store.clone_from(&place.store);
     fill(status, &place, &directory, &manifest);
@@ -154,13 +154,13 @@ pub(crate) fn rebuild(view: &BackupView<'_>, step: &mut Step) {
         Ok((_, objects)) if !objects.is_empty() => {
             for object in objects.into_iter().take(AT_ONCE) {
                 let make = Action::MakeBackup(Box::new(object));
-                step.act(make, "the annotation asks for what lies in the store");
+                step.act(make, "the annotation asks to import the stored backups");
             }
             return;
         }
         Ok((found, _)) => Action::normal(
             reason::CATALOG_REBUILT,
-            format!("{found} backups lie in the stores, and each has a DynomiteBackup"),
+            format!("{found} backups were found in the backup stores, and each has a DynomiteBackup"),
         ),
         Err(Some(why)) => Action::warning(
             reason::CATALOG_REFUSED,
@@ -188,7 +188,7 @@ fn missing(
             (namespace, name)
         }
         _ => {
-            let why = "it is rebuild for the backups of this ring, or NAMESPACE/CLUSTER for those \
+            let why = "set it to rebuild for the backups of this ring, or to NAMESPACE/CLUSTER for those \
                        of another";
             return Err(Some(why.to_owned()));
         }

@@ -84,7 +84,7 @@ pub(crate) fn finish(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, s
             );
         }
         TaskProgress::Done(other) => {
-            let why = format!("the node answered something else: {other:?}");
+            let why = format!("unexpected answer from the node: {other:?}");
             fail(status, reason::UNEXPECTED_ANSWER, &why, now);
         }
         TaskProgress::Failing(error, lasted) if lasted > MANIFEST_PATIENCE => {
@@ -203,7 +203,7 @@ fn remove(
     match view.order(&place, BucketTask::Remove { directory, keep }, step) {
         TaskProgress::Done(_) => Ok(()),
         TaskProgress::Failing(error, _) => Err(error.message),
-        TaskProgress::Running => Err("the store has not answered".to_owned()),
+        TaskProgress::Running => Err("the backup store has not answered".to_owned()),
     }
 }
 
@@ -237,7 +237,7 @@ pub(crate) fn deletion(view: &BackupView<'_>, backup: &DynomiteBackup, step: &mu
     let name = meta.name.clone().unwrap_or_default();
     if let Some(why) = problem {
         let message = format!(
-            "backup {name} is deleted and its objects are not, at {}: {why}",
+            "backup {name} is deleted, but its objects remain at {}: {why}",
             status.location
         );
         let event = Action::warning(reason::BACKUP_OBJECTS_LEFT, message);

@@ -184,7 +184,7 @@ fn replay(
             }
         }
         TaskProgress::Done(other) => {
-            let why = format!("the scratch pod answered something else: {other:?}");
+            let why = format!("unexpected answer from the scratch pod: {other:?}");
             again(token, reason::UNEXPECTED_ANSWER, &why, pause, now);
         }
         // A replay keeps running after a request to the pod times out, so a missing reply is not a

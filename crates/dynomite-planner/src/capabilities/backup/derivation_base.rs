@@ -157,7 +157,7 @@ fn search<'a>(
         },
         TaskProgress::Done(other) => never(
             reason::UNEXPECTED_ANSWER,
-            format!("the node answered something else: {other:?}"),
+            format!("unexpected answer from the node: {other:?}"),
         ),
         TaskProgress::Running => NoBase::Searching,
         TaskProgress::Failing(error, lasted) => match error.origin {

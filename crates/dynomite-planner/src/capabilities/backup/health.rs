@@ -92,7 +92,7 @@ fn stalled(observed: &Observed, now: Timestamp) -> Option<String> {
     let why = said.find(|why| !why.is_empty());
     let why = why.map_or("no reason is reported", String::as_str);
     Some(format!(
-        "backup {name} has not gone on since {since}: {why}"
+        "backup {name} has made no progress since {since}: {why}"
     ))
 }
 

@@ -141,11 +141,11 @@ pub(super) fn yields_to(
         return None;
     }
     if view.moving {
-        let message = "a node of the ring is being taken out: the snapshot begins afterwards";
+        let message = "a node of the ring is being taken out of service: the snapshot begins afterwards";
         return Some((reason::RING_MOVING, message.to_owned()));
     }
     let name = &view.ring.replicas(token).find(|it| it.warming_up())?.name;
-    let message = format!("node {name} copies the data of the token: it goes first");
+    let message = format!("node {name} is warming up: the snapshot begins afterwards");
     Some((reason::WARM_UP_FIRST, message))
 }
 

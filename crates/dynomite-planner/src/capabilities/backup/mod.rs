@@ -221,7 +221,7 @@ fn run(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, busy: &mut Busy
     // server, each may have started without seeing the other.
     let (rescale, begun_with) = (&view.ring.rescale, status.tokens.iter().map(|it| it.token));
     if rescale.desired().is_some() && !begun_with.eq(rescale.ends(&view.ring.tokens)) {
-        let message = "a range has moved during the backup: create another DynomiteBackup";
+        let message = "a range has moved during the backup, because of a rescale: create another DynomiteBackup";
         return fail(status, reason::RESCALING, message, view.now);
     }
     let id = status.id.clone();

@@ -73,7 +73,7 @@ pub(crate) fn retain(view: &BackupView<'_>, backups: &[&DynomiteBackup], step: &
             step.poll(view.now);
         }
         if backup.status.as_ref() != Some(&status) {
-            step.write_backup(backup, status, "retention went on for this backup");
+            step.write_backup(backup, status, "retention has progressed for this backup");
         }
     }
     trim_log(view, backups, step);
@@ -224,7 +224,7 @@ fn order(
 fn conclude(report: &RetentionReport, backups: &[&DynomiteBackup], step: &mut Step) {
     if let Some((newest, why)) = &report.waits_for {
         let message = format!(
-            "no old backups are deleted while the newest, {}, is not a good one: {why}",
+            "no old backups are deleted while the newest, {}, is not usable: {why}",
             newest.id
         );
         let event = Action::warning(reason::RETENTION_WAITS, message);
@@ -266,7 +266,7 @@ fn forget(backups: &[&DynomiteBackup], directory: &Directory, step: &mut Step) {
         !leaving && status.is_some_and(|status| status.directory == text)
     };
     if let Some(backup) = backups.iter().find(is) {
-        remove_object(backup, "retention removes what it stored", step);
+        remove_object(backup, "retention deletes the backup's data", step);
     }
 }
 

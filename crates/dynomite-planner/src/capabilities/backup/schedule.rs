@@ -32,7 +32,7 @@ pub(super) fn on_schedules(view: &BackupView<'_>, step: &mut Step) {
         match due_of(view.cluster, schedule, last, view.now) {
             // A ring that has never served has no data to back up.
             Ok(Due::Now(at)) if view.ring.served_since.is_some() => {
-                let why = format!("schedule {} wants it", schedule.name);
+                let why = format!("schedule {} is due", schedule.name);
                 step.act(
                     Action::MakeBackup(Box::new(scheduled(view.cluster, schedule, at))),
                     why,
@@ -49,7 +49,7 @@ pub(super) fn on_schedules(view: &BackupView<'_>, step: &mut Step) {
 pub(crate) fn tell_reset(name: &str, last: Option<Timestamp>, now: Timestamp, step: &mut Step) {
     if let Some(last) = last.filter(|last| is_ahead(*last, now)) {
         let message = format!(
-            "schedule {name} has {last:.0} as its last time, which lies in the future: the schedule ignores that time and goes on. Check the clock of the operator's machine"
+            "schedule {name} records its last run at {last:.0}, which is in the future: the schedule ignores that time and continues. Check the clock of the operator's machine"
         );
         step.act(
             Action::warning(reason::SCHEDULE_RESET, message),

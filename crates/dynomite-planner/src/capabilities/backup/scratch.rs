@@ -38,7 +38,7 @@ pub(super) fn queued(observed: &Observed, backup: &DynomiteBackup) -> Option<Str
     let other = user(observed).filter(|it| it.metadata.uid != backup.metadata.uid)?;
     let name = other.name_any();
     Some(format!(
-        "waits for the scratch pod, which works for DynomiteBackup {name}"
+        "waits for the scratch pod, which is in use by DynomiteBackup {name}"
     ))
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn end(pod: &Pod, step: &mut Step) {
         name: pod.metadata.name.clone().unwrap_or_default(),
         uid: pod.metadata.uid.clone().unwrap_or_default(),
     };
-    step.act(end, "its work is over");
+    step.act(end, "the scratch pod is not needed any more");
 }
 
 /// Returns the scratch pod if it is reachable, or else the reason and message for waiting. Creates
@@ -94,7 +94,7 @@ pub(super) fn ready<'a>(
             Some((name, why)) if *name == view.cluster.scratch_pod() => {
                 format!("its pod was refused: {why}")
             }
-            _ => "its pod is being made".to_owned(),
+            _ => "its pod is being created".to_owned(),
         };
         return Err((reason::SCRATCH_STARTS, message));
     };
@@ -115,7 +115,7 @@ pub(super) fn ready<'a>(
         (None, Seen::Unknown(why)) => (reason::SCRATCH_STARTS, format!("its pod: {why}")),
         (None, Seen::Known(_)) => (
             reason::SCRATCH_STARTS,
-            "its pod starts or leaves".to_owned(),
+            "its pod is starting or terminating".to_owned(),
         ),
     })
 }

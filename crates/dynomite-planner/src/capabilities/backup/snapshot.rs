@@ -80,7 +80,7 @@ pub(super) fn follow(
     }
     let node = view.ring.node(&token.node);
     let Some(node) = node.filter(|n| n.pod_uid() == token.pod_uid && !n.terminating()) else {
-        let message = format!("node {} went away while it took the snapshot", token.node);
+        let message = format!("the pod of node {} was deleted while it took the snapshot", token.node);
         return again(
             token,
             reason::NODE_LOST,
@@ -168,7 +168,7 @@ pub(super) fn checked_entry(
         return Ok(entry);
     }
     Err(format!(
-        "the node's entry for the manifest is of another snapshot, {}",
+        "the node's entry for the manifest belongs to another snapshot, {}",
         entry.object
     ))
 }
@@ -212,7 +212,7 @@ fn unheard(node: &Node<'_>, token: &mut BackupTokenStatus, now: Timestamp) {
     if now.duration_since(since) > SILENCE {
         let why = match &node.report {
             Err(why) => why.clone(),
-            Ok(_) => "it says nothing of the snapshot".to_owned(),
+            Ok(_) => "it does not report the snapshot".to_owned(),
         };
         let message = format!("node {}: {why}", node.name);
         again(
@@ -296,7 +296,7 @@ pub(super) fn choose(view: &BackupView<'_>, token: &mut BackupTokenStatus) -> bo
     let Some(node) = retries::candidate(&nodes, token.failures) else {
         let names: Vec<&str> = of_token().map(|node| node.name.as_str()).collect();
         let message = format!(
-            "no node of the token serves with proven data that lacks nothing: see pods {}",
+            "no node of the token is ready and in sync: see pods {}",
             names.join(", ")
         );
         wait(token, reason::NO_NODE, &message);

@@ -41,7 +41,7 @@ pub(super) fn begin(
     let first_group = view.ring.databases.chosen_group();
     if first_group.is_some_and(|id| view.ring.rescale.token_of(id).is_none()) {
         let message = "waits until the nodes of databases 1 to 15 have a range again: let the \
-                       change of size go on, see status.rescale of the ring";
+                       rescale continue, see status.rescale of the ring";
         return Err((reason::RESCALING, message.to_owned()));
     }
     let tokens = view.ring.rescale.ends(&view.ring.tokens);

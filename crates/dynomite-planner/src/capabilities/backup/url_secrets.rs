@@ -20,7 +20,7 @@ pub(crate) fn notices(cluster: &Cluster) -> impl Iterator<Item = Notice> {
         let given = provider(store);
         (given.with_urls(ServiceUrl::public) != given).then(|| {
             let message = format!(
-                "an endpoint of store {} in spec.backup.stores has a login or a query, and everybody who may read this resource can see it. A login there has no effect, and a query goes with every request, which the service may then refuse. Put the keys or the SAS token into a Secret, name it in credentialsSecret, take them out of the URL, and then renew them",
+                "an endpoint of store {} in spec.backup.stores has a login or a query, and everybody who may read this resource can see it. A login there has no effect, and a query is sent with every request, which the service may then refuse. Put the keys or the SAS token into a Secret, name it in credentialsSecret, take them out of the URL, and then rotate them",
                 store.name
             );
             Notice::informs(reason::SECRET_IN_URL, message)

@@ -140,7 +140,7 @@ pub(crate) fn verify(view: &BackupView<'_>, all: &[&DynomiteBackup], step: &mut 
             if write(backup, status, step)
                 && let Some(event) = event
             {
-                step.act(event, "a backup was loaded to prove it");
+                step.act(event, "the verification of a backup has finished");
             }
         }
     } else if let Some(backup) = wanted(view.cluster, all, view.now) {
@@ -173,7 +173,7 @@ fn write(backup: &DynomiteBackup, status: DynomiteBackupStatus, step: &mut Step)
     if step.writes_backup(name) {
         return false;
     }
-    step.write_backup(backup, status, "the verification of the backup went on");
+    step.write_backup(backup, status, "the verification of the backup has progressed");
     true
 }
 
@@ -298,7 +298,7 @@ fn wait_or_fail(
             }
         }
         TaskProgress::Done(TaskOutput::Answer(BucketAnswer::Missing)) => {
-            return bad(FAILURE_NO_SUCH_OBJECT, format!("{object} is not there"));
+            return bad(FAILURE_NO_SUCH_OBJECT, format!("{object} does not exist"));
         }
         TaskProgress::Done(other) => {
             return bad(reason::UNEXPECTED_ANSWER, format!("{object}: {other:?}"));

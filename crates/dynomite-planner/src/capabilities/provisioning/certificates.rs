@@ -63,20 +63,20 @@ fn issue(pass: &Pass<'_>, known: [Option<&SecretFacts>; 3], step: &mut Step) {
     let ca_lacks = match ca.map(|ca| ca.ca_renewal) {
         None => Some("the cluster has no certificate authority"),
         Some(None) => return step.wait(unreadable_ca(pass)),
-        Some(Some(at)) => (at <= pass.now).then_some("the certificate authority nears its end"),
+        Some(Some(at)) => (at <= pass.now).then_some("the certificate authority is due for renewal"),
     };
     let operator_lacks = ca.and_then(|ca| stale(ca, pass.now));
     let of_another = |leaf: &SecretFacts| ca.is_some_and(|ca| ca.ca_digest != leaf.ca_digest);
     let node_lacks = ca_lacks.or(match node {
         None => Some("the nodes have no certificate yet"),
-        Some(node) if of_another(node) => Some("the nodes' certificate is of another authority"),
+        Some(node) if of_another(node) => Some("the nodes' certificate was issued by another CA"),
         Some(node) if node.dns_names != dns_names => Some("the nodes' names have changed"),
         Some(node) => stale(node, pass.now),
     });
     let admin_lacks = ca_lacks.or(match admin {
-        None => Some("there is no certificate for people yet"),
+        None => Some("there is no admin certificate yet"),
         Some(admin) if of_another(admin) => {
-            Some("the certificate for people is of another authority")
+            Some("the admin certificate was issued by another CA")
         }
         Some(admin) => stale(admin, pass.now),
     });
@@ -103,7 +103,7 @@ fn issue(pass: &Pass<'_>, known: [Option<&SecretFacts>; 3], step: &mut Step) {
 fn unreadable_ca(pass: &Pass<'_>) -> Notice {
     let (name, namespace) = (pass.cluster.ca_secret(), &pass.cluster.id.namespace);
     let message = format!(
-        "ca.key or ca.crt in Secret {name} is damaged, so no certificate can be issued. Put the entry back, or make a new CA, which clients must then trust: kubectl delete secret {name} --namespace {namespace}"
+        "ca.key or ca.crt in Secret {name} is damaged, so no certificate can be issued. Restore the entry, or have a new CA created, which clients must then trust: kubectl delete secret {name} --namespace {namespace}"
     );
     Notice::asks_person(reason::CA_UNREADABLE, message)
 }
@@ -177,7 +177,7 @@ fn stale(facts: &SecretFacts, now: Timestamp) -> Option<&'static str> {
     }
     match renew_at(facts) {
         None => Some("a certificate does not say how long it is valid"),
-        Some(at) if at <= now => Some("a certificate nears its end"),
+        Some(at) if at <= now => Some("a certificate is due for renewal"),
         Some(_) => None,
     }
 }

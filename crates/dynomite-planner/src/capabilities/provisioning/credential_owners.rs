@@ -28,7 +28,7 @@ pub(crate) fn complete(pass: &Pass<'_>) -> Step {
     for secret in ca.into_iter().chain(password) {
         if let Some(owners) = next_owners(pass, secret) {
             let seen = AsSeen::of(secret);
-            let why = "generated credentials live as long as the volumes";
+            let why = "generated credentials are kept for as long as the volumes exist";
             step.act(Action::SetSecretOwners { seen, owners }, why);
         }
     }

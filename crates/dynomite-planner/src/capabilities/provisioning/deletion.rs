@@ -44,7 +44,7 @@ pub(crate) fn delete(pass: &Pass<'_>) -> Step {
     }
     step.act(
         Action::SetFinalizer { present: false },
-        "everything that had to go is gone",
+        "the cleanup has finished",
     );
     step
 }
@@ -111,7 +111,7 @@ fn volumes_are_gone(pass: &Pass<'_>, step: &mut Step) -> bool {
         && obstacle(pass.cluster, ObjectKind::ConfigMap, &record.metadata).is_none()
     {
         gone = false;
-        let why = "the volumes it was kept for go";
+        let why = "the volumes that it describes are being deleted";
         step.delete(ObjectKind::ConfigMap, &record.metadata, false, why);
     }
     gone
@@ -125,11 +125,11 @@ pub(super) fn finalizer(pass: &Pass<'_>, step: &mut Step) {
     let wanted = clears_volumes(pass.cluster) || writes_locally;
     if wanted != pass.cluster.has_finalizer {
         let why = if writes_locally {
-            "local writes must reach the home before the cluster goes"
+            "local writes must reach the home before the cluster is deleted"
         } else if wanted {
-            "storage.retention is Delete: volumes are cleared when the cluster goes"
+            "storage.retention is Delete: volumes are deleted with the cluster"
         } else {
-            "storage.retention is Retain: nothing is to be cleared"
+            "storage.retention is Retain: no volumes have to be deleted"
         };
         step.act(Action::SetFinalizer { present: wanted }, why);
     }

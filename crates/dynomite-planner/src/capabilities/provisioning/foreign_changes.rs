@@ -84,7 +84,7 @@ fn repair<T: Serialize + Resource>(pass: &Pass<'_>, step: &mut Step, object: Obj
         .collect();
     let advice = advice_for(pass.cluster, &object, &ours[0]);
     let message = format!(
-        "{target}: somebody changed {}, which is taken back. {advice}",
+        "{target}: somebody changed {}, which is reverted. {advice}",
         changes.join(", ")
     );
     let why = "somebody else has changed it";
@@ -102,7 +102,7 @@ fn advice_for(cluster: &Cluster, object: &Object, difference: &FieldDifference) 
     let field = difference.field.as_str();
     if object.kind() == ObjectKind::Service && object.name() == name {
         return format!(
-            "Type, labels, annotations and address families are set in spec.service: kubectl edit dyn {name} --namespace {namespace}. For other ports or pods, make a Service of your own"
+            "Type, labels, annotations and address families are set in spec.service: kubectl edit dyn {name} --namespace {namespace}. For other ports or pods, create a Service of your own"
         );
     }
     if object.kind() != ObjectKind::StatefulSet {
@@ -127,7 +127,7 @@ fn advice_for(cluster: &Cluster, object: &Object, difference: &FieldDifference) 
         }
         Some((_, part)) if field.contains(".resources") => format!("spec.{part}.resources"),
         _ if field.contains("[sidecar].resources") => "spec.pod.sidecarResources".to_owned(),
-        _ => "what it is made from".to_owned(),
+        _ => "the corresponding field".to_owned(),
     };
     format!(
         "To change it, change {wanted} of the DynomiteCluster: kubectl edit dyn {name} --namespace {namespace}"

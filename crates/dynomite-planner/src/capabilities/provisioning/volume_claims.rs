@@ -147,7 +147,7 @@ fn said(claim: &PersistentVolumeClaim) -> String {
         let message = c.message.clone().filter(|message| !message.is_empty());
         (c.status == "True").then(|| message.unwrap_or_else(|| c.type_.clone()))
     });
-    said.unwrap_or_else(|| "Kubernetes has not said how far it is".to_owned())
+    said.unwrap_or_else(|| "Kubernetes has not reported any progress".to_owned())
 }
 
 /// Blocks the rack if another ring's claim has a name that the rack needs. A `StatefulSet` adopts

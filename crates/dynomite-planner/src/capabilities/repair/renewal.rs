@@ -89,7 +89,7 @@ fn wait_for_contact(pass: &Pass<'_>, node: &Node<'_>, other: &str) -> Wait {
     }
     let what = sync.describe_cut_off(&node.name, other);
     let message = format!(
-        "{what}: if this lasts, check the network between the two, and that both get processor time"
+        "{what}: if this lasts, check the network between the two, and that both get enough CPU time"
     );
     Notice::informs(reason::NODE_CUT_OFF, message)
         .about(&node.name)

@@ -344,7 +344,7 @@ pub(crate) fn skipped_keys(ring: &Ring<'_>) -> Option<String> {
         ),
         (
             others,
-            "about to expire, or beyond the limits of an earlier sidecar",
+            "about to expire, or beyond the limits of a sidecar of an older release",
         ),
     ];
     let causes = causes.iter().filter(|(keys, _)| *keys > 0);

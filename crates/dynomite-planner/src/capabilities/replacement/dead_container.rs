@@ -34,7 +34,7 @@ pub(crate) fn revive(pass: &Pass<'_>) -> Step {
             continue;
         }
         let why = format!(
-            "its container {container} has ended, and the kubelet does not restart it, as happens with Kubernetes 1.35.0 to 1.35.3"
+            "its container {container} has exited, and the kubelet does not restart it, as happens with Kubernetes 1.35.0 to 1.35.3"
         );
         let name = &node.name;
         if let Some(risk) = safety::risk_of_reviving(pass.cluster, pass.ring, node, container) {

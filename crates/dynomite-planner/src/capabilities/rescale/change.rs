@@ -46,7 +46,7 @@ pub(crate) fn rescale(pass: &Pass<'_>) -> Step {
             .and_then(|it| it.max_bytes_per_second.as_ref());
         record.desired.bytes_per_second = limit.and_then(|it| quantity::bytes(&it.0));
     }
-    let why = "the change of size goes on";
+    let why = "the rescale has progressed";
     if record != before {
         write_record(&record, pass, &mut step, why);
     }
@@ -121,7 +121,7 @@ fn decide(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> Decided {
     }
     match goal {
         _ if is_due && is_paused(pass) => {
-            let message = "the change of size is paused: set spec.rescale.paused to false to go on";
+            let message = "the rescale is paused: set spec.rescale.paused to false to continue";
             Err(Notice::waits(reason::RESCALE_PAUSED, message))
         }
         Some(goal) => approach(pass, record, &goal),

@@ -105,7 +105,7 @@ fn same_map(cluster: &Cluster) -> Obstacle {
 fn unsupported(pass: &Pass<'_>) -> Option<Obstacle> {
     let spec = &pass.cluster.spec;
     if let Err(missing) = spec.store.kind.require(Ability::Resharding) {
-        let remedy = "Set nodesPerRack back. Give the nodes more room, or create a second ring";
+        let remedy = "Set nodesPerRack back. Give the nodes more memory or storage, or create a second ring";
         return Some(Obstacle::new(missing.to_string(), remedy));
     }
     let mut modules = pass.ring.all().filter_map(Node::modules);
@@ -200,7 +200,7 @@ fn request_for_consent(pass: &Pass<'_>, present: usize, nodes: usize) -> Option<
         )
     });
     let remedy = format!(
-        r#"To go on, run `kubectl patch dyn {} --namespace {} --type merge -p '{{"spec":{{"rescale":{{"allowSeparateKeys":true}}}}}}'`.{}"#,
+        r#"To continue, run `kubectl patch dyn {} --namespace {} --type merge -p '{{"spec":{{"rescale":{{"allowSeparateKeys":true}}}}}}'`.{}"#,
         id.name,
         id.namespace,
         example.unwrap_or_default()
@@ -245,11 +245,11 @@ fn lack_of_room(
     }
     step.act(
         Action::TryGrowth(Box::new(growth)),
-        "the ring grows only if all of them fit",
+        "the ring grows only if all new pods fit",
     );
     step.poll(pass.now);
     let message = format!(
-        "the new pods for nodesPerRack {nodes} are tried against quotas, policies and the room on Kubernetes nodes"
+        "a dry run checks the new pods for nodesPerRack {nodes} against quotas, policies and the free resources on Kubernetes nodes"
     );
     refused.or_else(|| Some(Notice::waits(reason::CHECKING_SIZE, message)))
 }

@@ -42,7 +42,7 @@ pub(super) fn decide(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> D
             started: pass.now,
         });
         let message = format!(
-            "the ring takes the home's ring map, with {} nodes per rack",
+            "the ring adopts the home's ring map, with {} nodes per rack",
             goal.list().len()
         );
         return Ok(Some(Action::normal(reason::RESCALE_STARTED, message)));

@@ -97,7 +97,7 @@ pub(super) fn follow_copy(pass: &Pass<'_>, record: &mut Record, copy: Move) -> D
     };
     if let Some(why) = reason_to_yield(pass, record) {
         record.begin_epoch();
-        let message = format!("the copy of {} is given up, because {why}", range(ring));
+        let message = format!("the copy of {} is abandoned, because {why}", range(ring));
         return Ok(Some(Action::normal(reason::MOVE_ABANDONED, message)));
     }
     let Some(epoch) = copied_epoch(ring) else {
@@ -175,7 +175,7 @@ pub(crate) fn save_copy(ring: &Ring<'_>, node: &Node<'_>) -> Option<u64> {
 
 pub(super) fn await_outcome(ring: &Ring<'_>) -> Notice {
     let message = format!(
-        "the nodes hand over {}, which needs a majority of the nodes that take it",
+        "the nodes hand over {}, which needs a majority of the receiving nodes",
         range(ring)
     );
     Notice::waits(reason::RESCALING, message)

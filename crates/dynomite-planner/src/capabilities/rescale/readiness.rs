@@ -25,7 +25,7 @@ const COMPARISON_TURN: SignedDuration = SignedDuration::from_mins(10);
 pub(super) fn until(condition: &str) -> Notice {
     Notice::waits(
         reason::RESCALING,
-        format!("the change of size goes on when {condition}"),
+        format!("the rescale continues when {condition}"),
     )
 }
 

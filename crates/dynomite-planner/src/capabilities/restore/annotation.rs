@@ -38,7 +38,7 @@ pub(crate) fn on_annotation(cluster: &Cluster, observed: &Observed, step: &mut S
         }
         Ok(Response::There(name)) => Action::normal(
             reason::RESTORE_REQUESTED,
-            format!("DynomiteRestore {name} is there, as the annotation asks"),
+            format!("DynomiteRestore {name} exists, as the annotation requests"),
         ),
         Err(why) => {
             let quoted: String = without_url_secrets(value).chars().take(QUOTE_MAX).collect();
@@ -80,7 +80,7 @@ pub(crate) fn answer(
     if let Some(given_up) = same.first() {
         let name = given_up.name_any();
         return Err(format!(
-            "DynomiteRestore {name} of it is being given up; annotate again when that has ended"
+            "DynomiteRestore {name} for this value is being aborted; annotate again when that has ended"
         ));
     }
     let name = free_name(cluster, observed, &text);
@@ -102,8 +102,8 @@ fn read(observed: &Observed, value: &str) -> Result<(RestoreFrom, String), Strin
         text = at.strftime("%Y%m%dt%H%M%Sz").to_string();
     } else {
         return Err(
-            "it is no DynomiteBackup of this cluster, no directory of a backup, not latest and \
-                    no time such as 2026-11-20T00:00:00Z"
+            "it is neither a DynomiteBackup of this cluster, nor the directory of a backup, nor latest, nor \
+                    a time such as 2026-11-20T00:00:00Z"
                 .to_owned(),
         );
     }

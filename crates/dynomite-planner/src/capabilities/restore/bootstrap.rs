@@ -57,8 +57,8 @@ pub(super) fn take_hash_tag(
     }
     if ring.tokens.hash_tag.as_deref() != tag {
         let record = objects::token_record(cluster, view.observed, ring, None, tag);
-        step.apply(Object::ConfigMap(record), "it takes the backup's hash tag");
-        let message = "the ring takes the hash tag of the backup";
+        step.apply(Object::ConfigMap(record), "the ring adopts the backup's hash tag");
+        let message = "the ring adopts the hash tag of the backup";
         return Err(NoSource::TakesHashTag(message.to_owned()));
     }
     // A node lists this setting in `restart_required` while its engine runs with another tag.

@@ -40,7 +40,7 @@ pub(super) fn begin(
             present: true,
             mark: Some(uid(restore).to_owned()),
         };
-        let why = "a ring must not lose its restore half-way, nor do it twice";
+        let why = "a restore must neither be deleted half-way nor run twice";
         step.act(set, why);
         return;
     }
@@ -171,7 +171,7 @@ fn found(
         Err(NoSource::Pending(why)) if why.is_empty() && status.waiting_since.is_some() => {}
         Err(NoSource::Pending(why)) if why.is_empty() => {
             let reason = reason::STORE_UNAVAILABLE;
-            let message = "the store of backups is being asked";
+            let message = "waits for an answer from the backup store";
             status.set_phase(RestorePhase::Checking, reason, message, view.now);
         }
         Err(NoSource::Pending(why)) => wait_or_fail(view, status, reason::STORE_UNAVAILABLE, &why),

@@ -80,7 +80,7 @@ pub(super) fn synchronize(
         );
         return status.complete(reason::COMPLETED, &message, view.now);
     }
-    let mut message = format!("these have yet to copy it: {}", behind.join("; "));
+    let mut message = format!("these nodes have yet to copy the restored data: {}", behind.join("; "));
     if late && !all_are(status, TokenState::Loaded) {
         message.push_str(". The backup could not be loaded again: see status.tokens, or end the restore with spec.abort");
     } else if late {
@@ -112,7 +112,7 @@ fn end_late(
     }
     if all_are(status, TokenState::Loaded) {
         let message = format!(
-            "every token has the data of {}. These serve once they have copied it: {behind}",
+            "every token has the data of {}. These nodes serve once they have copied it: {behind}",
             origin(view, restore, status)
         );
         status.complete(reason::COPIES_PENDING, &message, view.now);
@@ -121,7 +121,7 @@ fn end_late(
     let gives_up = is_given_up(restore);
     if gives_up {
         let message = format!(
-            "it was given up after a token had lost the restored data: {behind}. The volumes of these \
+            "the restore was aborted after a token had lost the restored data: {behind}. The volumes of these \
              nodes may hold the old data: create another DynomiteRestore"
         );
         status.fail(reason::DATA_LOST, &message, view.now);
@@ -190,7 +190,7 @@ fn load_again(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) {
     token.not_before = None;
     token.waiting_since = None;
     token.enter(TokenState::Waiting);
-    "its data was lost before others had copied it".clone_into(&mut token.message);
+    "its data was lost before the replicas had copied it".clone_into(&mut token.message);
 }
 
 /// The nodes that have old data, may have it, or have none yet.
@@ -202,7 +202,7 @@ fn nodes_behind(
     let served = view.ring.served_since.is_some();
     let behind = |node: &Node<'_>| {
         let why = match (data(status, node), &node.report) {
-            (Data::Old, _) => "it has the data of before".to_owned(),
+            (Data::Old, _) => "it still has the old data".to_owned(),
             (Data::Unknown, Err(why)) => format!("it does not answer: {why}"),
             (Data::Unknown, Ok(_)) => "it has just started".to_owned(),
             // The node has no running pod, and its next pod starts without a proof, so it cannot

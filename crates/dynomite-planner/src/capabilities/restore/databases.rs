@@ -56,5 +56,5 @@ pub(super) fn unreachable_note(token: &RestoreTokenStatus, keys: u64) -> String 
             ": to get them, restore again when the condition Databases is True",
         )
     };
-    format!("{keys} keys lie outside of {reachable}, where no client finds them{advice}")
+    format!("{keys} keys are outside of {reachable}, where clients cannot reach them{advice}")
 }

@@ -65,7 +65,7 @@ pub(super) fn completed(
             .spec
             .source_cluster
             .clone_from(&restore.spec.source_cluster);
-        let why = format!("restore {} needs the data of a time", restore.name_any());
+        let why = format!("restore {} needs the data of a point in time", restore.name_any());
         step.act(Action::MakeBackup(Box::new(backup)), why);
         return Err(NoSource::Pending(format!(
             "DynomiteBackup {name} is not created yet"
@@ -76,7 +76,7 @@ pub(super) fn completed(
         (Some(BackupPhase::Failed), why) => {
             let why = why.replace("another DynomiteBackup", "another DynomiteRestore");
             let caution = undo::obstacle(view).map_or("", |_| {
-                ". If the ring serves, wait for its new base and the condition LogArchived before \
+                ". If the ring serves, wait for its new base backup and the condition LogArchived before \
                  the next restore, or that restore cannot be undone"
             });
             NoSource::Never(

@@ -172,7 +172,7 @@ fn file(status: &RestoreFileStatus) -> Result<File, NoSource> {
     let rdb = Version::parse(status.rdb.as_bytes());
     let rdb = rdb.ok_or_else(|| {
         let why = format!(
-            "{} is written in {}, which is not known here",
+            "{} has the format {}, which this operator does not know",
             status.key, status.rdb
         );
         NoSource::never(reason::FILE_UNREADABLE, why)

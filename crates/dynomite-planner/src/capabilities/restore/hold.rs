@@ -57,10 +57,10 @@ pub(super) fn hold(
         return status.set_phase(RestorePhase::Loading, "", "", view.now);
     }
     let since = wait_start(&mut status.held_at, view.now);
-    let message = format!("waits until these are at rest: {}", in_words(&active_nodes));
+    let message = format!("waits until these nodes are idle: {}", in_words(&active_nodes));
     if view.now.duration_since(since) > HOLD_PATIENCE {
         let message = format!(
-            "these did not come to rest: {}; the ring goes on with its data. Bring them back, and \
+            "these nodes did not become idle: {}; the ring continues with its old data. Bring them back, and \
              create another DynomiteRestore. If a machine is gone for good, delete its pods with \
              --force first, which loses data that only their memory has",
             in_words(&active_nodes)
@@ -120,14 +120,14 @@ fn activity(
         // replacement starts without a proof.
         Err(_) if loads && node.terminating() => return None,
         Err(why) => return Some(format!("it does not answer: {why}")),
-        Ok(_) if node.terminating() => return Some("it leaves".to_owned()),
+        Ok(_) if node.terminating() => return Some("it is terminating".to_owned()),
         Ok(report) => *report,
     };
     if !(view.holds_desired)(node) {
-        return Some("it has not got its new document yet".to_owned());
+        return Some("it has not received its new configuration yet".to_owned());
     }
     if node.warming_up() {
-        return Some("it copies".to_owned());
+        return Some("it is warming up".to_owned());
     }
     if data(status, node) == Data::Unknown {
         return Some("it has just started, and has not checked its data yet".to_owned());

@@ -35,7 +35,7 @@ pub(super) fn is_given_up(restore: &DynomiteRestore) -> bool {
 
 /// Ends a restore that has not changed any data.
 pub(crate) fn abort(status: &mut DynomiteRestoreStatus, now: Timestamp) {
-    let message = "it was given up; nothing was changed";
+    let message = "the restore was aborted; nothing was changed";
     status.end(RestorePhase::Aborted, reason::ABORTED, message, now);
 }
 
@@ -96,7 +96,7 @@ pub(crate) fn close(
 /// The warning for a restore whose cluster was deleted after nodes began to load.
 pub(crate) fn left_behind(restore: &DynomiteRestore) -> &'static str {
     if phase(restore) >= RestorePhase::Loading {
-        " while its data was exchanged, so its volumes may hold both old and restored data"
+        " while its data was being replaced, so its volumes may hold both old and restored data"
     } else {
         ""
     }

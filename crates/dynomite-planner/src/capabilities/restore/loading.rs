@@ -96,7 +96,7 @@ fn wait_for_loader(
         return Ok(());
     }
     let (node, why) = (&token.node, &token.message);
-    Err(format!("node {node} did not come to its load: {why}"))
+    Err(format!("node {node} did not begin to load: {why}"))
 }
 
 /// Tracks the load of one token. An error says why the load has failed for good.
@@ -107,7 +107,7 @@ pub(super) fn follow(
     failures: u32,
 ) -> Result<(), String> {
     let Some(node) = view.chosen_node(token).filter(|node| !node.terminating()) else {
-        return Err(format!("node {} went away while it loaded", token.node));
+        return Err(format!("the pod of node {} was deleted while it loaded", token.node));
     };
     let report = match &node.report {
         Ok(report) => report,
@@ -232,7 +232,7 @@ fn roll_back_or_wait(
     if lost.is_empty()
         || active_nodes.is_empty() && limits::has_passed(&mut status.loaded_at, limit, view.now)
     {
-        let why = format!("all had loaded, and the ring waited in vain for {missing}");
+        let why = format!("all tokens were loaded, but the restore timed out waiting for {missing}");
         return begin_roll_back(status, reason, &why, view.now);
     }
     let message = format!("waits for {missing}");
@@ -246,7 +246,7 @@ fn roll_back_or_wait(
     let pods: Vec<&str> = active_nodes.iter().map(|(name, _)| *name).collect();
     let message = format!(
         "{message}. No reachable node has the old data of token {}, so the ring does not roll \
-         back. Bring these nodes back, or go on without them and lose the old data: \
+         back. Bring these nodes back, or continue without them and lose the old data: \
          kubectl delete pod {} --namespace {}",
         lost.join(", "),
         pods.join(" "),

@@ -135,7 +135,7 @@ pub(crate) fn advance(
         RestorePhase::Staging => staging::stage(view, restore, &mut status),
         RestorePhase::Holding => hold::hold(view, restore, &mut status, step),
         RestorePhase::Loading if effect == Some(AbortEffect::RollsBack) => {
-            let why = "a person has given it up";
+            let why = "the restore was aborted or deleted";
             loading::begin_roll_back(&mut status, reason::ABORTED, why, view.now);
         }
         RestorePhase::Loading => loading::load(view, restore, &mut status),

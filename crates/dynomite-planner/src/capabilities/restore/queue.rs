@@ -63,7 +63,7 @@ pub(crate) fn done_before<'a>(
             };
             let message = format!(
                 "{before}, and its status was lost since: it is not done again, because the ring \
-                 would lose what was written after it. If it is to go back to that data once more, \
+                 would lose what was written after it. To restore that data once more, \
                  create another DynomiteRestore, without the annotation {ANNOTATION_BEGUN}"
             );
             status.fail(reason::DONE_BEFORE, &message, now);

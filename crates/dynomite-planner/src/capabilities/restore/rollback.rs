@@ -36,7 +36,7 @@ pub(super) fn roll_back(
                     said => format!(" ({said})"),
                 };
                 open.push(format!(
-                    "token {} goes back on node {}{why}",
+                    "token {} is rolled back on node {}{why}",
                     token.token, token.node
                 ));
             }
@@ -87,7 +87,7 @@ pub(super) fn roll_back(
             (&*reason, message)
         } else {
             let message = format!(
-                "{why}; what could not be taken back: {}; accept what a node's volume has, then \
+                "{why}; what could not be rolled back: {}; accept what a node's volume has, then \
                  restore it by another DynomiteRestore",
                 lost.join("; ")
             );
@@ -95,7 +95,7 @@ pub(super) fn roll_back(
         };
         return status.end(RestorePhase::RolledBack, reason, &message, view.now);
     }
-    let mut message = format!("{why}; goes back: {}", open.join(", "));
+    let mut message = format!("{why}; rolling back: {}", open.join(", "));
     if limits::has_passed(&mut status.waiting_since, limits::NODES, view.now) {
         message = format!("{message}. {}", limits::remedy(view));
     }

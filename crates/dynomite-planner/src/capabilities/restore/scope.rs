@@ -50,7 +50,7 @@ pub(super) fn target_ring(
     let nodes = &view.ring.nodes;
     let none_starts = nodes.iter().all(hopeless) && nodes.iter().any(Node::store_is_broken);
     if reads.is_none() && !none_starts {
-        let why = "no store of the ring has said its version yet";
+        let why = "no store of the ring has reported its version yet";
         return Err(NoSource::Pending(why.to_owned()));
     }
     let limits = stores().map(|store| store.max_memory_bytes);
@@ -99,15 +99,15 @@ fn scope(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Result<BTreeSet<T
     for name in &spec.nodes {
         let Some(node) = view.ring.node(name) else {
             let why = format!(
-                "spec.nodes names {name:?}, which is no node of the ring: name pods of it, as \
-                 status.racks of the DynomiteCluster has them"
+                "spec.nodes lists {name:?}, which is not a node of the ring: use pod names, as \
+                 status.racks of the DynomiteCluster shows them"
             );
             return Err(NoSource::never(reason::NO_SUCH_NODE, why));
         };
         tokens.insert(node.token);
     }
     if !tokens.is_empty() && view.ring.served_since.is_none() {
-        let why = "spec.tokens and spec.nodes take back a part of a ring that has data, and this \
+        let why = "spec.tokens and spec.nodes restore a part of a ring that has data, and this \
                    ring has never served: leave them out";
         return Err(NoSource::never(reason::NEVER_SERVED, why.to_owned()));
     }

@@ -92,7 +92,7 @@ impl NoSource {
     }
 
     pub(super) fn unexpected(output: &TaskOutput) -> Self {
-        let message = format!("the node answered something else: {output:?}");
+        let message = format!("unexpected answer from the node: {output:?}");
         Self::never(reason::UNEXPECTED_ANSWER, message)
     }
 }

@@ -187,7 +187,7 @@ pub(super) fn advice(restore: &DynomiteRestore, status: &DynomiteRestoreStatus) 
         ),
         (false, false) => Some(how),
         (false, true) => Some(format!(
-            "{how}. Writes after that time do not come back: the restore went on before every \
+            "{how}. Writes after that time do not come back: the restore continued before every \
              node had confirmed its last upload"
         )),
     }

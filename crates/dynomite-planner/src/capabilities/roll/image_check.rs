@@ -79,7 +79,7 @@ pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
             }
         }
         CheckResult::Pending if is_first => {
-            (reason::CHECKING_IMAGES, "the images are tried".to_owned())
+            (reason::CHECKING_IMAGES, "the images are being checked".to_owned())
         }
         CheckResult::Store(store)
             if !nodes().any(is_unheard) && nodes().any(|node| release(node).is_some()) =>
@@ -102,7 +102,7 @@ pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
         CheckResult::Store(_) | CheckResult::Pending => (
             reason::CHECKING_IMAGES,
             format!(
-                "the changed images are tried, and {image} is compared with the stores that run"
+                "the changed images are being checked, and {image} is compared with the running stores"
             ),
         ),
         CheckResult::Refused(reason, message) => (reason, message),
@@ -253,7 +253,7 @@ fn read(pass: &Pass<'_>, pod: &Pod, step: &mut Step) -> CheckResult {
             CheckResult::Pending
         }
         _ => CheckResult::Impossible(
-            "the pod that tries them did not run within two minutes".to_owned(),
+            "the pod that checks them did not run within two minutes".to_owned(),
         ),
     }
 }
@@ -287,7 +287,7 @@ fn suits_the_backups(pass: &Pass<'_>, store: Release) -> Result<(), String> {
         && !cluster.skips_checks()
     {
         return Err(format!(
-            "{store} is later than all tested releases, so its backups may fail, and its data may not go back: name a tested minor version in spec.store.image. To accept the risk instead: `{}`",
+            "{store} is later than all tested releases, so its backups may fail, and a downgrade may not be able to read its data: name a tested minor version in spec.store.image. To accept the risk instead: `{}`",
             cluster.skip_checks_command()
         ));
     }

@@ -3,10 +3,10 @@
 /// The syntax error in the name of an image, if any.
 pub(crate) fn fault(image: &str) -> Option<&'static str> {
     if image.contains("://") {
-        return Some("an image's name has no scheme: leave out what stands before ://");
+        return Some("an image's name must not have a scheme: remove :// and everything before it");
     }
     if image.is_empty() || image.contains(char::is_whitespace) {
-        return Some("an image's name has no blanks");
+        return Some("an image's name must not be empty or contain spaces");
     }
     let (name, digest) = match image.split_once('@') {
         Some((name, digest)) => (name, Some(digest)),
@@ -30,7 +30,7 @@ pub(crate) fn fault(image: &str) -> Option<&'static str> {
     let has_registry =
         parts.len() > 1 && (parts[0].contains(['.', ':']) || parts[0] == "localhost");
     if has_registry && !is_registry(parts.remove(0)) {
-        return Some("its registry is no host name, or its port is none");
+        return Some("its registry is not a valid host name, or has an invalid port");
     }
     if parts.iter().any(|part| !is_part(part)) {
         return Some(

@@ -73,7 +73,7 @@ fn obstacle_to_search(ring: &Ring<'_>) -> Option<String> {
             ))
         } else {
             local.filter(|it| it.is_on || it.pending > 0).map(|_| {
-                format!("Search excludes local writes, and node {name} still has some: wait until the home has taken them")
+                format!("Search excludes local writes, and node {name} still has some: wait until the home has received them")
             })
         }
     })

@@ -113,7 +113,7 @@ pub(crate) fn accepts_template(
     };
     if !accepts && step.waits.len() == waits {
         let message = format!(
-            "the changed pod of rack {} is tried before its StatefulSet gets it",
+            "the changed pod template of rack {} is checked with a dry run before its StatefulSet gets it",
             rack.name
         );
         step.wait(Notice::waits(reason::CHECKING_CHANGE, message));
@@ -137,7 +137,7 @@ fn passes_trial(pass: &Pass<'_>, node: &Node<'_>, pod: Pod, advice: &str, step: 
         }
         Some(TrialVerdict::NotPossible(why)) if last.is_some_and(|last| fresh(last, pass.now)) => {
             let message = format!(
-                "pods are replaced without trying first whether the next one can be made: {why}"
+                "pods are replaced without a dry run of the new pod: {why}"
             );
             warn_once(pass, step, reason::SUCCESSOR_NOT_TRIED, message);
             return true;
@@ -158,7 +158,7 @@ fn passes_trial(pass: &Pass<'_>, node: &Node<'_>, pod: Pod, advice: &str, step: 
     };
     step.act(
         action,
-        "its pod is to be replaced, and stays if no other can come",
+        "its pod is replaced only if the new pod can be created",
     );
     false
 }
@@ -188,7 +188,7 @@ fn again(trial: &Trial) -> Option<Timestamp> {
 
 fn stays(node: &Node<'_>, why: &str, remedy: &str, step: &mut Step) {
     let message = format!(
-        "node {} keeps its pod, because the one that would follow cannot come: {why}. {remedy}",
+        "node {} keeps its pod, because the new pod cannot be created or started: {why}. {remedy}",
         node.name
     );
     step.wait(Notice::waits(reason::SUCCESSOR_REFUSED, message));

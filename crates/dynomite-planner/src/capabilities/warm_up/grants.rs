@@ -124,7 +124,7 @@ pub(crate) fn remove_used_acceptances(pass: &Pass<'_>, step: &mut Step) {
                 .is_some_and(|it| it.proof.kind == ProofKind::AcceptedLocal)
             {
                 let message = format!(
-                    "a person has accepted the data of node {}, so writes that only other replicas had are lost",
+                    "an administrator has accepted the data of node {}, so writes that only other replicas had are lost",
                     node.name
                 );
                 step.lose(pass, node, (LossReason::WritesPossiblyLost, 0), message);

@@ -123,11 +123,11 @@ fn awaited_map(pass: &Pass<'_>, datacenter: &str, theirs: &str) -> Option<Notice
     let (weight, until) = if placement::moves_keys(ring) || theirs == placement::MOVING {
         (
             Weight::Waits,
-            "the change of size has ended, and the link Secrets are copied again",
+            "the rescale has ended, and the link Secrets are copied again",
         )
     } else if is_home(pass, datacenter) {
         placement::offered(pass.cluster, ring)?;
-        (Weight::Waits, "this ring takes its ring map")
+        (Weight::Waits, "this ring adopts that datacenter's ring map")
     } else if ring.home.is_followed() && theirs != placement::published(ring) {
         // This is only a notice: two following datacenters exchange no writes. After the home has
         // grown, they adopt its ring map one after the other, so their maps differ for a while.

@@ -58,7 +58,7 @@ impl FakeCluster {
     #[track_caller]
     fn assert_named(&self, users: &str) {
         let closed = self.said(ConditionType::Closed);
-        let end = format!("earlier rights: {users}");
+        let end = format!("earlier permissions: {users}");
         assert!(
             closed.starts_with("False") && closed.ends_with(&end),
             "{closed}"
@@ -149,7 +149,7 @@ fn a_user_goes_or_changes_while_another_file_is_unusable() {
         assert!(
             stalled.starts_with("True AccessInvalid: spec.access.users[1]: Secret two")
                 && stalled.contains(said)
-                && stalled.ends_with("earlier rights: audit"),
+                && stalled.ends_with("earlier permissions: audit"),
             "{stalled}"
         );
 
@@ -191,7 +191,7 @@ fn the_users_of_a_deleted_secret_are_named_with_the_way_to_remove_them() {
         world.said(ConditionType::Stalled),
         "True AccessInvalid: spec.access.users[0]: Secret one does not exist: create it. \
          To remove the file's users, take it out of spec.access.users. \
-         Until then, these users still log in with their earlier rights: u0, u1, u2, u3, u4, u5, u6, u7, u8"
+         Until then, these users still log in with their earlier permissions: u0, u1, u2, u3, u4, u5, u6, u7, u8"
     );
     world.name_files(&[]);
     world.follow();

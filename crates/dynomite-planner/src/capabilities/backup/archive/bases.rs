@@ -71,18 +71,18 @@ fn need(view: &BackupView<'_>) -> Option<&'static str> {
     };
     if FailedReplay::newest(view).is_some_and(|it| it.affects(base)) {
         return Some(
-            "later times should not need the part of the archive on which a replay failed",
+            "a replay of the archive failed, and a newer backup lets restores skip that part",
         );
     }
     let encryption = view.cluster.spec.backup.as_ref()?.encryption.as_ref();
     if base.key_id.as_ref() != encryption.map(|it| &it.key_id) {
-        return Some("later times should not need the old key of encryption");
+        return Some("the encryption key has changed, and restores to later times should not need the old key");
     }
     if base.log_bytes > base.stored_bytes.max(LOG_BYTES_MIN) {
         return Some("the archived log has outgrown the data");
     }
     (view.now.duration_since(base.from) > period(&log.retention)?)
-        .then_some("old parts of the log can go only after a newer backup")
+        .then_some("old parts of the log can be deleted only after a newer backup")
 }
 
 /// When the backoff allows the next base backup, and the number `N` for its name.

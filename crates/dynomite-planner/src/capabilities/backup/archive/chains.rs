@@ -81,7 +81,7 @@ pub(super) fn obstacle(view: &BackupView<'_>, log: &BackupLog) -> Option<(&'stat
         return Some((reason::ENGINE_UNAWARE, message));
     }
     if ring.rescale.is_changing() {
-        let message = "nothing is archived during a change of size; a new window opens afterwards";
+        let message = "nothing is archived during a rescale; a new window opens afterwards";
         return Some((reason::RESCALING, message.to_owned()));
     }
     let tolerated = SLACK + SignedDuration::from_secs(2 * i64::from(log.interval_seconds));

@@ -90,11 +90,11 @@ fn end(view: &BackupView<'_>, backup: &DynomiteBackup) -> Option<&'static str> {
         .values()
         .filter(|it| !is_rehearsal(it));
     if others.any(is_being_derived) {
-        return Some("a person needs the scratch pod");
+        return Some("a requested replay needs the scratch pod");
     }
     interval(view)
         .is_none()
-        .then_some("the ring rehearses no more")
+        .then_some("the spec asks for no rehearsals")
 }
 
 /// Whether a rehearsal may start: the latest time should be restorable, and no other work would
@@ -154,7 +154,7 @@ pub(crate) fn condition(view: &BackupView<'_>) -> (Option<bool>, &'static str, S
         (Some((at, backup)), _) if Some(at) > success => {
             let why = status_of(backup).message;
             let message = format!(
-                "a restore to a time may fail, because DynomiteBackup {} could not replay the archive: {why}. To try again: {command}",
+                "a point-in-time restore may fail, because DynomiteBackup {} could not replay the archive: {why}. To try again: {command}",
                 backup.name_any()
             );
             (Some(false), reason::REPLAY_FAILED, message)

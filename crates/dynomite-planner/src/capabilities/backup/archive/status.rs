@@ -121,7 +121,7 @@ fn restorable(view: &BackupView<'_>, all: &[Window]) -> Result<String, String> {
     // Ignore rehearsals here: only the condition `LogReplayed` reports their outcome.
     match FailedReplay::newest_among(view, |it| !rehearsal::is_rehearsal(it)) {
         Some(failed) if failed.affects(base) => Err(format!(
-            "DynomiteBackup {} could not replay the archive, so new writes need a new base",
+            "DynomiteBackup {} could not replay the archive, so new writes need a new base backup",
             failed.name
         )),
         Some(failed) if failed.started >= open.from.0 => Ok(format!(
@@ -144,7 +144,7 @@ fn awaited_base(view: &BackupView<'_>) -> String {
     }
     match bases::newest(view).filter(|it| phase(it) == Some(BackupPhase::Failed)) {
         Some(failed) => format!(
-            "DynomiteBackup {} has failed, and another follows after a pause: {}",
+            "DynomiteBackup {} has failed, and another follows after a backoff: {}",
             failed.name_any(),
             status_of(failed).message
         ),

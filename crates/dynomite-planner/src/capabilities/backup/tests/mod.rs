@@ -198,7 +198,7 @@ fn the_ring_stays_ready_while_a_backup_is_taken() {
 
 #[test]
 fn a_backup_waits_for_copies_and_for_changes_that_are_under_way() {
-    for (said_then, copies) in [("it goes first", true), ("taken out", false)] {
+    for (said_then, copies) in [("is warming up", true), ("taken out", false)] {
         let mut world = with_backups(3, 1);
         if copies {
             world.crash_store("ring-a-0");

@@ -299,7 +299,7 @@ fn the_name_is_new_and_what_is_under_way_is_not_asked_for_again() {
         let (reason, message) = answered(&mut world);
         assert_eq!(reason, "RestoreRequested", "{why}");
         assert!(
-            message.starts_with(&format!("DynomiteRestore {expected} is there")),
+            message.starts_with(&format!("DynomiteRestore {expected} exists")),
             "{why}: {message}"
         );
         let kept = there.iter().any(|(name, ..)| *name == expected);

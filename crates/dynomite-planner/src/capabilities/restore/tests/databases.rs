@@ -42,10 +42,10 @@ fn restore(world: &mut FakeCluster) -> (String, Vec<Option<RestoredDatabases>>) 
 fn the_first_group_gets_the_other_databases_and_an_earlier_ring_restores_as_before() {
     let (note, shares) = restore(&mut ring(true));
     assert_eq!(shares, [All, Zero, Zero].map(Some));
-    assert!(!note.contains("no client"), "{note}");
+    assert!(!note.contains("clients cannot reach"), "{note}");
     let (note, shares) = restore(&mut ring(false));
     assert_eq!(shares, [None; 3]);
-    assert!(note.contains("9 keys lie outside of database 0"), "{note}");
+    assert!(note.contains("9 keys are outside of database 0"), "{note}");
 }
 
 #[test]

@@ -109,7 +109,7 @@ fn a_store_that_does_not_come_up_for_its_load_is_not_waited_for_without_end() {
     until(&mut world, RestorePhase::RolledBack);
     let told = message(&world);
     assert!(
-        told.contains(&format!("node {node} did not come to its load")),
+        told.contains(&format!("node {node} did not begin to load")),
         "{told}"
     );
     for (name, life) in &world.lives {

@@ -43,7 +43,7 @@ pub(super) fn of(node: &Node<'_>, pod: &Pod, now: Timestamp) -> Fit {
 fn by_condition(name: &str, condition: &PodCondition, now: Timestamp) -> Fit {
     let reason = condition.reason.as_deref().unwrap_or_default();
     if reason == "Infeasible" {
-        return Fit::Replace("its Kubernetes node has no such resources".to_owned());
+        return Fit::Replace("its Kubernetes node is too small for the new resources".to_owned());
     }
     let said = condition.message.as_deref().unwrap_or_default();
     let (patience, state, why) = if said.contains("below current usage") {
@@ -58,7 +58,7 @@ fn by_condition(name: &str, condition: &PodCondition, now: Timestamp) -> Fit {
         (
             PATIENCE,
             state,
-            "its Kubernetes node did not give it other resources",
+            "the kubelet did not resize it in time",
         )
     };
     let since = condition.last_transition_time.as_ref();
@@ -68,7 +68,7 @@ fn by_condition(name: &str, condition: &PodCondition, now: Timestamp) -> Fit {
     }
     Fit::Underway(
         until,
-        format!("the kubelet gives {name} other resources ({state})"),
+        format!("the kubelet is resizing {name} ({state})"),
     )
 }
 

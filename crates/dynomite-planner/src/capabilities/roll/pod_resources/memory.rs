@@ -77,7 +77,7 @@ pub(super) fn give(
     };
     let why = "its resources are not what they should be";
     step.act(action, why);
-    let message = format!("pod {} is given other resources while it runs", node.name);
+    let message = format!("pod {} is resized in place", node.name);
     step.act(Action::normal(reason::POD_RESIZED, message), why);
 }
 

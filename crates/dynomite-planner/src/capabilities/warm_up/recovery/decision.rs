@@ -424,7 +424,7 @@ impl<'r, 'a> Candidates<'r, 'a> {
             // A cache always starts empty, because it may have missed deletions.
             _ if in_memory && (node.keys() == 0 || pass.cluster.store.kind.is_cache()) => {
                 let message = "every node that had a token's data was restarted or is missing, and \
-                               the ring keeps its data in memory only: the token begins empty";
+                               the ring keeps its data in memory only: the token starts empty";
                 let message = found.with_missing(message.to_owned());
                 Decision::Serves(node, (EventKind::Normal, reason::BEGAN_EMPTY, message))
             }
@@ -509,7 +509,7 @@ impl<'r, 'a> Candidates<'r, 'a> {
         let whole = self.in_order && basis == Basis::AllWrites && self.missing.is_empty();
         let what = match basis {
             Basis::AllWrites if whole => {
-                format!("{name} ended in order with every write of the token, the last at {until}")
+                format!("{name} shut down cleanly with every write of the token, the last at {until}")
             }
             Basis::AllWrites => format!(
                 "{name} has every write that the other nodes noted; its data reaches until {until}"
@@ -518,7 +518,7 @@ impl<'r, 'a> Candidates<'r, 'a> {
                 "each node lacks some writes; {name} lacks the fewest, {missing} that others noted, and its data reaches until {until}"
             ),
             Basis::LastWrite => format!(
-                "{name} took the last write, at {until} (found by time, because not every node has an account of its writes)"
+                "{name} took the last write, at {until} (found by time, because not every node has a record of its writes)"
             ),
         };
         let mut message = self.with_missing(format!(
@@ -541,7 +541,7 @@ impl<'r, 'a> Candidates<'r, 'a> {
             return message;
         }
         let missing = self.missing.join(", ");
-        format!("{message}. Not heard, and not waited for any longer: {missing}")
+        format!("{message}. Unreachable, and not waited for any longer: {missing}")
     }
 
     /// The notice about waiting for a replica that may have fresher data.
@@ -550,7 +550,7 @@ impl<'r, 'a> Candidates<'r, 'a> {
         let then = if serves {
             format!("node {} serves what it has (spec.recovery)", node.name)
         } else if pass.cluster.is_durable() {
-            "you are asked, because no timer gives up a write with durability Disk".to_owned()
+            "you are asked, because with durability Disk no timeout discards a write".to_owned()
         } else {
             "you are asked (spec.recovery)".to_owned()
         };

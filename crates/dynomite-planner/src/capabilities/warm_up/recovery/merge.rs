@@ -72,7 +72,7 @@ pub(super) fn progress(
             ),
         };
         return MergeProgress::Ended(format!(
-            "Before that it took {} keys from the other nodes; {rest}. The others keep their files in kept-aside, where there is room",
+            "Before that it took {} keys from the other nodes; {rest}. The others keep their files in kept-aside, if they have enough free space",
             found.repaired
         ));
     }

@@ -94,7 +94,7 @@ fn the_node_with_all_writes_serves_whatever_clock_and_keys_say() {
         (
             [(50, 7, true), (60, 8, true), (59, 9, true)],
             "ring-c-0",
-            "ring-c-0 ended in order with every write of the token, the last at 1970-01-01T00:00:59Z",
+            "ring-c-0 shut down cleanly with every write of the token, the last at 1970-01-01T00:00:59Z",
         ),
         // One node shut down cleanly, and the others were killed later.
         (
@@ -295,7 +295,7 @@ fn a_ring_in_memory_begins_empty_at_once() {
         }
         let heard = events(&mut world, 5);
         assert!(
-            heard.iter().all(|message| message.contains("begins empty")),
+            heard.iter().all(|message| message.contains("starts empty")),
             "{heard:?}"
         );
         assert_eq!(heard.len(), 1, "{heard:?}");
