@@ -1,5 +1,5 @@
-//! `access.json`: the users of an engine, and its keys. The engine reads the file again when it
-//! changes, so unlike `dynomite.yml` it needs no restart.
+//! `access.json`: an engine's users, and its TLS certificates and keys. The engine reloads the file
+//! when it changes, so unlike `dynomite.yml` it needs no restart.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,25 +8,26 @@ use crate::hidden::{Hidden, revealed};
 /// The file's name. By default the engine looks for it beside `dynomite.yml`.
 pub const ACCESS_FILE: &str = "access.json";
 
-/// The content of `access.json`. The default is an engine that is open to all.
+/// The content of `access.json`. By default, the engine requires neither a password nor TLS.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct AccessFile {
-    /// Names this version of the file; the engine reports it once the file is in force.
+    /// Identifies this version of the file. The engine reports the id once it has loaded the file.
     pub id: String,
     /// The users, as in an `aclfile` of Redis. Without a line for `default`, that user needs no
     /// password and may do everything.
     #[serde(serialize_with = "revealed")]
     pub users: Hidden,
-    /// Whether a client that has not authenticated is the default user although that user has
-    /// passwords. It lets applications learn a first password one by one.
+    /// Whether a client that has not authenticated acts as the default user, even if that user has
+    /// passwords. This lets you give the first password to applications one at a time.
     pub allow_anonymous: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clients: Option<ClientTls>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peers: Option<PeerTls>,
     /// The path of a Unix socket for the node's own programs. Its clients need neither TLS nor a
-    /// password. Loopback cannot serve for that: a service mesh delivers strangers from there.
+    /// password. Loopback cannot be trusted in that way, because a service mesh forwards outside
+    /// connections from loopback.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_socket: Option<String>,
 }
@@ -41,8 +42,9 @@ pub struct ClientTls {
     pub key: Hidden,
     #[serde(default)]
     pub required: bool,
-    /// The CAs of clients' certificates, PEM; empty if the engine asks for none. A client with
-    /// such a certificate is the user that its common name names.
+    /// The CAs of client certificates, PEM; empty if the engine requests no client certificate. A
+    /// client with a trusted certificate is authenticated as the user in the certificate's common
+    /// name.
     #[serde(default)]
     pub trusted: String,
     #[serde(default)]
@@ -71,7 +73,7 @@ pub struct PeerTls {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct AccessFacts {
-    /// The id of the file in force; empty without a file.
+    /// The id of the loaded file; empty without a file.
     pub id: String,
     /// Why a newer file was refused.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,8 +1,9 @@
 //! Raft's `lastApplied`, which a store keeps among its data.
 //!
-//! It changes in the same atomic step as the data, so every state of the store's files has the right
-//! position or none. A leading store cannot keep such a position, and neither can a store inside a large
-//! write. In a [durable](crate::order::DesiredOrder::is_durable) ring, they keep a [`Bound`] instead.
+//! The position changes in the same atomic step as the data, so the store's files always have
+//! either the correct position or no position. The leader's store cannot keep an exact position,
+//! and neither can a store in the middle of a large write. In a
+//! [durable](crate::order::DesiredOrder::is_durable) ring, those stores keep a [`Bound`] instead.
 
 use std::fmt::Write as _;
 
@@ -10,8 +11,9 @@ use bytes::{Bytes, BytesMut};
 
 use crate::order::{EntryId, LogIndex, OrderPosition};
 
-/// Format 2 adds the tally, and is written only by a ring that has had a home. Format 3 adds the claim, and is
-/// written only by a durable ring.
+/// The versions of the stored text. Format 2 adds the tally (counters of writes), and is written
+/// only by a ring that has had a home datacenter. Format 3 adds the [`Claim`], and is written only
+/// by a durable ring.
 const FORMAT: u64 = 1;
 const WITH_TALLY: u64 = 2;
 const WITH_CLAIM: u64 = 3;
@@ -19,8 +21,9 @@ const WITH_CLAIM: u64 = 3;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct AppliedPosition {
-    /// Identifies the copy or the beginning from which the data descends, and must match the hard state.
-    /// A copy brings its donor's applied position along, which an earlier release does not keep up to date.
+    /// Identifies the full copy or the initial data from which this data descends. It must match
+    /// the id in the hard state. The id is needed because a copy includes its donor's applied
+    /// position, which a donor of an older release does not keep up to date.
     #[cfg_attr(feature = "serde", serde(rename = "lineage"))]
     pub data_id: u64,
     pub position: OrderPosition,
@@ -28,18 +31,21 @@ pub struct AppliedPosition {
     pub claim: Option<Claim>,
 }
 
-/// What the files of a durable ring hold, beside the entries up to their position.
+/// In a durable ring: what the store's files are guaranteed to contain, in addition to the entries
+/// up to their position.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase"))]
 pub struct Claim {
     pub bound: Bound,
-    /// The files have every entry that their replica has confirmed: it was admitted, and its store synced.
+    /// The files have every entry that their replica has acknowledged, because the replica was
+    /// admitted to quorums and its store synced to disk.
     #[cfg_attr(feature = "serde", serde(rename = "isWhole"))]
     pub has_all_confirmed: bool,
 }
 
-/// The numbers are part of the format.
+/// How exactly the stored position describes the store's files. The numbers are part of the stored
+/// format.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Bound {
@@ -47,7 +53,8 @@ pub enum Bound {
     Exact = 0,
     /// The files may have further writes, which their replica has not confirmed.
     AtLeast = 1,
-    /// The replica led the position's term, so its files have all entries of that term.
+    /// The replica was the leader in the position's term, so its files have all entries of that
+    /// term.
     Term = 2,
 }
 
@@ -61,7 +68,8 @@ impl AppliedPosition {
         self.claim.is_some_and(|it| it.has_all_confirmed)
     }
 
-    /// The last elected entry for which the files stand. A leader outranks all followers of its term.
+    /// The entry by which these files are compared with those of other replicas: their last entry
+    /// from an elected leader. The files of a leader outrank those of all followers in its term.
     pub fn rank(&self) -> EntryId {
         let mut entry = self.position.elected;
         if self.bound() == Bound::Term {
@@ -70,8 +78,9 @@ impl AppliedPosition {
         entry
     }
 
-    /// What holds for a replica whose hard state has this data id. Files with another data id are a copy that
-    /// was not finished, or have lost their hard state.
+    /// How far a replica whose hard state has `data_id` can trust this position. If the ids differ,
+    /// the files are an unfinished copy or have lost their hard state. The position is then only a
+    /// lower bound in a durable ring, and `None` otherwise.
     pub fn seen_from(self, data_id: u64) -> Option<Self> {
         if self.data_id == data_id {
             return Some(self);
@@ -83,7 +92,7 @@ impl AppliedPosition {
         claim.and(Some(Self { claim, ..self }))
     }
 
-    /// The numbers after the format, in their order.
+    /// The fields that follow the format number in the stored text, in order.
     fn numbers(&mut self, format: u64) -> impl Iterator<Item = &mut u64> {
         let at = &mut self.position;
         let all = [
@@ -107,14 +116,15 @@ impl AppliedPosition {
         all.into_iter().take(if format == FORMAT { 10 } else { 15 })
     }
 
-    /// Decimal numbers, so that a person can read them in the store.
+    /// The stored text. It has decimal numbers, so that an administrator can read it in the store.
     pub fn text(mut self) -> Bytes {
         let format = match self.claim {
             Some(_) => WITH_CLAIM,
             None if self.position.tally.is_empty() => FORMAT,
             None => WITH_TALLY,
         };
-        // Room for the usual text, because a follower writes one with each batch.
+        // Reserve enough capacity for the usual text, because a follower writes its position with
+        // every batch.
         let mut text = BytesMut::with_capacity(256);
         let _ = write!(text, "{format}");
         for number in self.numbers(format) {

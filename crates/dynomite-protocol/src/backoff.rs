@@ -1,8 +1,8 @@
-//! The pause between the attempts of a retry.
+//! Exponential backoff between retries.
 
 use std::time::Duration;
 
-/// The pause `first`, doubled `times` times, and at most `limit`.
+/// The delay `first`, doubled `times` times, and at most `limit`.
 pub fn doubled(first: Duration, times: u32, limit: Duration) -> Duration {
     first.saturating_mul(2_u32.saturating_pow(times)).min(limit)
 }

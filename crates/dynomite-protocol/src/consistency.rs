@@ -6,7 +6,7 @@ use std::str::FromStr;
 /// How many replicas of the local datacenter must agree before a client gets its answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Consistency {
-    /// The owner in the local rack answers; the others get writes without being waited for.
+    /// The key's owner in the local rack answers. The other replicas get writes asynchronously.
     #[default]
     DcOne,
     /// More than half of the racks must answer without an error.

@@ -1,4 +1,4 @@
-//! The place of a reader in a group's log.
+//! The position of a reader in the log of a group (the replicas of one token).
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,7 +7,8 @@ use crate::order::{EntryId, LogIndex, OrderPosition, Term};
 
 /// The last entry that a reader has.
 ///
-/// It is serialised as text, because Kubernetes rounds numbers of 64 bits. The texts of one log sort in its order.
+/// It is serialised as text, because Kubernetes rounds 64-bit numbers. The texts of one log's
+/// cursors sort in log order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(into = "String", try_from = "String"))]
@@ -21,8 +22,8 @@ pub struct Cursor {
 #[error("this is no position in a log")]
 pub struct InvalidCursor;
 
-/// The cursor of a reader that begins with a copy of a store. The copy may have uncommitted entries:
-/// it is final once committed entries continue this cursor.
+/// The cursor of a reader that starts from a copy of a store. The copy may contain uncommitted
+/// entries. It is known to be valid once committed entries follow on from this cursor.
 impl From<OrderPosition> for Cursor {
     fn from(position: OrderPosition) -> Self {
         Self {

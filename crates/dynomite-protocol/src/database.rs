@@ -1,22 +1,23 @@
-//! The clients' databases 0 to 15, and their places in a store.
+//! Maps the clients' databases 0 to 15 to the databases of a store.
 //!
 //! ```text
 //!   a store's database   0   1                  2          3 to 15   16   17
 //!   holds the clients'   0   (records)          (overlays) 3 to 15   1    2
 //! ```
 //!
-//! The engine's own keys never move, so every volume, backlog and copy has one meaning in all releases.
-//! The log has a store's numbers. Backups, and all that people see, have the clients' numbers.
+//! The engine's own keys stay in databases 1 and 2, so every release reads a volume, backlog or
+//! copy in the same way. The log uses the store's numbers. Backups, and everything that users see,
+//! use the clients' numbers.
 
 use std::fmt;
 use std::str::FromStr;
 
 use bytes::Bytes;
 
-/// How many of a store's databases the engine takes for itself.
+/// How many of a store's databases the engine reserves for itself.
 pub const ENGINE_DATABASES: u32 = 2;
 
-/// Begins a [`QualifiedKey`].
+/// The prefix of an encoded [`QualifiedKey`].
 const QUALIFIER: &[u8] = b"\0dynomite:database:";
 
 /// A database by the number that it has in a store.
@@ -27,10 +28,11 @@ impl StoreDatabase {
     pub const ZERO: Self = Self(0);
     /// Has the applied position and the engine's other records.
     pub const RECORDS: Self = Self(1);
-    /// Has the values that local writes have changed ahead of the log.
+    /// Has the values that local writes have changed, until those writes arrive in the home's log.
     pub const OVERLAYS: Self = Self(2);
 
-    /// The place of a backup's database. An imported file may have more than 16 databases.
+    /// The store database for a database number in a backup. An imported file may have more than 16
+    /// databases.
     pub fn of_backup(number: u32) -> Self {
         Self(match number {
             1 => 16,
@@ -63,8 +65,8 @@ impl fmt::Display for StoreDatabase {
     }
 }
 
-/// A database that clients can select. Database 0 is spread over the ring, and the others lie whole on the
-/// first group.
+/// A database that clients can select. Database 0 is sharded over the ring. Databases 1 to 15 are
+/// not sharded: they are stored on the replicas of one token, the first group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Database(u8);
 
@@ -89,7 +91,7 @@ impl Database {
         StoreDatabase::of_backup(self.0.into())
     }
 
-    /// Whether a store has it under another number.
+    /// Whether the store uses a different number for this database.
     pub fn is_renumbered(self) -> bool {
         self.in_store().0 != u32::from(self.0)
     }
@@ -109,8 +111,8 @@ impl Database {
 
 /// A key with its database.
 ///
-/// The log and other nodes get the encoded form. Keys of database 0 keep their names in it, as earlier
-/// releases expect.
+/// The log and other nodes get the encoded form. Keys of database 0 are unchanged in that form, as
+/// older releases expect.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QualifiedKey(Bytes);
 

@@ -7,8 +7,9 @@
 //! The payload ends where its RESP ends. Netflix's engine writes a wrong payload length when it
 //! passes on what came from another datacenter, so we write the length but never trust it.
 //!
-//! In clear messages Netflix's engine writes one letter as `data` and ignores what it reads there.
-//! Our engines put the number of a write there (see [`crate::received`]):
+//! In unencrypted messages, Netflix's engine writes one letter as `data`, and ignores the field
+//! when it reads. Our engines use the field for the sequence number of a write (see
+//! [`crate::received`]) and for control messages:
 //!
 //! ```text
 //!   connects                                         accepts
@@ -25,8 +26,8 @@
 //!      │ Numbers, data x<bits> ────────────────────────▶│   the hints for the next request
 //! ```
 //!
-//! Between datacenters the first message asks for the peer's datacenter, because a list of seeds
-//! may be wrong:
+//! On a link between datacenters, the first message asks for the peer's datacenter, because the
+//! list of seeds may be wrong:
 //!
 //! ```text
 //!      │ PING, data h: "of which datacenter are you?" ─▶│
@@ -64,8 +65,8 @@ pub enum Kind {
     Response,
     /// A control message without payload, only between our engines.
     Numbers,
-    /// A message of the order of writes, as one RESP string; only for engines that have sent a
-    /// [`Tag::Order`].
+    /// A message of the consensus protocol that orders writes, as one RESP string. It is sent only
+    /// to engines that have sent a [`Tag::Order`].
     Order,
     /// Gossip and everything else that has no RESP payload and is not acted on.
     Other(u8),
@@ -109,7 +110,8 @@ pub enum Tag {
     /// Identifies the coordinator; sent before the first number.
     Introduction(Box<Introduction>),
     Number(u64),
-    /// Numbers up to this one have been given; writes that have not arrived never will.
+    /// The coordinator has assigned all write numbers up to this one. A write among them that has
+    /// not arrived yet will never arrive.
     Given(u64),
     /// The clock of the accepting node, in milliseconds since its start.
     Clock(u64),
@@ -121,23 +123,24 @@ pub enum Tag {
     Here(Box<str>),
     /// How many clients are connected to the node that accepted the connection.
     Clients(u64),
-    /// How many writes the store of that node lacks.
+    /// How many writes the accepting node's store has missed.
     Missing(u64),
-    /// The accepting node knows the order of writes. It says this before its `Offer`, and after
-    /// each change.
+    /// The accepting node supports leader-based replication (one order), and is in this state. It
+    /// sends this tag before its `Offer`, and after each change of the state.
     Order(OrderState),
-    /// They are for the next request.
+    /// Hints that apply to the next request.
     Hints(ExecutionHints),
 }
 
-/// What a coordinator allows for one request. Each engine on the request's path passes the hints on. An earlier
-/// release drops them, and the request then runs as it would without them.
+/// Optimisations that a coordinator allows for one request. Each engine on the request's path
+/// passes the hints on. An engine of an older release drops them, and the request then runs without
+/// the optimisations.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ExecutionHints {
-    /// The store may answer in RESP3. Such an answer [says so](crate::resp::reply::mark_as_resp3).
+    /// The store may reply in RESP3. Such a reply [is marked](crate::resp::reply::mark_as_resp3).
     pub takes_resp3: bool,
-    /// It is a read that may run on a side connection, so that later requests overtake it. Its client has no other
-    /// open request.
+    /// The request is a read that may run on a separate store connection, so that later requests
+    /// can overtake it. Its client has no other request in flight.
     pub runs_aside: bool,
 }
 
@@ -159,25 +162,27 @@ impl ExecutionHints {
     }
 }
 
-/// Whether a replica takes requests for the order of its token.
+/// Whether a replica accepts requests that go through the leader of its token.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum OrderState {
-    /// It takes distributed writes.
+    /// The replica uses classical replication: coordinators send each write to it directly.
     #[default]
     Off,
-    /// It is part of the order, and another rack should be asked.
+    /// The replica uses leader-based replication but cannot serve now, so the coordinator should
+    /// try another rack.
     Unavailable,
     Serving,
 }
 
-/// The coordinator and token that the numbers on a connection belong to.
+/// The coordinator and token that the write numbers on a connection belong to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Introduction {
-    /// The token that the numbers count writes for.
+    /// The token whose writes are numbered.
     pub token: Token,
-    /// The highest number given so far; 0 before the first.
+    /// The highest number assigned so far; 0 before the first write.
     pub given: u64,
-    /// The coordinator, by its incarnation: letters, digits, `-` and `_`.
+    /// The coordinator's incarnation, which identifies one run of its engine: letters, digits, `-`
+    /// and `_`.
     pub incarnation: String,
 }
 
@@ -384,22 +389,22 @@ pub fn write_header(out: &mut BytesMut, header: &Header, payload: usize) {
     line.move_to(out);
 }
 
-/// Finds headers in a stream; whatever stands before the magic is skipped.
+/// Finds headers in a stream. Any bytes before [`MAGIC`] are skipped.
 #[derive(Debug, Default)]
 pub struct HeaderParser {
     garbage: usize,
 }
 
 impl HeaderParser {
-    /// Takes the next header from the front of `buffer`; the payload, if its kind has one, begins
-    /// the buffer then. `None` when the header has not fully arrived.
+    /// Removes the next header from the front of `buffer`. The buffer then starts with the payload,
+    /// if this kind of message has one. Returns `None` if the header has not fully arrived.
     pub fn parse(&mut self, buffer: &mut BytesMut) -> Result<Option<Header>, PeerProtocolError> {
         self.next(buffer, |fields, data| Header {
             id: fields.id,
             kind: fields.kind,
             encrypted: fields.encrypted,
             same_dc: fields.same_dc,
-            // An encrypted message may have a key there.
+            // In an encrypted message, `data` may hold an encryption key instead of a tag.
             tag: if fields.encrypted {
                 Tag::None
             } else {
@@ -539,7 +544,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// Reads a blank and a number.
+    /// Reads a space and a number.
     fn field(&mut self) -> Result<u64, Stop> {
         self.expect(b' ')?;
         self.number()

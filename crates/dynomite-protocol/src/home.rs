@@ -1,4 +1,5 @@
-//! Datacenters that follow a home: what an engine is told about them, and what it reports.
+//! Linked datacenters that follow a home datacenter: an engine's configuration for them, and its
+//! reports.
 //!
 //! A token has one log in all datacenters. The replicas of the *home* elect its leader, and the replicas
 //! elsewhere read its committed entries. `docs/internals/datacenters.md` has the design.
@@ -16,7 +17,8 @@ use crate::token::Token;
 /// replica of the same token in another datacenter. That datacenter's name and a line feed follow.
 pub const CHANNEL_MARK: u8 = b'@';
 
-/// The widths of the parts of a term's counter, from its highest bits: epoch, home, election, heir.
+/// The bit widths of the parts of a term's counter. From the highest bits down, the parts are:
+/// epoch, home, election number, and heir (the next home during a handover).
 const ID_BITS: u32 = 14;
 const ELECTION_BITS: u32 = 22;
 const HOME_SHIFT: u32 = ID_BITS + ELECTION_BITS;
@@ -35,7 +37,8 @@ fn part(counter: u64, shift: u32) -> u16 {
 pub struct DatacenterId(u16);
 
 impl DatacenterId {
-    /// Saved terms contain the result, so the formula is fixed. It never gives 0.
+    /// Hashes the name. The formula must never change, because saved terms contain the result. It
+    /// never gives 0.
     pub fn of(name: &str) -> Self {
         let digest = Sha256::digest(name);
         Self(u16::from_be_bytes([digest[0], digest[1]]) % MAX_EPOCH + 1)
@@ -45,18 +48,19 @@ impl DatacenterId {
         self.0
     }
 
-    /// Its place in a set of datacenters, which it may share with another.
+    /// This datacenter's bit in a 64-bit set of datacenters. Two datacenters may share a bit.
     pub fn bit(self) -> u64 {
         1 << (self.0 % 64)
     }
 }
 
-/// The time for which one datacenter is the home. It is a part of each term, so every vote, entry and
-/// position names its epoch, and the terms of a later epoch outrank all earlier terms.
+/// The period during which one datacenter is the home. The epoch is part of each Raft term, so
+/// every vote, entry and position carries its epoch, and the terms of a later epoch outrank all
+/// earlier terms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Epoch {
-    /// 0 before a home was named.
+    /// 0 until a home has been configured.
     pub number: u16,
     pub home: DatacenterId,
 }
@@ -86,12 +90,13 @@ impl Term {
         }
     }
 
-    /// The datacenter to which this term hands the home over. Its leader executes nothing.
+    /// If this term is a handover: the datacenter that becomes the next home. The leader of a
+    /// handover term executes no requests.
     pub fn heir(self) -> Option<DatacenterId> {
         Some(DatacenterId(part(self.counter, 0))).filter(|it| it.0 != 0 && self.epoch().is_named())
     }
 
-    /// The number of its election, which starts again in each epoch.
+    /// The term's election number, which restarts in each epoch.
     pub fn election(self) -> u64 {
         if self.epoch().is_named() {
             (self.counter - self.epoch().start().counter) >> ID_BITS
@@ -100,7 +105,7 @@ impl Term {
         }
     }
 
-    /// A term of the same epoch, after so many more elections.
+    /// The term of the same epoch that is `elections` elections later.
     #[must_use]
     pub fn later_by(self, elections: u64) -> Self {
         let epoch = self.epoch();
@@ -123,7 +128,7 @@ impl Term {
     }
 }
 
-/// The home that a ring's spec names.
+/// The home that a ring's spec sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DesiredHome {
     name: ArrayString<63>,
@@ -152,7 +157,7 @@ impl DesiredHome {
         self.epoch
     }
 
-    /// Whether that datacenter begins the epoch without a handover from the present home.
+    /// Whether the new home starts its epoch without a handover from the current home.
     pub fn is_forced(&self) -> bool {
         self.is_forced
     }
@@ -189,17 +194,19 @@ impl<'de> serde::Deserialize<'de> for DesiredHome {
     }
 }
 
-/// The writes up to an entry, counted from the naming of a home. Only reports depend on it.
+/// Running totals of the writes up to an entry, counted since a home was first configured. They are
+/// used only for reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase"))]
 pub struct Tally {
     pub writes: u64,
-    /// The room that their entries take in a backlog.
+    /// The bytes that the entries of these writes take up in a backlog.
     pub bytes: u64,
-    /// When the last of them was executed, in milliseconds since 1970.
+    /// When the last of these writes was executed, in milliseconds since 1970.
     pub written_at: u64,
-    /// The counter of [`Epoch::start`] for the last forced promotion, and the writes before it.
+    /// The counter of [`Epoch::start`] for the last forced promotion. `fork_writes` counts the
+    /// writes before that promotion.
     pub fork: u64,
     pub fork_writes: u64,
 }
@@ -210,18 +217,19 @@ impl Tally {
     }
 }
 
-/// The part that a replica's datacenter plays for its token.
+/// The role of a replica's datacenter for the replica's token.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum HomeRole {
-    /// Its replicas elect the leader.
+    /// The datacenter's replicas elect the leader.
     #[default]
     Home,
-    /// It has stopped executing requests, and waits for its heir to take over.
+    /// The home has stopped executing requests, and waits for the next home to take over.
     HandingOver,
-    /// Its replicas read the home's log.
+    /// The datacenter's replicas read the home's log.
     Following,
-    /// It follows, and asks for a handover as soon as most of its replicas have caught up.
+    /// The datacenter still follows, and requests a handover as soon as most of its replicas have
+    /// caught up.
     TakingOver,
 }
 
@@ -231,41 +239,45 @@ pub enum HomeRole {
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase", default))]
 pub struct HomeFacts {
     pub role: HomeRole,
-    /// The epoch that is in force, which may be earlier or later than the spec's.
+    /// The current epoch, which may be earlier or later than the spec's.
     pub epoch: Epoch,
     /// When the newest write in this replica was executed, in milliseconds since 1970; 0 if unknown.
     pub last_write_at: u64,
-    /// Whether the store may have data that the home lacks, so that a copy must keep its files.
+    /// Whether the store may have data that the home does not have. If so, its files must be kept
+    /// when it copies the home.
     pub has_own_data: bool,
     /// Whether the home's log began with other data than this replica's log, as after a join or a restore.
     pub has_other_base: bool,
-    /// Whether the home hears a datacenter that this replica does not hear. A switchover would cut that one off.
+    /// Whether the home is connected to a datacenter that this replica cannot reach. A switchover
+    /// to this replica's datacenter would cut that datacenter off.
     pub misses_datacenter: bool,
-    /// The writes that this replica had and the home of this epoch lacked when it was promoted by force.
-    /// The engine goes on reporting them after its copy.
+    /// After a forced promotion: its epoch, and the number of writes that this replica had but the
+    /// new home did not. The engine still reports them after it has copied the new home.
     pub undelivered: Option<(Epoch, u64)>,
-    /// The datacenters that the engine has heard since its start.
+    /// The datacenters from which the engine has received messages since it started.
     pub remotes: Vec<RemoteFacts>,
-    /// Absent at earlier engines, and with a store that cannot write locally.
+    /// Absent for engines of older releases, and for a store that does not support local writes.
     pub local_writes: Option<LocalWriteFacts>,
 }
 
-/// A replica's report on the writes that its datacenter has answered without the home. All replicas of a
-/// token there report on the same writes.
+/// A replica's report on local writes, which its datacenter has acknowledged without waiting for
+/// the home. All replicas of a token in that datacenter report on the same writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase", default))]
 pub struct LocalWriteFacts {
     /// Whether the replica answers plain writes locally now.
     pub is_on: bool,
-    /// The writes that have not come back in the home's log, and the memory that they take.
+    /// The local writes that have not yet appeared in the home's log, and the memory that they use.
     pub pending: u64,
     pub pending_bytes: u64,
-    /// The age of the oldest of them.
+    /// The age of the oldest pending write.
     pub oldest_millis: u64,
-    /// The keys of these writes, which wait for the home's value.
+    /// The number of keys that these writes changed, and that still wait for their value from the
+    /// home.
     pub waiting_keys: u64,
-    /// Writes that gave way to a write of another datacenter, since the engine's start.
+    /// Local writes that lost a conflict with a write of another datacenter, since the engine's
+    /// start.
     pub overwritten: u64,
     /// Writes that this replica has refused since its start, because too many were pending.
     pub refused: u64,
@@ -280,22 +292,25 @@ impl HomeFacts {
     }
 }
 
-/// What a replica knows of the best replica of its token in another datacenter.
+/// What a replica knows about the best replica of its token in another datacenter (the remote
+/// replica).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase", default))]
 pub struct RemoteFacts {
     pub datacenter: String,
-    /// Absent while it is heard.
+    /// How long the remote replica has been unreachable; absent while it is reachable.
     pub silent_seconds: Option<u64>,
-    /// The epoch that is in force there.
+    /// The current epoch in the remote datacenter.
     pub epoch: Epoch,
-    /// How far the following one of the two is behind the home. Absent if neither is the home, or if their
-    /// logs cannot be compared, as before a copy.
+    /// If one of the two datacenters is the home: how far the other lags behind it. Absent if
+    /// neither is the home, or if their logs cannot be compared, as before the first copy.
     pub lag: Option<RemoteLag>,
-    /// Whether it had more writes of the same history when it was last heard.
+    /// Whether the remote replica had more writes of the same history than this replica, at the
+    /// last contact.
     pub is_ahead: bool,
-    /// The [rank](crate::store::Release::rank) of the oldest store that was last heard there; 0 if unknown.
+    /// The [rank](crate::store::Release::rank) of the oldest store release in the remote datacenter
+    /// at the last contact; 0 if unknown.
     pub store_rank: u32,
     /// The modules of that store.
     #[cfg_attr(
@@ -303,10 +318,12 @@ pub struct RemoteFacts {
         serde(default, skip_serializing_if = "Modules::is_empty")
     )]
     pub store_modules: Modules,
-    /// Whether every replica there was known to handle databases 1 to 15, when it was last heard.
+    /// Whether every replica in the remote datacenter was known to support databases 1 to 15, at
+    /// the last contact.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_databases: bool,
-    /// The [first group](crate::order::DesiredOrder::first_group) that was last heard there.
+    /// The remote datacenter's [first group](crate::order::DesiredOrder::first_group) at the last
+    /// contact.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub first_group: Option<Token>,
 }
@@ -320,7 +337,8 @@ pub struct RemoteLag {
     pub millis: u64,
     /// At the home: the share of the backlog that these writes fill, which is above 100 after an overflow.
     pub backlog_percent: Option<u64>,
-    /// At the home, while the other side takes nothing: the time until the overflow, at the rate so far.
+    /// At the home, while the follower receives nothing: the time until the backlog overflows, at
+    /// the write rate so far.
     pub overflow_seconds: Option<u64>,
 }
 

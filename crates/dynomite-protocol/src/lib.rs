@@ -4,26 +4,26 @@
 //! | files, in reading order | contents |
 //! |---|---|
 //! | `token`, `hash/`, `topology` | from a key to its token and its owners |
-//! | `database` | the clients' databases, and their places in a store |
+//! | `database` | the clients' databases, and their numbers in a store |
 //! | `seeds`, `consistency`, `config/` | `dynomite.yml` and its values |
-//! | `access` | `access.json`: users and keys |
-//! | `hidden/` | users' data and secrets, and what a message may repeat of a store's text |
+//! | `access` | `access.json`: users and TLS keys |
+//! | `hidden/` | users' data and secrets, and the redaction of a store's text for messages |
 //! | `acl/` | users and their rules, as in an `aclfile` of Redis |
 //! | `resp/` | requests and replies of Redis |
 //! | `memcached/` | requests and replies of memcached |
 //! | `dnode` | the peer protocol |
-//! | `received` | which numbered writes a node has, and which it lacks |
+//! | `received` | which numbered writes a node has, and which it has missed |
 //! | `order` | one order for a token's writes: positions, and an engine's report |
 //! | `applied_position` | the position that a store keeps with its data |
-//! | `cursor`, `archive` | a reader's place in a log, and the entries that an archive keeps |
+//! | `cursor`, `archive` | a reader's position in a log, and the entries that an archive keeps |
 //! | `home` | datacenters that follow a home: epochs, and an engine's report |
-//! | `ring_map`, `rescale` | a ring that changes its size: who owns a key, moves, and an engine's report |
+//! | `ring_map`, `rescale` | rescaling: who owns a key, moves, and an engine's report |
 //! | `refusals` | the requests that an engine has refused |
 //! | `replication` | the replication stream between a donor and its replica |
 //! | `store` | a store's `INFO`, and differences between releases of Redis and Valkey |
 //! | `rdb/` | values in the RDB format, and the payloads of `DUMP` |
 //! | `certificate` | the common name of a certificate |
-//! | `backoff` | the pause between retries |
+//! | `backoff` | exponential backoff between retries |
 //! | `limits` | limits of the parsers |
 //!
 //! Everything here is a pure function or an incremental parser over bytes. Nothing allocates by a

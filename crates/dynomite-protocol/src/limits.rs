@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 /// A script counts as endless when its store has answered `BUSY` for this long. The engine then
-/// gives up the lead, and the sidecar ends the script.
+/// steps down as leader, and the sidecar kills the script.
 pub const ENDLESS_SCRIPT: Duration = Duration::from_mins(1);
 
 /// Bytes of one request, all its arguments together, when nothing else is configured.
 ///
-/// Redis allows 512 MB for a single value; a proxy holds a request once per concerned link, so
-/// its default is lower. The configuration key `max_request_bytes` changes it.
+/// Redis allows 512 MB for a single value. The engine's default is lower, because it buffers a
+/// request once for each link that carries it. The configuration key `max_request_bytes` changes
+/// the limit.
 pub const DEFAULT_MAX_REQUEST: usize = 64 * 1024 * 1024;
 
 /// Bytes of one reply of the local store or of a peer (Redis' own limit for one value). A larger
@@ -37,7 +38,7 @@ pub const MAX_RING: usize = 128;
 /// Bytes of one peer header without its `data`.
 pub const MAX_PEER_HEADER: usize = 256;
 
-/// Bytes of garbage in a row that a peer may send before its connection is given up.
+/// Consecutive bytes of garbage that a peer may send before its connection is closed.
 pub const MAX_PEER_GARBAGE: usize = 1024 * 1024;
 
 /// Bytes of a seeds list: 64 KiB hold about a thousand nodes.

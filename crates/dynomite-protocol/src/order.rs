@@ -1,7 +1,8 @@
-//! One order for the writes of a token: what engines tell sidecars and the operator about it.
+//! Leader-based replication of a token's writes ("one order"): its settings, and what engines
+//! report about it to sidecars and the operator.
 //!
 //! One replica of a token, the leader, executes the writes and numbers their effects as entries of
-//! a log. The other replicas repeat the entries. The protocol itself is in `dynomite-order`.
+//! a log. The other replicas apply the entries. The protocol itself is in `dynomite-order`.
 
 use std::fmt;
 use std::ops::Add;
@@ -11,37 +12,40 @@ use crate::home::{DesiredHome, HomeFacts, Tally};
 use crate::rescale::RescaleFacts;
 use crate::token::Token;
 
-/// The header of a seeds provider's answer that asks for one order; its value is an [`DesiredOrder`].
+/// The HTTP header with which a seeds provider turns on one order. Its value is a [`DesiredOrder`].
 pub const ORDER_HEADER: &str = "dynomite-order";
 
-/// The header of a seeds provider's answer with the loopback address at which the engine feeds its
-/// store. The store of a follower is a replica of this address.
+/// The HTTP header with which a seeds provider sets the feed address: the loopback address at which
+/// the engine acts as a Redis primary. A follower's store replicates from this address.
 pub const FEED_HEADER: &str = "dynomite-store-feed";
 
-/// The key in which a following store keeps its position. No client reaches it.
+/// The key in which a follower's store keeps its applied position. Clients cannot access it.
 pub const POSITION_KEY: &str = "dynomite.io/position";
 
-/// The key beside the applied position that says which local writes of other datacenters the data has.
+/// The key of the *ledger*, which records which local writes of other datacenters have been applied
+/// to the data. It is stored next to the applied position.
 pub const LEDGER_KEY: &str = "dynomite.io/delivered";
 
-/// The key beside the ledger that names the local writes which only some keys have, because a rescue has restored them.
+/// The key that records rescues. A rescue restores a key that the home has expired, with a value
+/// that already contains some local writes. Those writes must not be applied to that key again.
+/// It is stored next to the ledger.
 pub const RESCUED_KEY: &str = "dynomite.io/rescued";
 
-/// The keys that a delivery of local writes changes together with the data.
+/// The keys that are updated together with the data when local writes are delivered to the home.
 pub const DELIVERY_KEYS: [&str; 2] = [LEDGER_KEY, RESCUED_KEY];
 
-/// Whether the engine keeps a key of this name in its database for records.
+/// Whether this is the name of one of the engine's own keys in its records database.
 #[must_use]
 pub fn is_engine_key(name: &[u8]) -> bool {
     name == POSITION_KEY.as_bytes() || DELIVERY_KEYS.iter().any(|it| name == it.as_bytes())
 }
 
-/// How the names of the files with local writes begin, in the folder of the backlog.
+/// The file name prefix of the journal of local writes. Its files are in the backlog's folder.
 pub const JOURNAL_PREFIX: &str = "pending-";
 
-/// The variable that names the directory for an engine's votes and its backlog.
+/// The environment variable that sets the directory for an engine's votes and its backlog.
 pub const LOG_DIR_VARIABLE: &str = "DYNOMITE_LOG_DIR";
-/// That directory on a node's data volume, and the folder of the backlog in it.
+/// The name of that directory on a node's data volume. `BACKLOG_FOLDER` is inside it.
 pub const LOG_FOLDER: &str = "log";
 pub const BACKLOG_FOLDER: &str = "backlog";
 
@@ -49,10 +53,10 @@ pub const BACKLOG_FOLDER: &str = "backlog";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Term {
-    /// Grows with each election; 0 for a replica that leads without an election. With a home datacenter,
-    /// its bits also hold the epoch, the home and the heir.
+    /// Grows with each election; 0 for a replica that leads without an election. With a home
+    /// datacenter, its bits also hold the epoch, the home, and the next home during a handover.
     pub counter: u64,
-    /// A random number of the leader, so that no term has two leaders.
+    /// A random number that the leader chooses, so that no term has two leaders.
     pub leader: u64,
 }
 
@@ -63,7 +67,7 @@ impl Term {
     }
 }
 
-/// The place of an entry in a log, from 1.
+/// The index of an entry in a log, starting at 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
@@ -73,8 +77,9 @@ impl LogIndex {
     /// Stands for the data before the first entry.
     pub const ZERO: Self = Self(0);
     pub const MAX: Self = Self(u64::MAX);
-    /// More entries than a term can have: 100,000 a second for five years. The log of a leader that has
-    /// crashed in a durable ring goes on so far after its term's first entry.
+    /// More entries than a term can have: 100,000 a second for five years. When the leader of a
+    /// durable ring has crashed, its last index is unknown, so its log continues this many entries
+    /// after its term's first entry.
     pub const TERM_SPAN: u64 = 1 << 44;
 
     /// How many entries this index is ahead of `earlier`; 0 if it is not ahead.
@@ -82,7 +87,7 @@ impl LogIndex {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// The index so many entries earlier, or [`ZERO`](Self::ZERO).
+    /// The index that is `entries` earlier, or [`ZERO`](Self::ZERO).
     #[must_use]
     pub fn back(self, entries: u64) -> Self {
         Self(self.0.saturating_sub(entries))
@@ -105,11 +110,13 @@ pub struct EntryId {
     pub number: LogIndex,
 }
 
-/// A place in a log: its end in a heartbeat, and the last entry that the store has executed in a report.
+/// A position in a log. In a heartbeat, it is the end of the log. In a report, it is the last entry
+/// that the store has executed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct OrderPosition {
-    /// Identifies the first election; 0 before it. Only positions of one history can be compared.
+    /// Identifies the log's first election; 0 before that election. Only positions with the same
+    /// history can be compared.
     pub history: u64,
     /// Identifies the data before the first entry. Stores with the same base and the same last entry
     /// are equal.
@@ -117,17 +124,18 @@ pub struct OrderPosition {
     pub term: Term,
     /// The number of the last entry.
     pub last: LogIndex,
-    /// The last entry of an elected leader. The replica with the highest one has every write that a
-    /// majority acknowledged.
+    /// The last entry that an elected leader wrote. The replica where this entry is highest has
+    /// every write that a majority acknowledged.
     pub elected: EntryId,
     /// Entries up to this number are known to be on a majority.
     pub committed: LogIndex,
-    /// How many writes in later entries were acknowledged at `DC_ONE`.
+    /// How many writes in entries after `committed` were acknowledged to clients at `DC_ONE`.
     pub unconfirmed: u64,
-    /// Whether the replica leads, or gets its leader's entries without delay.
+    /// Whether the replica is the leader, or keeps up with its leader's entries.
     #[cfg_attr(feature = "serde", serde(rename = "level"))]
     pub in_sync: bool,
-    /// In a report of received writes: the last entry that was confirmed on receipt, while the store lacks it.
+    /// Only in a report of received writes: the last entry that the replica acknowledged on
+    /// receipt, but that its store has not yet applied.
     #[cfg_attr(
         feature = "serde",
         serde(default, skip_serializing_if = "Option::is_none")
@@ -154,7 +162,8 @@ impl OrderPosition {
         let is_ahead = (other.elected, other.last) > (self.elected, self.last);
         match other.last.since(self.last) {
             _ if !is_ahead => 0,
-            // Nobody knows how many entries a crashed leader has written.
+            // The last index of a crashed leader is only an upper bound (see `TERM_SPAN`), so the
+            // real lag is unknown.
             entries if entries > LogIndex::TERM_SPAN / 2 => 1,
             entries => entries.max(1),
         }
@@ -164,14 +173,14 @@ impl OrderPosition {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum OrderRole {
-    /// The order is off here: coordinators distribute their writes.
+    /// One order is off on this replica: coordinators send their writes to each replica directly.
     #[default]
     Classical,
-    /// The order is on, and the replica has no leader: it is on standby, or an election runs.
+    /// One order is on, but the replica has no leader: it is on standby, or an election is running.
     Waiting,
-    /// It repeats the entries of a leader.
+    /// The replica applies the entries of a leader.
     Follower,
-    /// It leads, with or without a majority.
+    /// The replica is the leader, with or without a majority.
     Leader,
 }
 
@@ -186,62 +195,73 @@ pub enum OrderRole {
 pub struct OrderFacts {
     /// Whether the seeds provider asks for one order.
     pub wanted: bool,
-    /// Why the order is wanted and cannot begin; empty otherwise.
+    /// Why one order cannot start although it is wanted; empty otherwise.
     pub obstacle: String,
     pub role: OrderRole,
-    /// The rack of its leader, which may be its own; empty without a leader.
+    /// The rack of the replica's leader, which may be the replica itself; empty without a leader.
     pub leader: String,
     /// Whether a majority follows that leader, so that `DC_QUORUM` works.
     pub majority: bool,
-    /// Whether the replica counts for a majority. After a restart the others must admit it first.
+    /// Whether the replica counts for a majority. After a restart, the other replicas must admit it
+    /// first.
     pub admitted: bool,
-    /// Whether the replica has lacked a majority for so long that it fails `DC_QUORUM` requests. A classical
-    /// engine of release 0.5 or earlier never says so.
+    /// Whether the replica has been without a majority for so long that it fails `DC_QUORUM`
+    /// requests. In a classical ring, engines of release 0.5 or older never report this.
     pub refuses_quorum: bool,
-    /// Whether the node reaches no replica of some token, or in a classical ring too few for its level. Also
-    /// reported while the order is off.
+    /// Whether there is a token of which the node reaches no replica or, in a classical ring, too
+    /// few replicas for its consistency level. Also reported while the order is off.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub misses_token: bool,
-    /// The racks of the replicas that vote for a leader now, its own rack included. Only a leader
-    /// reports them, and earlier engines do not.
+    /// The racks of the replicas that can currently vote for a leader, including this replica's
+    /// rack. Only a leader reports them, and engines of older releases do not.
     pub voters: Option<Vec<String>>,
-    /// For how many seconds all missing voters have been unheard, or unable to save a vote; absent if none is missing.
-    /// The wait for admission ends when this time reaches [`DesiredOrder::wait`].
+    /// For how many seconds all missing voters have been unreachable, or unable to save a vote;
+    /// absent if no voter is missing. Restarted replicas stop waiting for admission when this time
+    /// reaches [`DesiredOrder::wait`].
     pub unheard_seconds: Option<u64>,
-    /// Whether most other replicas serve and answer this node, but send it nothing: they do not
-    /// list the node any more, or cannot connect to it. Also reported while the order is off.
+    /// Whether most other replicas serve and answer this node, but send it nothing. That means that
+    /// they have removed the node from their peers, or cannot connect to it. Also reported while
+    /// the order is off.
     pub dropped: bool,
-    /// The entries of its store; absent while the order is off, or the store's data is unknown.
+    /// The log position of the replica's store; absent while the order is off, or the store's data
+    /// is unknown.
     pub position: Option<OrderPosition>,
-    /// Whether only a copy can make the store equal to its leader's. Until then other racks answer.
+    /// Whether only a full copy can bring the store in sync with its leader's. Until then, other
+    /// racks answer its requests.
     pub needs_copy: bool,
-    /// Whether the store has rejected an effect of its leader, as an older release of the store does
-    /// with a newer command. `needs_copy` is set too, but the lasting remedy is a newer store.
+    /// Whether the store has rejected a command that its leader replicated, as an older release of
+    /// the store does with a newer command. `needs_copy` is set too, but the lasting fix is a newer
+    /// store.
     pub cannot_repeat: bool,
-    /// Absent until the store rejects an effect, and at earlier engines.
+    /// Absent until the store rejects a replicated command, and for engines of older releases.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub rejections: Option<Box<Rejections>>,
-    /// Whether it hears a leader without a majority, and their logs cannot be joined. Both go on at
-    /// `DC_ONE`, until one replica is given a copy of the other.
+    /// Whether the replica has diverged: it is in contact with a leader that has no majority, and
+    /// their logs cannot be merged. Both keep serving at `DC_ONE` until one of them is replaced
+    /// with a copy of the other.
     pub apart: bool,
-    /// By how many milliseconds its clock is ahead of most other replicas; 0 up to a second.
+    /// By how many milliseconds the node's clock is ahead of most other replicas; 0 if that is at
+    /// most a second.
     pub clock_ahead_ms: i64,
-    /// Keys for which a write at `DC_ONE` was given up, because both sides of a partition wrote
+    /// Keys for which a write at `DC_ONE` was discarded, because both sides of a partition wrote
     /// them. Counted by the leader, since its start.
     pub conflicts: u64,
     /// Present while the log has entries that no other replica is known to have.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub lone_writes: Option<LoneWrites>,
-    /// Whether another replica may have such writes, and need this one to merge them.
+    /// Whether another replica may have unreplicated writes, and may need this replica in order to
+    /// merge them.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub awaits_writes: bool,
-    /// The token's last losses, whichever replica has noticed them. Absent at earlier engines.
+    /// The token's most recent losses of acknowledged writes, whichever replica noticed them.
+    /// Absent for engines of older releases.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub losses: Option<Vec<Loss>>,
     /// Whether the store keeps its position with its data, so that the node may resume after a restart.
     pub resumable: bool,
-    /// The [data id](crate::applied_position::AppliedPosition::data_id) in its saved votes; 0 if they have
-    /// none. Absent at earlier engines, which also ignore [`DesiredOrder::is_durable`].
+    /// The [data id](crate::applied_position::AppliedPosition::data_id) in the replica's hard
+    /// state; 0 if that has no id. Absent for engines of older releases, which also ignore
+    /// [`DesiredOrder::is_durable`].
     #[cfg_attr(
         feature = "serde",
         serde(rename = "lineage", skip_serializing_if = "Option::is_none")
@@ -256,51 +276,60 @@ pub struct OrderFacts {
     /// Whether so many volumes of the token are nearly full that its leader refuses writes which add data.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub refuses_growth: bool,
-    /// Why the engine cannot write to its volume, unless it merely lacks room.
+    /// Why the engine cannot write to its volume, unless the volume is merely full.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub volume_failure: Option<String>,
-    /// Present from the order to resume until the node serves or has a copy.
+    /// Present from the moment that the node is told to resume from its own files, until it serves
+    /// or has a full copy.
     pub resumption: Option<Resumption>,
-    /// Earlier engines ignore the home in a desired state, and would elect a leader in each datacenter.
+    /// Whether the engine supports a home datacenter. Engines of older releases ignore that
+    /// setting, and would elect a leader in each datacenter.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_homes: bool,
-    /// Earlier engines would repair and move only the keys of database 0.
+    /// Whether the engine supports databases 1 to 15. Engines of older releases would repair and
+    /// move only the keys of database 0.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_databases: bool,
-    /// Whether the engine knows [`DesiredOrder::archives`].
+    /// Whether the engine supports [`DesiredOrder::archives`].
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_archive: bool,
-    /// Earlier engines would route and repair only the first key of a module's command.
+    /// Whether the engine supports modules. Engines of older releases would route and repair only
+    /// the first key of a module's command.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_modules: bool,
-    /// Earlier engines would let clients use other databases beside an index, and would not undo its definition.
+    /// Whether the engine supports the module Search. Engines of older releases would let clients
+    /// use other databases while an index exists, and would not roll back an index definition.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_search: bool,
-    /// Present if the desired state names a home.
+    /// Present if the desired state sets a home.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub home: Option<HomeFacts>,
-    /// Absent at earlier engines, which know no ring map. Also reported while the order is off.
+    /// Absent for engines of older releases, which do not support a ring map. Also reported while
+    /// the order is off.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub rescale: Option<Box<RescaleFacts>>,
 }
 
 impl OrderFacts {
-    /// Whether the replica leads a majority, or follows such a leader without delay.
+    /// Whether the replica is in sync: it is a leader with a majority, or keeps up with such a
+    /// leader.
     pub fn is_in_step(&self) -> bool {
         self.majority && self.position.is_some_and(|it| it.in_sync)
     }
 }
 
-/// Writes at `DC_ONE` that end with their replica, unless it passes them on first.
+/// Unreplicated writes at `DC_ONE`. They are lost if their replica fails before it has passed them
+/// on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase"))]
 pub struct LoneWrites {
     /// How many were acknowledged.
     pub count: u64,
-    /// Whether a replica that could take them has served when it was last heard, or was never heard.
+    /// Whether some other replica could receive these writes: it was serving at the last contact,
+    /// or has never been in contact.
     pub has_taker: bool,
-    /// Whether such a replica is heard now.
+    /// Whether such a replica is reachable now.
     pub hears_taker: bool,
 }
 
@@ -312,29 +341,32 @@ pub struct Loss {
     pub cause: LossCause,
     /// The rack of that engine.
     pub rack: String,
-    /// It only grows, and is 0 if the number is unknown.
+    /// The number of lost writes. It only grows, and is 0 if the number is unknown.
     pub writes: u64,
-    /// When it last happened, in milliseconds since 1970.
+    /// When the most recent of these writes was lost, in milliseconds since 1970.
     pub at: u64,
 }
 
-/// The numbers are sent between replicas.
+/// Why acknowledged writes were lost. The numbers are part of the wire format between replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum LossCause {
-    /// The replica has led a merge, and has kept its own values of keys that both sides had written.
+    /// The replica merged two logs as leader, and kept its own values for keys that both sides had
+    /// written.
     Conflict = 1,
-    /// No leader could merge the replica's writes, and it has given its data up.
+    /// No leader could merge the replica's writes, so the replica discarded its data.
     Unmerged = 2,
-    /// The replica has stopped or lost its store, with writes that no other replica was known to have.
+    /// The replica stopped or lost its store while it had writes that no other replica was known to
+    /// have.
     Unshared = 3,
-    /// The replica has ended without notice, while it may have acknowledged writes at `DC_ONE` alone.
+    /// The replica exited without a graceful shutdown, while it may have had unreplicated writes at
+    /// `DC_ONE`.
     Ended = 4,
     /// The replica was elected without the replicas that may have had the last writes.
     GivenUp = 5,
     /// The replica's store has rejected a write, and no replica could repair its keys.
     Rejected = 6,
-    /// A cause of a later release.
+    /// A cause that only a newer release knows.
     #[cfg_attr(feature = "serde", serde(other))]
     Other = 0,
 }
@@ -354,7 +386,8 @@ impl LossCause {
     }
 }
 
-/// The effects of leaders that a replica's store has rejected since the engine's start.
+/// Statistics on the replicated commands that a replica's store has rejected since the engine's
+/// start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase", default))]
@@ -363,7 +396,7 @@ pub struct Rejections {
     pub repaired: u64,
     /// Keys that got the leader's values in those repairs.
     pub keys: u64,
-    /// Rejections that cost a copy of the whole node instead.
+    /// Rejections that required a full copy of the node instead.
     pub copied: u64,
     /// Whether keys wait for the leader's values now.
     pub repairing: bool,
@@ -378,7 +411,8 @@ impl Rejections {
     pub const MAX_COMMANDS: usize = 8;
 }
 
-/// How far a node is that goes on from its own files. The numbers count entries.
+/// The progress of a node that resumes from its own files after a restart. The numbers count
+/// entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(tag = "kind"))]
@@ -387,7 +421,7 @@ pub enum Resumption {
         done: u64,
         left: u64,
     },
-    /// The store is as good as a fresh copy of a leader.
+    /// The store has caught up, and is equivalent to a fresh copy of a leader.
     CaughtUp {
         done: u64,
     },
@@ -396,14 +430,15 @@ pub enum Resumption {
     },
 }
 
-/// Where a replica keeps committed entries for peers that are away, and how many bytes of them.
+/// Where a replica keeps committed entries for peers that are down, and how many bytes of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BacklogSize {
-    /// Only the log in memory, with its usual size. Earlier sidecars ask for nothing else.
+    /// Only the in-memory log, with its default size. Sidecars of older releases always ask for
+    /// this.
     #[default]
     Usual,
     InMemory(u64),
-    /// The store then also keeps its position in [`POSITION_KEY`].
+    /// A backlog on the volume. The store then also keeps its position in [`POSITION_KEY`].
     OnVolume(u64),
 }
 
@@ -411,22 +446,25 @@ pub enum BacklogSize {
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct DesiredOrder {
     /// If restarts leave no majority that remembers its votes, the replicas wait until all of them
-    /// are heard. A replica that has been silent for this long is not waited for; `None` waits for
-    /// ever.
+    /// are reachable. They stop waiting for a replica that has been unreachable for this long;
+    /// `None` waits for ever.
     pub wait: Option<Duration>,
     pub backlog: BacklogSize,
-    /// The replica leads only while no other can.
+    /// The replica becomes or stays leader only if no other replica can.
     pub yields: bool,
     pub home: Option<DesiredHome>,
-    /// The node has no links, as in a detached ring. Only its errors depend on this.
+    /// The node has no links to other datacenters, as in a detached ring. This only affects its
+    /// error messages.
     pub is_unlinked: bool,
-    /// Outside the home, plain writes are answered locally, until so many bytes of them are pending.
+    /// Outside the home datacenter, plain writes are answered locally until this many bytes of them
+    /// are pending.
     pub local_writes: Option<u64>,
     /// A write is answered when a majority has it on disk. The store must be set to sync.
     pub is_durable: bool,
     /// The id of the group that holds databases 1 to 15. Without it, clients have only database 0.
     pub first_group: Option<Token>,
-    /// The backlog is archived, so a leader gives its entries a [`Stamp`](crate::archive::Stamp).
+    /// The backlog is archived, so a leader adds a timestamp ([`Stamp`](crate::archive::Stamp)) to
+    /// its entries.
     pub archives: bool,
 }
 

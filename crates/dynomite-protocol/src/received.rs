@@ -1,4 +1,5 @@
-//! Numbered writes: which writes of each coordinator a node has received, and what it lacks.
+//! Sequence numbers of writes: which writes of each coordinator a node has received, and which it
+//! has missed.
 //!
 //! A coordinator numbers its writes, per token, without gaps: 1, 2, 3 and so on for as long as its
 //! process lives. Every replica gets the same number for the same write, over a connection that
@@ -11,39 +12,43 @@
 //!   arrives at c:                1 2 3 4 5 (connection broken)    last 5
 //! ```
 //!
-//! Two replicas that have received the same writes are in sync. A replica that lacks a write of
-//! another replica is behind. A write that all replicas lack puts none behind.
+//! Two replicas that have received the same writes are in sync. A replica is behind if it has
+//! missed a write that another replica has. A write that all replicas have missed does not count.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::order::OrderPosition;
 
-/// Gaps kept for one coordinator. Beyond, the two nearest gaps are merged: the node then counts
-/// some received writes as missing, which costs a warm-up but no data.
+/// The most gaps that are kept for one coordinator. Beyond that, the two nearest gaps are merged:
+/// the node then counts some received writes as missing, which costs a warm-up but no data.
 pub const MAX_GAPS: usize = 32;
 
-/// Coordinators remembered. Beyond, the coordinator that has been gone longest is forgotten.
+/// The most coordinators that are remembered. Beyond that, the coordinator that has been
+/// disconnected longest is forgotten.
 pub const MAX_SOURCES: usize = 4096;
 
-/// How long a coordinator that is gone is remembered.
+/// How long a disconnected coordinator is remembered.
 pub const SOURCE_KEPT: Duration = Duration::from_hours(24);
 
-/// How long after its end a coordinator still counts in comparisons. Nodes forget it at slightly
-/// different times, and that difference must not look like lost writes.
+/// How long a disconnected coordinator still counts when replicas are compared. This is shorter
+/// than `SOURCE_KEPT`, because nodes forget it at slightly different times, and that must not look
+/// like lost writes.
 pub const SOURCE_COMPARED: Duration = Duration::from_hours(12);
 
-/// How long after its end a coordinator may still have writes in flight.
+/// How long after it disconnects a coordinator may still have writes in flight.
 pub const SOURCE_JUST_GONE: Duration = Duration::from_mins(1);
 
-/// The writes that a node has received, by the incarnation of their coordinator.
+/// The writes that a node has received, by the incarnation of their coordinator. An incarnation is
+/// one run of an engine process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Received {
     #[cfg_attr(feature = "serde", serde(flatten))]
     sources: BTreeMap<String, Source>,
-    /// With one order, the entries that the store has executed; the coordinators then only describe
-    /// the time before. Older readers take this for one more coordinator, because it has a `last`.
+    /// With one order: the log position of the store. `sources` then only describes the time before
+    /// the order began. Older releases parse this field as one more coordinator, because it has a
+    /// `last`.
     #[cfg_attr(
         feature = "serde",
         serde(rename = "@order", default, skip_serializing_if = "Option::is_none")
@@ -56,7 +61,7 @@ pub struct Received {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase"))]
 pub struct Source {
-    /// The highest number that is known to have been given; 0 before the first write.
+    /// The highest number that the coordinator is known to have assigned; 0 before the first write.
     pub last: u64,
     /// Numbers up to `last` that did not arrive: first and last of each gap, in order.
     #[cfg_attr(
@@ -74,9 +79,11 @@ pub struct Source {
 }
 
 impl Source {
-    /// How many writes, up to the number `until`, this replica lacks that at least `many` of `all` have.
+    /// Counts the writes, up to the number `until`, that this replica has missed and that at least
+    /// `many` of `all` have.
     pub fn missed_of(&self, all: &[Self], many: usize, until: u64) -> u64 {
-        // Between two of these numbers each replica has all or none.
+        // Split the numbers into ranges, so that each replica has either all writes of a range or
+        // none.
         let mut edges = BTreeSet::from([1]);
         for source in all.iter().chain([self]) {
             edges.insert(source.last + 1);
@@ -107,8 +114,8 @@ impl Source {
         }
     }
 
-    /// The coordinator reports that numbers up to this one have been given. The connection keeps
-    /// order, so writes that have not arrived yet never will.
+    /// The coordinator reports that it has assigned all numbers up to this one. The connection
+    /// keeps order, so writes that have not arrived yet never will.
     pub fn given(&mut self, number: u64) {
         if number > self.last {
             let first = self.last + 1;
@@ -123,7 +130,7 @@ impl Source {
         }
     }
 
-    /// A write that had arrived did not reach the store, or its outcome is unknown.
+    /// Records that a received write did not reach the store, or that its outcome is unknown.
     pub fn lost(&mut self, number: u64) {
         self.given(number);
         let at = self.missing.partition_point(|&(_, end)| end < number);
@@ -162,7 +169,8 @@ impl Source {
             .sum()
     }
 
-    /// Whether nodes may have forgotten it.
+    /// Whether the coordinator has been disconnected for so long that some nodes may have forgotten
+    /// it.
     fn is_old(&self) -> bool {
         self.closed_seconds
             .is_some_and(|seconds| seconds >= SOURCE_COMPARED.as_secs())
@@ -190,10 +198,11 @@ impl Source {
 }
 
 impl Received {
-    /// The entries of an ended order count as the writes of a coordinator whose name begins so.
+    /// After one order is turned off, its log entries count as the writes of a pseudo-coordinator
+    /// whose name has this prefix.
     pub const ENDED_ORDER: &str = "order-";
 
-    /// By incarnation.
+    /// The coordinators, by incarnation.
     pub fn sources(&self) -> &BTreeMap<String, Source> {
         &self.sources
     }
@@ -230,7 +239,8 @@ impl Received {
             .sum()
     }
 
-    /// How many writes `other` has that are not here now, be they lost or on their way.
+    /// How many writes `other` has that this node does not have yet, whether they are lost or still
+    /// in flight.
     ///
     /// A coordinator unknown here counts only if `other` is connected to it, or was within
     /// [`SOURCE_JUST_GONE`]. This node may have forgotten an older coordinator.
@@ -255,13 +265,15 @@ impl Received {
         awaited.sum()
     }
 
-    /// The same report for the moment at which the store has every write that its node has confirmed.
+    /// This report as it will be once the store has applied every write that its node has
+    /// acknowledged.
     #[must_use]
     pub fn with_confirmed(mut self) -> Self {
         if let Some(at) = &mut self.position
             && let Some(confirmed) = at.confirmed.take()
         {
-            // Entries that are confirmed on receipt continue the store's elected term.
+            // Entries that are acknowledged on receipt belong to the same elected term as the
+            // store's position, so only the indexes change.
             (at.last, at.elected.number) = (confirmed, confirmed);
         }
         self
@@ -273,7 +285,8 @@ impl Received {
         source.is_some_and(|source| number <= source.last)
     }
 
-    /// If the other node has commits of an ended order that this node lacks: the seconds since that end.
+    /// If the other node has committed entries that this node has missed, from an order that has
+    /// since been turned off: the seconds since it was turned off.
     pub fn lacks_end_of_order(&self, other: &Self) -> Option<u64> {
         let lacked = other.sources.iter().filter(|(name, it)| {
             let own = self.sources.get(*name).cloned().unwrap_or_default();
@@ -282,9 +295,9 @@ impl Received {
         lacked.filter_map(|(_, it)| it.closed_seconds).min()
     }
 
-    /// Checks that a capture continues this state without a gap. `first` has the first captured
-    /// number of each incarnation. The error names a coordinator with a gap. Disconnected
-    /// coordinators are skipped: they send nothing more.
+    /// Checks that a capture (the live writes buffered during a warm-up) continues this state
+    /// without a gap. `first` has the first captured number of each incarnation. The error is a
+    /// coordinator with a gap. Disconnected coordinators are skipped: they send nothing more.
     pub fn is_followed_by(&self, first: &BTreeMap<String, u64>) -> Result<(), String> {
         for (incarnation, source) in &self.sources {
             let covered = first
@@ -357,7 +370,7 @@ mod tests {
         assert_eq!(source.missing, [(4, 5)]);
         source.given(8);
         assert_eq!((source.last, source.missed()), (8, 4));
-        // A write that was given up stays missing.
+        // A write that is already recorded as missing stays missing, even if it arrives later.
         source.arrived(7);
         assert_eq!(source.missed(), 4);
     }
@@ -437,7 +450,8 @@ mod tests {
             let source = source(&arrived);
             let has = |number: u64| source.has_of(number, number) == 1;
             for number in 1..200 {
-                // Joined gaps may cover what arrived, never the other way round.
+                // Merged gaps may mark a received write as missing, but never a missing write as
+                // received.
                 prop_assert!(!has(number) || arrived.contains(&number));
             }
             prop_assert!(source.missing.len() <= MAX_GAPS);

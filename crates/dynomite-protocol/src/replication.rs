@@ -34,7 +34,7 @@ pub const MAX_HANDSHAKE_LINE: usize = 4096;
 /// Bytes of a donor's replication id; Redis' have 40.
 pub const MAX_REPLICATION_ID: usize = 64;
 
-/// Bytes of the mark behind a snapshot that is sent without a length.
+/// Bytes of the mark that ends a snapshot which is sent without a length.
 pub const EOF_MARK: usize = 40;
 
 /// Why the bytes of a connection cannot be parsed. The start of the stream is then unknown.
@@ -52,7 +52,8 @@ pub enum ReplicationError {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Psync {
-    /// Its replication id and applied offset in bytes; `None` if it has nothing to continue.
+    /// The replica's replication id and applied offset in bytes; `None` if it asks for a full
+    /// resync.
     pub follows: Option<(String, u64)>,
 }
 
@@ -69,7 +70,7 @@ impl Psync {
 /// One step of the handshake, for a program that acts as the primary of a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Handshake {
-    /// The handshake goes on after this reply.
+    /// The handshake continues after this reply.
     Reply(&'static [u8]),
     /// The handshake is over: the replica asks for data.
     Psync(Psync),
@@ -88,12 +89,12 @@ impl Handshake {
     }
 }
 
-/// Finds `PSYNC` in what a replica sends, and hides capabilities that [`Replies`] cannot follow.
+/// Finds `PSYNC` in what a replica sends, and hides capabilities that [`Replies`] cannot parse.
 #[derive(Debug, Default)]
 pub struct Requests {
     parser: RequestParser,
     buffer: BytesMut,
-    /// Received bytes that are not yet part of a whole request.
+    /// Received bytes that are not yet part of a complete request.
     pending: BytesMut,
     for_donor: BytesMut,
 }
@@ -118,7 +119,8 @@ impl Requests {
                 None => self.for_donor.extend_from_slice(&original),
             }
         }
-        // A replica that loads sends empty lines, or the donor would time out.
+        // While a replica loads its snapshot, it sends empty lines as keep-alives. Forward them, or
+        // the donor would time out.
         let empty_lines = self.take_parsed();
         self.for_donor.extend_from_slice(&empty_lines);
         Ok(found)
@@ -153,7 +155,7 @@ fn without_unknown_capabilities(request: &Request) -> Option<Request> {
     changed.then(|| Request::from_args(&arguments))
 }
 
-/// The offset in `PSYNC` is that of the first byte that the replica lacks.
+/// The offset in `PSYNC` is that of the first byte that the replica does not have.
 fn psync(request: &Request) -> Psync {
     let id = String::from_utf8_lossy(request.arg(1)).into_owned();
     let next = request.number(2).and_then(|next| u64::try_from(next).ok());
@@ -178,7 +180,7 @@ pub enum What {
     Reply,
     /// The donor is alive but not ready yet.
     KeepAlive,
-    /// A snapshot follows, and then the stream of this history from this offset on.
+    /// A snapshot follows, and then the replication stream of this id from this offset on.
     FullResync {
         id: String,
         /// The snapshot's offset, bytes.
@@ -197,7 +199,7 @@ pub enum What {
     },
     /// A part of the snapshot: an RDB file.
     Snapshot,
-    /// The snapshot is complete: the mark behind it, or nothing when its length was known.
+    /// The snapshot is complete. The piece is its end mark, or is empty if the length was known.
     SnapshotEnd,
     /// A part of the stream: the donor's writes.
     Stream {
@@ -212,7 +214,7 @@ enum Phase {
     Handshake,
     /// Bytes of an answer that is longer than a line, its end included.
     Bulk(u64),
-    /// `+FULLRESYNC` came.
+    /// `+FULLRESYNC` has arrived, and the snapshot's header is next.
     Head,
     Sized(u64),
     Marked([u8; EOF_MARK]),
@@ -338,7 +340,7 @@ impl Replies {
             let length = Some(length);
             return Ok(What::SnapshotHead { length });
         }
-        // A donor that fails to make the snapshot says so, and closes.
+        // A donor that fails to create the snapshot sends an error, and closes the connection.
         if text.starts_with('-') {
             return Ok(What::Reply);
         }
@@ -410,7 +412,7 @@ mod tests {
 
     type Found = Vec<(What, Vec<u8>)>;
 
-    /// Feeds the bytes as they are cut, and joins pieces of one kind that follow each other.
+    /// Parses the chunks one by one, and joins consecutive pieces of the same kind.
     fn pieces(
         asked: Option<Psync>,
         chunks: &[&[u8]],

@@ -1,7 +1,8 @@
-//! Which group owns which keys, in a ring that has changed its size.
+//! Which group owns which keys, in a ring that has been rescaled.
 //!
-//! A *group* is the replicas of one ordinal, one in each rack. Its *id* is the token in its seeds and
-//! in its `dynomite.yml`, and never changes. Without a map, each group's range ends at its id.
+//! A *group* is the replicas with the same pod ordinal, one in each rack. Its *id* is the token in
+//! its seeds and in its `dynomite.yml`, and never changes. Without a map, each group's range ends
+//! at its id.
 
 use crate::token::Token;
 
@@ -37,7 +38,7 @@ impl TryFrom<Vec<Owner>> for Owners {
 }
 
 impl Owners {
-    /// The owners of a ring that has never changed its size.
+    /// The owners of a ring that has never been rescaled.
     pub fn of_ids(ids: impl IntoIterator<Item = Token>) -> Result<Self, InvalidOwners> {
         let owners = ids.into_iter().map(|id| Owner {
             token: id,
@@ -46,7 +47,7 @@ impl Owners {
         Self::try_from(owners.collect::<Vec<_>>())
     }
 
-    /// By ascending token. Never empty.
+    /// The owners, by ascending token. Never empty.
     pub fn list(&self) -> &[Owner] {
         &self.0
     }
@@ -62,7 +63,7 @@ impl Owners {
         Some(self.0.iter().find(|it| it.group == group)?.token)
     }
 
-    /// The group that gives keys and the group that takes them, if one move leads to `next`.
+    /// The source group and the target group, if a single move turns these owners into `next`.
     pub fn move_to(&self, next: &Self) -> Option<(Token, Token)> {
         let bounds = self.0.iter().chain(&next.0);
         let mut changes = bounds
@@ -80,7 +81,7 @@ impl Owners {
 pub struct RingMap {
     /// How many moves have ended, completed or abandoned.
     pub epoch: u64,
-    /// The epoch since which the owners are the same.
+    /// The epoch in which the owners last changed.
     pub changed_at: u64,
     pub owners: Owners,
 }
@@ -106,7 +107,7 @@ impl RingMap {
         }
     }
 
-    /// The map after a move that has changed nothing.
+    /// The map after an abandoned move: a new epoch with the same owners.
     #[must_use]
     pub fn abandoned(&self) -> Self {
         Self {
@@ -115,7 +116,7 @@ impl RingMap {
         }
     }
 
-    /// Whoever knows two maps keeps the one with the higher rank.
+    /// Orders maps by age. A node that sees two maps keeps the one with the higher rank.
     pub fn rank(&self) -> (u64, u64) {
         (self.epoch, self.changed_at)
     }

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use crate::limits::{MAX_SEEDS, MAX_SEEDS_LIST};
 use crate::token::{InvalidToken, Token};
 
-/// The HTTP header in which a seeds provider names the local racks that count for a quorum,
+/// The HTTP header in which a seeds provider lists the local racks that count for a quorum,
 /// separated by `|`. Netflix's engine reads only the body.
 pub const QUORUM_RACKS_HEADER: &str = "dynomite-quorum-racks";
 
@@ -82,7 +82,7 @@ impl FromStr for Seed {
     }
 }
 
-/// A host without brackets, if it can be one.
+/// The host without brackets; `None` if it is not a valid host name or IP address.
 pub(crate) fn host_name(text: &str) -> Option<&str> {
     if let Some(inner) = text.strip_prefix('[') {
         let inner = inner.strip_suffix(']')?;
@@ -116,9 +116,9 @@ impl fmt::Display for Seed {
     }
 }
 
-/// Reads a list as seeds providers give it: seeds joined by `|`. Line ends around it do not
-/// count, and an empty text is an empty list. One bad entry refuses the whole list, because half a
-/// ring must not be taken for the ring.
+/// Parses a list from a seeds provider: seeds joined by `|`. Surrounding whitespace is ignored, and
+/// an empty text is an empty list. One invalid entry fails the whole list, because a partial list
+/// must not be mistaken for the whole ring.
 pub fn parse_list(text: &str) -> Result<Vec<Seed>, InvalidSeed> {
     if text.len() > MAX_SEEDS_LIST {
         return Err(InvalidSeed::TooMany);

@@ -1,8 +1,8 @@
 //! Everything that differs between kinds and releases of stores.
 //!
-//! A store names its [`Release`] in `INFO` and in its log; the name of an image is never trusted.
-//! A new release is a line in [`RELEASES`], and its new value types are lines in the RDB grammar
-//! of `dynomite-snapshot`. Optional commands are not listed: the caller tries them.
+//! A store reports its [`Release`] in `INFO` and in its log; the name of an image is never trusted.
+//! To support a new release, add a line to [`RELEASES`], and add its new value types to the RDB
+//! grammar of `dynomite-snapshot`. Optional commands are not listed: the caller tries them.
 
 mod format;
 mod info;
@@ -49,8 +49,9 @@ pub const RELEASES: &[(Vendor, (u16, u16), Format)] = &[
     (Vendor::Valkey, (9, 1), Format::Valkey(80)),
 ];
 
-/// The replication capabilities that a replica may announce through a sidecar. Others change the
-/// protocol: Redis 8 and Valkey 8 can send the snapshot over a second connection.
+/// The replication capabilities that a replica may announce through a sidecar. Other capabilities
+/// are hidden because they change the protocol: Redis 8 and Valkey 8 can send the snapshot over a
+/// second connection.
 pub const CAPABILITIES: [&str; 2] = ["eof", "psync2"];
 
 impl Vendor {
@@ -127,15 +128,16 @@ impl Release {
         found.map_or(Format::Redis(9), |(_, format)| format)
     }
 
-    /// A number that grows along every upgrade, also from one vendor to the other.
+    /// A number that increases with every upgrade, even with an upgrade from one vendor to the
+    /// other.
     pub fn rank(self) -> u32 {
         let (Format::Redis(format) | Format::Valkey(format)) = self.format();
         let parts = [format, self.series.0, self.series.1, self.patch];
         u32::from_be_bytes(parts.map(|part| u8::try_from(part).unwrap_or(u8::MAX)))
     }
 
-    /// The release that has this [`rank`](Self::rank), which is all that engines tell each other.
-    /// Valkey 7.2 passes as Redis 7.2, from which it was forked.
+    /// The release that has this [`rank`](Self::rank). Engines send each other only the rank.
+    /// Valkey 7.2 is returned as Redis 7.2, from which it was forked.
     pub fn of_rank(rank: u32) -> Option<Self> {
         let [format, major, minor, patch] = rank.to_be_bytes().map(u16::from);
         let vendor = match (format, major) {
@@ -160,7 +162,8 @@ impl Release {
         Some(Self::new(Some(vendor), version))
     }
 
-    /// Whether this store loads the data of `leader`, and is no older. Patches bring no commands.
+    /// Whether this store can load the data of `leader`, and is not older. The patch version is
+    /// ignored, because patches add no commands.
     pub fn can_follow(self, leader: Self) -> bool {
         self.reads(leader).is_ok() && self.rank() >= Self { patch: 0, ..leader }.rank()
     }
@@ -181,8 +184,8 @@ impl Release {
         format!("{} {major}.{minor} or later", self.vendor)
     }
 
-    /// Whether the release is newer than the table, so that its format is unknown. The table has only
-    /// stores that write RDB files.
+    /// Whether the release is newer than all in [`RELEASES`], so that its format is unknown. That
+    /// table has only stores that write RDB files.
     pub fn is_unknown(self) -> bool {
         self.series > self.vendor.newest()
     }

@@ -5,8 +5,8 @@
 //!             └─ rack ── ...
 //! ```
 //!
-//! In a rack a key belongs to the node with the smallest token that is not below the key's; above
-//! the largest token the ring wraps around. All tokens of all racks together cut the ring into
+//! In a rack, a key belongs to the node with the smallest token that is not below the key's; above
+//! the largest token the ring wraps around. The tokens of all racks together divide the ring into
 //! **segments**: all keys of a segment have the same owner in each rack. So one search finds the
 //! owners in all racks, and keys of one segment can share a request.
 
@@ -15,7 +15,7 @@ use std::cmp::Ordering;
 use crate::ring_map::Owners;
 use crate::token::Token;
 
-/// A node's position in the ring, and the caller's name for it.
+/// A node's position in the ring, and the caller's handle for that node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member<N> {
     pub datacenter: String,
@@ -52,12 +52,13 @@ pub struct Datacenter<N> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Segment<N> {
     pub last: Token,
-    /// The id of the local group that these keys belong to. In a rack without that group,
-    /// the next node covers for it.
+    /// The id of the local group that these keys belong to. In a rack without a node of that group,
+    /// the node with the next token serves them.
     pub group: Token,
     /// The owner in each rack of the local datacenter, in the order of the racks.
     pub local: Vec<N>,
-    /// For each other datacenter the owner in each of its racks, the preselected rack first.
+    /// For each other datacenter, the owner in each of its racks. The rack that this node tries
+    /// first comes first.
     pub remote: Vec<Vec<N>>,
 }
 
@@ -76,7 +77,7 @@ fn by_length_then_bytes(a: &str, b: &str) -> Ordering {
 
 impl<N: Copy> Topology<N> {
     /// Builds the ring of `own` and its `peers`. No two of them may share datacenter, rack and
-    /// token (see [`crate::seeds::check_list`]); the later one would never be asked.
+    /// token (see [`crate::seeds::check_list`]), because the second would never get a request.
     pub fn new(own: &Member<N>, peers: &[Member<N>]) -> Self {
         let mut datacenters: Vec<Datacenter<N>> = Vec::new();
         for member in std::iter::once(own).chain(peers) {
@@ -105,7 +106,8 @@ impl<N: Copy> Topology<N> {
         }
     }
 
-    /// Gives the keys of the local datacenter to these owners. Its nodes' tokens then only name groups.
+    /// Assigns the keys of the local datacenter according to a ring map. The nodes' tokens then
+    /// only serve as group ids.
     pub fn set_owners(&mut self, owners: &Owners) {
         self.segments = segments(
             &self.datacenters,
@@ -115,8 +117,8 @@ impl<N: Copy> Topology<N> {
         );
     }
 
-    /// A segment of a local group; `None` if no rack has that group. A group without a range gets a
-    /// segment to which no token leads.
+    /// Returns a segment of a local group; `None` if no rack has that group. If the group owns no
+    /// keys, a placeholder segment is added that no token maps to.
     pub fn ensure_segment(&mut self, group: Token) -> Option<usize> {
         let mut nodes = self.racks().iter().flat_map(|rack| &rack.nodes);
         nodes.find(|(token, _)| *token == group)?;

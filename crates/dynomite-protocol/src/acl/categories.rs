@@ -1,4 +1,4 @@
-//! The commands that a rule may name, and their categories.
+//! The commands that an ACL rule can refer to, and their categories.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -12,7 +12,7 @@ pub const CATEGORIES: &[&str] = &[
     "cuckoo", "cms", "topk", "tdigest",
 ];
 
-/// The modules of Redis 8: the start of their commands' names, and their category.
+/// The modules of Redis 8: the prefix of each module's commands, and its category.
 #[rustfmt::skip]
 const MODULES: &[(&str, &str)] = &[
     ("json.", "json"), ("ft.", "search"), ("_ft.", "search"), ("search.", "search"),
@@ -30,7 +30,7 @@ pub(super) fn module_category(name: &str) -> Option<usize> {
     find_category(category)
 }
 
-/// Whether a supported store may have this command, although [`AclCommand`] lacks it.
+/// Whether a supported store may have this command, although it is not an [`AclCommand`].
 pub(super) fn is_unlisted(name: &str) -> bool {
     module_category(name).is_some() || OF_SOME_STORES.split(' ').any(|it| it == name)
 }
@@ -156,7 +156,7 @@ const GROUPS: &[(&str, &str)] = &[
          script|kill script|load script|show"),
 ];
 
-/// A command or subcommand that rules can name.
+/// A command or subcommand that ACL rules can refer to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AclCommand {
     /// In lower case, as `get` or `config|get`.
@@ -206,14 +206,14 @@ impl AclCommand {
         BY_NAME.get(name)
     }
 
-    /// Its subcommand of this name, in any case.
+    /// Finds a subcommand of this command by its name, ignoring case.
     pub fn subcommand(&self, word: &[u8]) -> Option<&'static Self> {
         let mut name = [self.name.as_bytes(), b"|", word].concat();
         name.make_ascii_lowercase();
         Self::named(&name)
     }
 
-    /// Whether it is in the category at this place of [`CATEGORIES`].
+    /// Whether the command is in the category with this index in [`CATEGORIES`].
     pub fn is_in(&self, category: usize) -> bool {
         self.categories >> category & 1 == 1
     }

@@ -18,7 +18,7 @@ pub use selector::{KeyPattern, KeyUse, Selector};
 
 use crate::limits::{MAX_ACL_FILE, MAX_USER_WORDS, MAX_USERS};
 
-/// The user of a client that names none.
+/// The user of a client that gives no user name.
 pub const DEFAULT_USER: &str = "default";
 
 /// Characters of a SHA-256 in hexadecimal.
@@ -29,7 +29,7 @@ const HASH_LENGTH: usize = 64;
 pub struct User {
     /// The name that a client gives to `AUTH`.
     pub name: String,
-    /// The results of [`password_hash`]. They mean nothing for a user with `nopass`.
+    /// The results of [`password_hash`]. They are ignored for a user with `nopass`.
     pub passwords: Vec<String>,
     is_on: bool,
     takes_any_password: bool,
@@ -88,7 +88,7 @@ pub fn password_hash(password: &[u8]) -> String {
     hash
 }
 
-/// Reads an `aclfile`. Unlike Redis, it also takes comment lines and a byte order mark.
+/// Reads an `aclfile`. Unlike Redis, it also accepts comment lines and a byte order mark.
 pub fn parse_users(text: &str) -> Result<Vec<User>, AclError> {
     let mut users: Vec<User> = Vec::new();
     let mut bytes = 0;
@@ -119,7 +119,7 @@ pub fn parse_users(text: &str) -> Result<Vec<User>, AclError> {
     Ok(users)
 }
 
-/// Reads one line. An error comes with the number of its word.
+/// Reads one line. An error includes the position of the invalid word.
 fn parse_user(line: &str) -> Result<User, (usize, AclMistake)> {
     let words: Vec<&str> = line.split(' ').filter(|word| !word.is_empty()).collect();
     if words.len() > MAX_USER_WORDS {
@@ -141,7 +141,8 @@ fn parse_user(line: &str) -> Result<User, (usize, AclMistake)> {
         };
         let last = word.strip_suffix(')');
         let rule = last.unwrap_or(word);
-        // Written out again, such a rule would end its selector too early.
+        // Reject a rule that ends in `)`: when the user is written out again, that parenthesis
+        // would close the selector too early.
         if rule.ends_with(')') {
             return Err((place, AclMistake::Syntax));
         }
@@ -170,7 +171,7 @@ fn checked_hash(hash: &str) -> Result<String, AclMistake> {
 }
 
 impl User {
-    /// The default user of an `aclfile` that does not define one: no password, and all rights.
+    /// The default user for an `aclfile` that does not define it: no password, and all permissions.
     pub fn open_default() -> Self {
         Self {
             is_on: true,
@@ -180,7 +181,8 @@ impl User {
         }
     }
 
-    /// Keeps the user's rights in a ring of one database, with rules that every earlier engine can read.
+    /// Replaces `db=` rules, which engines of older releases cannot parse. In a ring with only
+    /// database 0, the new rules give the same permissions.
     pub fn replace_database_rules(&mut self) {
         self.root.replace_database_rule();
         self.further
@@ -209,8 +211,8 @@ impl User {
         self.takes_any_password
     }
 
-    /// The rules outside of parentheses, then each selector. A request needs one that allows all
-    /// of it.
+    /// The root permissions (the rules outside of parentheses), then each selector. A request is
+    /// allowed if a single selector allows all of it.
     pub fn selectors(&self) -> impl Iterator<Item = &Selector> {
         std::iter::once(&self.root).chain(&self.further)
     }

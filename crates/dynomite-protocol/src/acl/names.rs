@@ -1,16 +1,17 @@
-//! The names of users in messages.
+//! Formats user names for messages.
 
-/// The most text that a message spends on the names of users, bytes.
+/// The maximum length of a list of user names in a message, in bytes.
 const MAX_LIST: usize = 4096;
 /// The most characters that a message shows of one name.
 const MAX_NAME: usize = 64;
 
-/// In a line that lacks the name, or the space behind it, the password becomes the name.
+/// Whether a user name looks like a password rule. That happens when an `aclfile` line omits the
+/// name or the space after it.
 pub fn is_like_password(name: &str) -> bool {
     name.contains(['>', '<']) || name.starts_with(['#', '!'])
 }
 
-/// A name for a message.
+/// A user name that is safe to show in a message: printable, short, and not a password.
 pub fn shown_user(name: &str) -> String {
     if is_like_password(name) {
         return "(a name that looks like a password)".to_owned();
@@ -19,7 +20,8 @@ pub fn shown_user(name: &str) -> String {
     printable.take(MAX_NAME).collect()
 }
 
-/// The names of users for a message. They should end it, because an Event cuts a long message.
+/// A list of user names for a message. Put it at the end, because an Event truncates a long
+/// message.
 pub fn list_users<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     let mut names: Vec<String> = names.into_iter().map(|name| shown_user(name)).collect();
     let mut bytes = 0;

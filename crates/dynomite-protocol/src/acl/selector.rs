@@ -1,4 +1,4 @@
-//! A set of rights: commands, keys, channels and databases.
+//! An ACL selector: a set of permissions for commands, keys, channels and databases.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,9 +10,9 @@ use crate::database::Database;
 /// A command's use of a key, or the use that a pattern allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyUse {
-    /// Shows only facts about the value, such as its type or length.
+    /// The command reveals only metadata of the value, such as its type or length.
     Touch,
-    /// Shows or copies the value.
+    /// The command returns or copies the value.
     Read,
     Write,
     ReadWrite,
@@ -27,15 +27,15 @@ impl KeyUse {
 /// A rule such as `~app:*` or `%R~shared:*`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyPattern {
-    /// As for `KEYS`.
+    /// A glob pattern, as for `KEYS`.
     pub pattern: String,
     pub right: KeyUse,
 }
 
-/// The subject of a rule with `+` or `-`.
+/// What a rule with `+` or `-` allows or forbids.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Named {
-    /// By its place in [`CATEGORIES`].
+    /// A category, by its index in [`CATEGORIES`].
     Category(usize),
     /// A subcommand, or a command with all its subcommands.
     Command(&'static str),
@@ -88,15 +88,18 @@ fn is_or_is_below(name: &str, command: &str) -> bool {
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('|'))
 }
 
-/// The rights outside of parentheses, or within one pair of them.
+/// A user's root permissions (the rules outside of parentheses), or the permissions within one pair
+/// of parentheses.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Selector {
     begins_with_all: bool,
-    /// Each with whether it allows. The last rule that includes a command decides.
+    /// The command rules, each with `true` for `+` and `false` for `-`. The last rule that matches
+    /// a command decides.
     commands: Vec<(bool, Named)>,
     keys: Vec<KeyPattern>,
     channels: Vec<String>,
-    /// `None` allows all. A file from a server with more databases may have any number.
+    /// The allowed databases; `None` allows all. Numbers above 15 are accepted, because the file
+    /// may come from a server with more databases.
     databases: Option<BTreeSet<u32>>,
 }
 
@@ -125,13 +128,15 @@ impl Selector {
         last.map_or(self.begins_with_all, |(allows, _)| *allows)
     }
 
-    /// Whether it allows a command that [`AclCommand`] does not know, and that is in these
-    /// categories. Only `+@all`, its name, or its module's category can allow such a command.
+    /// Whether the selector allows a command that is not an [`AclCommand`]. Only `+@all`, the
+    /// command's name or its module's category can allow it. A rule against any of `categories`
+    /// forbids it.
     pub fn allows_unknown(&self, name: &str, categories: &[usize]) -> bool {
         self.allows_between(name, &[], categories)
     }
 
-    /// The same for a command that is surely in some categories, by which rules can allow it too.
+    /// Like [`Self::allows_unknown`], but the command is known to be in the categories `surely`, so
+    /// rules for them can allow it too. A rule against a category in `perhaps` forbids it.
     pub fn allows_between(&self, name: &str, surely: &[usize], perhaps: &[usize]) -> bool {
         let last = self
             .commands
@@ -162,7 +167,7 @@ impl Selector {
         whole.map(|it| it.name.to_owned()).chain(partial).collect()
     }
 
-    /// Whether no rule takes away from `+@all`.
+    /// Whether the selector has `+@all`, and no later rule forbids a command.
     pub fn has_all_commands(&self) -> bool {
         self.begins_with_all && self.commands.iter().all(|(allows, _)| *allows)
     }
@@ -280,7 +285,8 @@ impl Selector {
 
     pub(super) fn replace_database_rule(&mut self) {
         match self.databases.take().map(|it| it.contains(&0)) {
-            // Only a script with all rights can leave database 0, so this selector must lack one.
+            // A script can switch databases only if it runs with all permissions. Forbid one
+            // command, so that this user's scripts stay in database 0.
             Some(true) if self.has_all_commands() => {
                 self.add_commands(false, Named::Command("move"));
             }
@@ -324,7 +330,7 @@ impl Selector {
     }
 }
 
-/// The right for the letters between `%` and `~`.
+/// The key permission that the letters between `%` and `~` grant.
 fn right_of(letters: &str) -> Option<KeyUse> {
     if !letters.chars().all(|letter| "rRwW".contains(letter)) {
         return None;
@@ -350,7 +356,7 @@ impl fmt::Display for Selector {
             }
         }
         match self.database_rule().as_deref() {
-            // Some earlier engines cannot read `alldbs`.
+            // Leave out `alldbs`, which engines of some older releases cannot parse.
             None => {}
             Some("") => f.write_str("resetdbs ")?,
             Some(rule) => write!(f, "{rule} ")?,

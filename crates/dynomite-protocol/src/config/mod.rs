@@ -41,14 +41,15 @@ impl std::fmt::Display for Endpoint {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum SeedProvider {
-    /// `dyn_seeds` of the file, and nothing later.
+    /// Only `dyn_seeds` of the file. The list never changes while the engine runs.
     #[default]
     Simple,
     /// An HTTP server that answers with a seeds list.
     Florida,
 }
 
-/// The state a node begins in. Our own key `start_state`: the C engine always begins in NORMAL.
+/// The state in which a node starts. Its key `start_state` is our extension: Netflix's engine
+/// always starts in NORMAL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum StartState {
     /// Serve at once.
@@ -68,7 +69,8 @@ pub struct Config {
     /// Where peers connect, and the name of this node for them.
     pub dyn_listen: Endpoint,
     pub stats_listen: Endpoint,
-    /// The local store. Of several entries the last counts, as in the C engine.
+    /// The local store. If the file lists several servers, the last one is used, as in Netflix's
+    /// engine.
     pub server: Endpoint,
     /// From `data_store`.
     pub store_kind: StoreKind,
@@ -77,16 +79,16 @@ pub struct Config {
     pub rack: String,
     /// Peers named in the file.
     pub seeds: Vec<Seed>,
-    /// Where later lists come from.
+    /// The source of updates to the list of peers.
     pub seed_provider: SeedProvider,
     pub placement: Placement,
     /// How long a request may take.
     pub timeout: Duration,
-    /// How often the seeds provider is asked.
+    /// The interval for polling the seeds provider.
     pub gos_interval: Duration,
     pub read_consistency: Consistency,
     pub write_consistency: Consistency,
-    /// Pending connections a listener keeps.
+    /// The length of a listener's queue of pending connections.
     pub backlog: u32,
     /// The links that use the encryption of Netflix's engine.
     pub secure_links: SecureLinks,
@@ -94,21 +96,22 @@ pub struct Config {
     pub pem_key_file: String,
     /// The size of a buffer in Netflix's engine, which encrypts each buffer separately.
     pub mbuf_size: usize,
-    /// Own key: the state at start.
+    /// Our extension: the state at start.
     pub start_state: StartState,
-    /// Own key: writes are given absolute times and explicit stream ids before they fan out.
+    /// Our extension: writes get absolute expiry times and explicit stream ids before they are sent
+    /// to the replicas.
     pub deterministic_writes: bool,
-    /// Own key: the ring has nodes of Netflix's engine.
+    /// Our extension: whether the ring has nodes that run Netflix's engine.
     pub netflix_peers: bool,
-    /// Own key: bytes of one request.
+    /// Our extension: the maximum size of one request, in bytes.
     pub max_request_bytes: usize,
-    /// Own key: clients at a time.
+    /// Our extension: the maximum number of connected clients.
     pub max_client_connections: usize,
-    /// Own key: whether nodes of a rack share their clients.
+    /// Our extension: whether client connections are rebalanced within a rack that has grown.
     pub share_clients: bool,
-    /// Own key: whether clients may send `FLUSHDB` and `FLUSHALL`.
+    /// Our extension: whether clients may send `FLUSHDB` and `FLUSHALL`.
     pub allow_flush: bool,
-    /// The databases that take `FLUSHDB` without `allow_flush`.
+    /// The databases in which `FLUSHDB` is allowed even without `allow_flush`.
     pub allow_flushdb: DatabaseSet,
     /// Warnings for the log, about directives that have no effect.
     pub remarks: Vec<String>,
@@ -160,7 +163,8 @@ impl Config {
         }
     }
 
-    /// With `datacenter`, `pem_key_file` may be missing until a node of another datacenter is known.
+    /// Whether `pem_key_file` must exist at start. With `datacenter`, the file may be missing until
+    /// a node of another datacenter is known.
     pub fn needs_key_at_start(&self) -> bool {
         match self.secure_links {
             SecureLinks::None => false,

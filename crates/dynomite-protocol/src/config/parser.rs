@@ -29,7 +29,7 @@ pub enum ConfigError {
     Seeds(InvalidSeed),
 }
 
-/// Keys of the C engine that have no effect in it, or none here.
+/// Keys that Netflix's engine accepts, but that have no effect in that engine or in ours.
 const WITHOUT_EFFECT: &[&str] = &[
     "auto_eject_hosts",
     "client_connections",
@@ -291,7 +291,8 @@ fn start_state(entry: &Directive<'_>) -> Result<StartState, ConfigError> {
     }
 }
 
-/// Netflix's engine takes a misspelt value for `none`. Not starting is better than clear text.
+/// Netflix's engine treats a misspelt value as `none`. We refuse to start instead, so that a typo
+/// cannot turn encryption off.
 fn secure_links(entry: &Directive<'_>) -> Result<SecureLinks, ConfigError> {
     match entry.text()?.as_str() {
         "none" => Ok(SecureLinks::None),
@@ -311,7 +312,8 @@ fn switched_off(entry: &Directive<'_>, why: &str) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Still checks numbers and flags, so that a file that passes here also passes in the C engine.
+/// Handles a directive that has no effect. Its value is still checked, so that a file that is valid
+/// here is also valid for Netflix's engine.
 fn without_effect(entry: &Directive<'_>, config: &mut Config) -> Result<(), ConfigError> {
     match entry.key {
         "auto_eject_hosts" | "preconnect" => {

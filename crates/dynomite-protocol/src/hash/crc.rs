@@ -43,7 +43,8 @@ const fn table32() -> [u32; 256] {
 static TABLE_16: [u32; 256] = table16();
 static TABLE_32: [u32; 256] = table32();
 
-/// The accumulator is never cut to 16 bits: existing rings place their keys that way.
+/// The accumulator is deliberately not truncated to 16 bits, because existing rings place their
+/// keys that way.
 pub(super) fn crc16(key: &[u8]) -> u32 {
     key.iter().fold(0, |crc: u32, byte| {
         (crc << 8) ^ TABLE_16[(((crc >> 8) ^ u32::from(*byte)) & 0xff) as usize]

@@ -23,7 +23,7 @@ pub enum Hash {
     Crc32,
     /// `crc32a`: the whole checksum
     Crc32a,
-    /// `fnv1_64`, cut to 32 bits
+    /// `fnv1_64`, truncated to 32 bits
     Fnv1_64,
     /// `fnv1a_64`, computed in 32 bits
     Fnv1a64,
@@ -106,8 +106,8 @@ impl HashTag {
     /// The part of `key` to hash: between the first opening character and the first closing one
     /// behind it, or the whole key.
     ///
-    /// An empty tag means the whole key, as in Redis Cluster; the C engine sends such a key to
-    /// whichever node was asked, and dies on a write.
+    /// An empty tag means the whole key, as in Redis Cluster. Netflix's engine sends such a key to
+    /// whichever node received the request, and crashes on a write.
     pub fn hashed_part(self, key: &[u8]) -> &[u8] {
         let Some(open) = key.iter().position(|&byte| byte == self.open) else {
             return key;

@@ -1,6 +1,6 @@
 use super::*;
 
-/// Measured on the real library: foo, bar, "hello world", dynomite.
+/// The hashes that the original C library computes for foo, bar, "hello world" and dynomite.
 const MEASURED: &[(&str, [u32; 4])] = &[
     (
         "one_at_a_time",

@@ -1,7 +1,8 @@
-//! What a message may repeat of a store's answer or log.
+//! Redacts a store's reply or log line, so that it can appear in a message. The redacted text is
+//! called a *gist*.
 //!
-//! Stores quote keys and values in their errors, and not always between quotation marks. So a gist
-//! keeps only words of a fixed vocabulary, and ends where a quotation begins:
+//! Stores include keys and values in their errors, and not always between quotation marks. So a
+//! gist keeps only words from a fixed list, and ends at the first quotation mark:
 //!
 //! ```text
 //! -NOGROUP No such key 'session:7' or consumer group 'g'   ->   NOGROUP No such key ...
@@ -16,17 +17,18 @@ use crate::acl::AclCommand;
 const GAP: &str = "...";
 const QUOTES: [char; 3] = ['\'', '"', '`'];
 const PUNCTUATION: [char; 9] = [',', '.', ':', ';', '(', ')', '!', '?', '*'];
-/// Only so many bytes are read, because an error can quote a whole request.
+/// Only this many bytes are read, because an error can quote a whole request.
 const TEXT_BYTES: usize = 400;
 /// A number after one of these words describes the store. Any other number may be a value.
 const BEFORE_NUMBER: [&str; 5] = ["allocating", "line", "offset", "signal", "version"];
 
-/// A store's text without users' data.
+/// A store's reply or log line, with users' data redacted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gist(String);
 
 impl Gist {
-    /// The gist of an error of Redis or memcached. Of any other answer, it names only the form.
+    /// Redacts an error reply of Redis or memcached. For any other reply, the result is only its
+    /// type, such as "a string".
     pub fn of_answer(answer: &[u8]) -> Self {
         let head = &answer[..answer.len().min(TEXT_BYTES)];
         let head = String::from_utf8_lossy(head);
@@ -46,12 +48,13 @@ impl Gist {
         Self(form.to_owned())
     }
 
-    /// The gist of an error's text, or of a line of a store's log.
+    /// Redacts the text of an error, or a line of a store's log.
     pub fn of_text(text: &str) -> Self {
         let words: Vec<&str> = text[..text.floor_char_boundary(TEXT_BYTES)]
             .split_ascii_whitespace()
             .collect();
-        // An engine's own error quotes a client only between quotation marks.
+        // The engine's own errors put client data only between quotation marks, so their other
+        // words are safe to keep.
         let is_ours = words.get(1) == Some(&"Dynomite:");
         let bare = |at: usize| words.get(at).map_or("", |it| it.trim_matches(PUNCTUATION));
         let mut kept = Vec::new();
@@ -65,7 +68,8 @@ impl Gist {
                 kept.push(word);
                 continue;
             }
-            // What precedes the first known word is the time and the level of a log line.
+            // Write no gap before the first known word: only the timestamp and level of a log line
+            // are dropped there.
             if kept.last().is_some_and(|last| *last != GAP) {
                 kept.push(GAP);
             }

@@ -1,8 +1,8 @@
 //! Users' data and secrets, in types that cannot reach a log or a report by accident.
 //!
-//! - [`Hidden`] holds a key, a value, a store's answer or a secret. It neither prints nor serialises
-//!   itself, so a search for `reveal` finds each place that shows one.
-//! - [`Gist`] is what a message may repeat of a store's answer or log.
+//! - [`Hidden`] holds a key, a value, a store's reply or a secret. It cannot be printed or serialised
+//!   directly, so a search for `reveal` finds every place that exposes the content.
+//! - [`Gist`] is a store's reply or log line with users' data redacted.
 
 mod gist;
 mod vocabulary;
@@ -39,7 +39,8 @@ impl<T: std::ops::Deref> Hidden<T> {
 }
 
 impl Hidden<Bytes> {
-    /// The start of a key or an answer, for a later question. It keeps no receive buffer alive.
+    /// Copies the start of a key or a reply, so that it can be looked up later. Unlike a slice, the
+    /// copy does not keep a receive buffer alive.
     pub fn start_of(bytes: &[u8]) -> Self {
         Self(Bytes::copy_from_slice(
             &bytes[..bytes.len().min(KEPT_BYTES)],

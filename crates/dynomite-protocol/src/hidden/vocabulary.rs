@@ -1,6 +1,6 @@
-//! The words of stores' errors and logs that a message may repeat.
+//! The allowlist of words that survive the redaction of a store's errors and logs.
 
-/// In lower case. Add a word if a gist loses the cause of an error without it.
+/// In lower case. Add a word if a redacted error does not show its cause without that word.
 const WORDS: &str = "\
     'maxmemory' --fix > a aborting about accept access address after against alive allocate \
     allocating allow allowed already an and another aof append append-only are args argument arguments as at \

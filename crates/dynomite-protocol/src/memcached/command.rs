@@ -1,8 +1,8 @@
-//! What a command line means.
+//! Parses and validates a memcached command line.
 //!
 //! All clients share one connection to a store. A store that rejects the line of a `set` executes
 //! the value as commands, and other clients would get those replies. So every line is checked here,
-//! and reaches a store only in its plainest spelling.
+//! and is sent to a store only in a normalised form.
 
 use std::fmt::{Arguments, Write as _};
 use std::num::IntErrorKind;
@@ -30,13 +30,13 @@ const DELAYED_FLUSH: &str = "CLIENT_ERROR Dynomite: a node that restarts would m
                              flush_all: send it without a delay\r\n";
 const HTTP: &str = "CLIENT_ERROR Dynomite: HTTP is not spoken here\r\n";
 
-/// One whole request of a client.
+/// One complete request of a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
     pub command: Command,
     /// The client reads no answer, not even an error.
     pub noreply: bool,
-    /// Only a meta command has a form.
+    /// The reply format that the client asked for. Only meta commands have one.
     pub form: Option<Box<MetaForm>>,
 }
 
@@ -50,7 +50,7 @@ pub enum Command {
     /// `gat` or `gats`, as one change for each key.
     GetAndTouch(Vec<Change>),
     Change(Box<Change>),
-    /// A `set` of this key, with a value that was skipped for its size.
+    /// A `set` of this key whose value was skipped because it is too large.
     OversizedSet(Bytes),
     Flush,
     /// The line of a `stats`.
@@ -58,9 +58,9 @@ pub enum Command {
     Version,
     /// A request with a fixed answer, which is mostly an error.
     Answer(&'static str),
-    /// An error that names a part of the request.
+    /// An error reply that quotes a part of the request.
     Refusal(Bytes),
-    /// The connection ends with this answer.
+    /// Send this reply, then close the connection.
     Close(Bytes),
 }
 
@@ -86,7 +86,7 @@ pub enum ChangeKind {
 }
 
 impl Change {
-    /// `name` and `rest` stand before and after the key.
+    /// Builds the line `name key rest`.
     pub(super) fn new(kind: ChangeKind, name: &[u8], key: &[u8], rest: Arguments<'_>) -> Self {
         let mut line = BytesMut::with_capacity(key.len() + 64);
         for piece in [name, b" ", key] {
@@ -103,8 +103,8 @@ impl Change {
         }
     }
 
-    /// The line must not end in the key. Since 1.6.40, memcached takes a last word `noreply` for the
-    /// option, and does not answer.
+    /// A `delete` with a trailing `0`, so that the key is not the last argument. Since 1.6.40,
+    /// memcached would treat a trailing key `noreply` as the option, and would not reply.
     pub fn delete(key: &[u8]) -> Self {
         Self::new(ChangeKind::Overwrite, b"delete", key, format_args!(" 0"))
     }
@@ -150,7 +150,7 @@ impl Command {
     }
 }
 
-/// The request of a line, and the length of the value that follows the line.
+/// Parses a line. Returns the request, and the length of the value that follows the line.
 pub(super) fn read(line: Bytes) -> (Request, Option<usize>) {
     if is_plain_get(&line) {
         return (Command::Get(line).into(), None);
@@ -190,7 +190,8 @@ pub(super) fn read(line: Bytes) -> (Request, Option<usize>) {
     )
 }
 
-/// Whether a store can take the line as it is. This is the most frequent request.
+/// Whether the line is a valid `get` that can be sent to a store unchanged. This is the most
+/// frequent request.
 fn is_plain_get(line: &[u8]) -> bool {
     let keys = line
         .strip_prefix(b"get ")
@@ -205,8 +206,9 @@ pub(super) fn checked(key: &[u8]) -> Result<&[u8], &'static str> {
     is_key(key).then_some(key).ok_or(BAD_LINE)
 }
 
-/// A time beyond January 2038 becomes the last time that memcached can read. Refusing the write would
-/// leave the former value, and a client that sends `noreply` would not notice.
+/// Parses an expiry time. A time after January 2038 is clamped to the latest time that memcached
+/// can parse. Refusing the write would leave the old value in place, and a client that sends
+/// `noreply` would not notice.
 pub(super) fn lifetime_of(word: &[u8]) -> Option<i32> {
     match std::str::from_utf8(word).ok()?.parse::<i32>() {
         Ok(lifetime) => Some(lifetime),
@@ -281,13 +283,15 @@ fn without_value(name: &[u8], args: &[&[u8]]) -> Result<Command, &'static str> {
         (b"version", _) => Command::Version,
         (b"verbosity", [_]) => Command::Answer("OK\r\n"),
         (b"quit", _) => Command::Close(Bytes::new()),
-        // Answers keep their order, so this answer follows those of a quiet pipeline.
+        // Replies are sent in request order, so `MN` follows the replies to all earlier commands of
+        // a quiet pipeline.
         (b"mn", _) => Command::Answer("MN\r\n"),
         (b"me", _) => return Err(DEBUGGING),
         (b"cache_memlimit" | b"shutdown" | b"slabs" | b"lru" | b"lru_crawler" | b"watch", _) => {
             return Err(ADMINISTRATION);
         }
-        // A web page can make a browser send commands in a body, so the connection closes before that.
+        // A web page can make a browser send commands in an HTTP body. Close the connection before
+        // the body is read.
         (_, [.., last]) if last.starts_with(b"HTTP/") => Command::Close(HTTP.into()),
         _ => return Err(UNKNOWN),
     })

@@ -1,7 +1,8 @@
-//! What the line of a meta command means.
+//! Parses and validates the line of a meta command.
 //!
-//! A store must answer every command, so it never gets the flag `q`. It gets neither `b` nor `O`, and
-//! always `k`, by which its reply is checked. [`MetaForm`] makes the client's answer from that reply.
+//! The engine needs a reply to every command, so it never sends the flag `q` to a store. It also
+//! leaves out `b` and `O`, and always adds `k`, so that it can check the key in the reply.
+//! [`MetaForm`] builds the client's reply from the store's reply.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -19,11 +20,13 @@ const BAD_FLAG: &str = "CLIENT_ERROR invalid flag\r\n";
 const DUPLICATE: &str = "CLIENT_ERROR duplicate flag\r\n";
 const LONG_OPAQUE: &str = "CLIENT_ERROR opaque token too long\r\n";
 
-/// A key that no classic command can name is stored as this prefix and its base64, which has at most
-/// 248 bytes. So replication and warm-ups, also those of earlier releases, meet only plain keys.
+/// A binary key that is invalid in a classic command is stored as this prefix plus its base64,
+/// which has at most 248 bytes. So replication and warm-ups see only plain keys, even in older
+/// releases.
 const ENCODED_KEY_PREFIX: &[u8] = b"\x01=";
 
-/// An `mg` that needs what each store keeps for itself, such as a CAS number or the right to recache.
+/// An `mg` that reads state which is local to each store, such as a CAS number or the right to
+/// recache.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Inspection {
     pub key: Bytes,
@@ -77,7 +80,7 @@ impl Verb {
     }
 }
 
-/// The request of a line, and the length of the value that follows the line.
+/// Parses a line. Returns the request, and the length of the value that follows the line.
 pub(super) fn read(verb: Verb, args: &[&[u8]]) -> (Request, Option<usize>) {
     let length = args.get(1).filter(|_| verb == Verb::Set);
     let length = length.and_then(|word| value_length(word));
@@ -124,7 +127,7 @@ fn request(verb: Verb, args: &[&[u8]], length: Option<usize>) -> Result<Request,
     })
 }
 
-/// Checks a flag, and appends its plainest spelling if the store needs the flag.
+/// Checks a flag, and appends it in normalised form if the store needs the flag.
 fn write_flag(verb: Verb, letter: char, token: &[u8], out: &mut String) -> Result<(), Bytes> {
     // These are hints for a proxy, which memcached ignores too.
     if matches!(letter, 'P' | 'L') {
@@ -135,9 +138,9 @@ fn write_flag(verb: Verb, letter: char, token: &[u8], out: &mut String) -> Resul
     }
     let plain = match (verb, letter, token) {
         (_, 'O', _) if token.len() > MAX_OPAQUE => return Err(LONG_OPAQUE.into()),
-        // Replicas and warm-ups would lose the mark of a stale item, and serve the item as fresh. So
-        // `md` deletes the item in spite of `I`, as if the store had then evicted it. And `ms`
-        // stores nothing if its CAS number is old.
+        // The flag `I` (mark as stale) is dropped, because replicas and warm-ups would lose the
+        // mark and serve the item as fresh. So `md` with `I` deletes the item, as if the store had
+        // then evicted it. And `ms` with `I` stores nothing if its CAS number is old.
         (_, 'O', _) | (_, 'b' | 'k' | 'q' | 'I', []) => return Ok(()),
         (Verb::Delete, 'T', _) if lifetime_of(token).is_some() => return Ok(()),
         (_, 'N' | 'R' | 'T', _) => lifetime_of(token).map(|it| it.to_string()),

@@ -1,4 +1,4 @@
-//! The answer to a meta command, made from a store's reply.
+//! Builds the client's reply to a meta command from a store's reply.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 
@@ -6,7 +6,7 @@ use super::meta::Verb;
 use super::reply::{first_line, is_error, items};
 use super::words;
 
-/// What a client wants to read in the answer.
+/// The reply format that a client's meta command asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MetaForm {
     verb: Verb,
@@ -27,8 +27,8 @@ impl MetaForm {
         }
     }
 
-    /// Takes the reply to a meta command or to `get`. The answer is empty if `q` suppresses it, and
-    /// `None` if the reply is malformed.
+    /// Converts the store's reply to a meta command or to `get`. The result is empty if `q`
+    /// suppresses it, and `None` if the store's reply is malformed.
     pub fn answer(&self, reply: &Bytes) -> Option<Bytes> {
         if is_error(reply) {
             return Some(reply.clone());
@@ -84,7 +84,7 @@ impl MetaForm {
             out.put_u8(b' ');
             out.put_slice(size);
         }
-        // A store adds the last three flags by itself, to say which client recaches the item.
+        // A store adds the flags `Z`, `X` and `W` unasked, to say which client recaches the item.
         for &letter in self.letters.iter().chain(b"ZXW") {
             let token = match letter {
                 b'k' => Some(&self.key[..]),

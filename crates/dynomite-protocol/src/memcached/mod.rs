@@ -3,8 +3,8 @@
 //! | files | contents |
 //! |---|---|
 //! | `parser` | finds a client's requests in a stream |
-//! | `command` | what a command line means |
-//! | `meta`, `meta_form` | the same for `mg`, `ms`, `md` and `ma`; the form of their answers |
+//! | `command` | parses and validates a command line |
+//! | `meta`, `meta_form` | the same for `mg`, `ms`, `md` and `ma`; the format of their replies |
 //! | `reply` | finds a store's replies in a stream, and reads their items |
 
 mod command;
@@ -30,7 +30,7 @@ pub const MAX_TOUCHED_KEYS: usize = 256;
 /// Bytes of the token that the flag `O` of a meta command returns.
 pub const MAX_OPAQUE: usize = 32;
 
-/// Seconds above which memcached reads a lifetime as a Unix time.
+/// memcached reads an expiry time above this many seconds as a Unix time, not as a TTL.
 pub const MAX_RELATIVE_LIFETIME: u64 = 30 * 24 * 60 * 60;
 
 /// The words of one line, which may include its line end.

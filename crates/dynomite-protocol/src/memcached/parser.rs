@@ -9,7 +9,8 @@ use super::command::{self, ChangeKind, Command, Request, TOO_LARGE};
 const BAD_DATA: &str = "CLIENT_ERROR bad data chunk\r\n";
 const LONG_LINE: &str =
     "CLIENT_ERROR Dynomite: the line is longer than 1 MiB: ask for fewer keys at once\r\n";
-/// Its code is not `ERR`, which the engine would translate for a client of memcached.
+/// The error for a Redis client. Its code is not `ERR`, because the engine would translate that
+/// code into a memcached error.
 const NOT_REDIS: &str = "-DENIED Dynomite: this ring's store is memcached: \
                          connect with a client of memcached's text protocol\r\n";
 const NOT_BINARY: &str =
@@ -19,14 +20,15 @@ const NOT_BINARY: &str =
 const BINARY_MAGIC: u8 = 0x80;
 const BINARY_HEADER: usize = 24;
 
-/// An incremental parser of requests. Invalid input is a request too, whose command has the error.
+/// An incremental parser of requests. Invalid input also yields a request, whose command is the
+/// error reply.
 #[derive(Debug, Default)]
 pub struct RequestParser {
     /// The first line has shown that the client speaks this protocol.
     has_begun: bool,
-    /// Bytes of the buffer that have no line end.
+    /// How many bytes of the buffer have already been searched for a line end.
     searched: usize,
-    /// A request whose line has arrived, and the bytes that still belong to it.
+    /// A request whose line has arrived, and the number of value bytes that are still to be read.
     incomplete: Option<(Request, usize)>,
 }
 

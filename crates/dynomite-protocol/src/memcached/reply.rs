@@ -25,7 +25,8 @@ pub struct ReplyParser {
     has_end: bool,
     /// The reply is too large: its bytes are dropped as they arrive.
     dropping: bool,
-    /// `VALUE` lines before `position`, and in the last whole reply.
+    /// The number of `VALUE` lines before `position`; `last_hits` is their number in the last
+    /// complete reply.
     hits: usize,
     last_hits: usize,
 }
@@ -70,7 +71,7 @@ impl ReplyParser {
         }))
     }
 
-    /// How many hits the reply has that [`parse`](Self::parse) has just returned.
+    /// The number of hits in the reply that [`parse`](Self::parse) has just returned.
     pub fn last_hits(&self) -> usize {
         self.last_hits
     }
@@ -98,7 +99,7 @@ impl ReplyParser {
         Some(())
     }
 
-    /// Bytes that `buffer` lacks of a reply whose last value has begun to arrive.
+    /// How many more bytes must arrive to complete a reply whose last value has begun to arrive.
     pub fn missing(&self, buffer: &[u8]) -> usize {
         match self.position.saturating_sub(buffer.len()) {
             missing @ 1.. if !self.has_end => missing + END.len(),
@@ -130,7 +131,7 @@ pub struct Item<'a> {
     pub data: &'a [u8],
 }
 
-/// The hits of a whole reply, in order.
+/// The hits of a complete reply, in order.
 pub fn items(mut reply: &[u8]) -> impl Iterator<Item = Item<'_>> {
     std::iter::from_fn(move || {
         let line = first_line(reply)?;

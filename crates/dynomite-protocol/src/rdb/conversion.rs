@@ -1,13 +1,16 @@
-//! Decodes a value, and writes it in the plainest encoding of another format.
+//! Converts a dumped value to another RDB version: decodes it, and writes it in the simplest
+//! encoding.
 //!
-//! The same bytes under another format's number would not do. Redis and Valkey give one type byte different
-//! meanings, and a store crashes on a listpack whose [lengths](super::packed::length_behind) have another form.
+//! Changing only the version number would not work. Redis and Valkey give the same type byte
+//! different meanings, and a store crashes on a listpack whose
+//! [lengths](super::packed::length_behind) are encoded differently.
 
 use super::value_reader::TimedHash;
 use super::{Collection, Dump, DumpWriter, ValueReader, stream};
 use crate::store::Format;
 
-/// What a store cannot take. The text follows the words "cannot take" in a message.
+/// Why a value cannot be converted for the target store. The text follows the words "cannot take"
+/// in a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     #[error("lifetimes of hash fields")]
@@ -37,7 +40,8 @@ pub struct Conversion {
 }
 
 impl Conversion {
-    /// The compressed strings of all its values together may unpack to `room` bytes.
+    /// `room` limits the total decompressed size of the compressed strings in all converted values,
+    /// in bytes.
     pub fn new(target: Format, room: usize) -> Self {
         Self { target, room }
     }
@@ -53,7 +57,8 @@ impl Conversion {
             .ok_or(Obstacle::Damaged)
     }
 
-    /// `None` if there are no libraries, and the target has no functions.
+    /// Converts the payload of `FUNCTION DUMP`. `None` if there are no libraries, and the target
+    /// has no functions.
     pub fn libraries(&self, dump: Dump<'_>) -> Result<Option<Vec<u8>>, Obstacle> {
         let mut texts = dump.libraries(self.room).ok_or(Obstacle::Damaged)?;
         if !self.target.has_functions() {
@@ -70,7 +75,8 @@ impl Conversion {
         Ok(Some(to.finish(self.target)))
     }
 
-    /// A vendor never changes the meaning of a type byte, so the source's format may be a future one.
+    /// Converts one value. The source format may be newer than any that we know, because a vendor
+    /// never changes the meaning of a type byte.
     fn write(
         &self,
         source: Format,
@@ -93,7 +99,8 @@ impl Conversion {
         }
     }
 
-    /// Expired fields stay, because only the leader decides that a field is gone.
+    /// Converts a hash with field TTLs. Expired fields are kept, because only the leader decides
+    /// that a field has expired.
     fn write_hash(
         &self,
         form: TimedHash,
@@ -131,7 +138,8 @@ impl Conversion {
     }
 }
 
-/// Every format has these. A store packs a small collection again when it loads it.
+/// The type byte that every RDB version has for this collection. A store packs a small collection
+/// again when it loads it.
 fn plain_encoding(collection: Collection) -> u8 {
     match collection {
         Collection::List => 1,
@@ -173,7 +181,8 @@ mod tests {
 
     const NEWEST: Format = Format::Redis(14);
 
-    /// A hash with lifetimes in both encodings, and a stream with a group, as Redis 8.8 dumps them.
+    /// A hash with field TTLs in both encodings, and a stream with a group, as Redis 8.8 dumps
+    /// them.
     const RECORDED: [&str; 3] = [
         "197006fecaa20100001d1d00000006008166020101f47006fecaa20100000981670202010001ff",
         "187006fecaa201000002010166c001000167c3094046017878e03900017878",

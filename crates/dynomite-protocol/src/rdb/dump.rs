@@ -24,10 +24,11 @@ pub struct Dump<'a> {
 }
 
 impl<'a> Dump<'a> {
-    /// Reads only the end of the payload.
+    /// Reads only the payload's footer, which has the format and the checksum.
     pub fn of(payload: &'a [u8]) -> Option<Self> {
         let (checked, checksum) = payload.split_last_chunk()?;
-        // No format has reached 256, so text is not taken for a payload.
+        // No RDB version has reached 256, so the second byte must be 0. That keeps plain text from
+        // being mistaken for a payload.
         let format = match *checked.last_chunk()? {
             [number @ ..80, 0] => Format::Redis(number.into()),
             [number, 0] => Format::Valkey(number.into()),
@@ -50,7 +51,8 @@ impl<'a> Dump<'a> {
         (checksum(self.checked) == self.checksum).then(|| ValueReader::new(content, room))
     }
 
-    /// The texts of its libraries. `None` stands for damage, or for more than `room` unpacked bytes.
+    /// The source code of the dump's libraries. `None` means that the dump is corrupt, or
+    /// decompresses to more than `room` bytes.
     pub fn libraries(self, room: usize) -> Option<impl Iterator<Item = Option<Vec<u8>>>> {
         let mut reader = self.reader(room)?;
         Some(std::iter::from_fn(move || {
@@ -87,7 +89,8 @@ impl DumpWriter {
         self.bytes(text);
     }
 
-    /// Writes elements behind their count, which `write` returns. No store has an empty collection.
+    /// Writes a count followed by the elements; `write` writes the elements and returns their
+    /// count. Fails for 0, because no store has empty collections.
     pub(super) fn counted(&mut self, write: impl FnOnce(&mut Self) -> Option<usize>) -> Option<()> {
         self.bytes(&[LENGTH_32, 0, 0, 0, 0]);
         let end = self.bytes.len();

@@ -1,4 +1,4 @@
-//! LZF, unpacked in pieces: literals and references at most 8 KiB back.
+//! Streaming decompression of LZF, which consists of literals and back-references of at most 8 KiB.
 
 /// Why compressed bytes are invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -7,10 +7,11 @@ pub struct LzfError(pub &'static str);
 /// How far back a reference reaches at most.
 const REACH: usize = 1 << 13;
 
-/// When the kept output is cut back to what references can reach.
+/// At this size, the retained output is trimmed to the part that back-references can still reach.
 const CUT: usize = 8 * REACH;
 
-/// Compressed bytes that are unpacked in one go. Three of them give at most 264.
+/// The most compressed bytes to decompress in one call. Three compressed bytes expand to at most
+/// 264.
 pub const PIECE: usize = 512;
 
 #[derive(Debug, Clone, Copy)]
@@ -19,7 +20,7 @@ enum LzfState {
     Literal {
         left: usize,
     },
-    /// The length goes on in the next byte.
+    /// The length continues in the next byte.
     LongLength {
         high: usize,
     },
@@ -42,7 +43,8 @@ pub struct Lzf {
 }
 
 impl Lzf {
-    /// Unpacks to `expected` bytes; `content` asks for the bytes themselves.
+    /// A decompressor that expects `expected` bytes of output. Without `content`, it only validates
+    /// the input.
     pub fn new(expected: u64, content: bool) -> Self {
         Self {
             state: LzfState::Control,
@@ -53,7 +55,7 @@ impl Lzf {
         }
     }
 
-    /// Takes at most [`PIECE`] compressed bytes; what they give is in [`take`](Self::take).
+    /// Decompresses at most [`PIECE`] bytes. [`take`](Self::take) returns the output.
     pub fn push(&mut self, mut bytes: &[u8]) -> Result<(), LzfError> {
         while let Some((&first, rest)) = bytes.split_first() {
             let byte = usize::from(first);
@@ -132,7 +134,7 @@ impl Lzf {
         }
         self.grow(length)?;
         if let Some(output) = &mut self.output {
-            // A reference may reach into what it writes itself, so it is copied byte by byte.
+            // A reference may overlap its own output, so it is copied byte by byte.
             let from = output.len() - distance;
             for at in from..from + length {
                 output.push(output[at]);

@@ -6,7 +6,7 @@ const AMBIGUOUS_LENGTHS: [u64; 3] = [16_383, 2_097_151, 268_435_455];
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct UnknownEncoding;
 
-/// Head and payload of an element of a listpack, once its head is here.
+/// The lengths of a listpack element's header and payload; `None` until the header is complete.
 pub fn listpack_head(held: &[u8]) -> Result<Option<(u64, u64)>, UnknownEncoding> {
     let Some(&first) = held.first() else {
         return Ok(None);
@@ -55,8 +55,8 @@ pub fn ziplist_encoding(held: &[u8]) -> Result<Option<(u64, u64)>, UnknownEncodi
 /// The trailing length of a listpack element, which is read backwards. Each byte has seven bits,
 /// and all but the first byte have the high bit set.
 ///
-/// Redis 8.8 and Valkey 9.1 write three lengths without the leading zero of earlier releases, so the
-/// `first` byte decides.
+/// For three particular lengths, older releases write a leading zero byte, and Redis 8.8 and Valkey
+/// 9.1 do not. The `first` byte shows which form is used.
 pub fn length_behind(length: u64, first: u8) -> ([u8; 5], usize) {
     let count = match length {
         0..=127 => 1,
@@ -74,12 +74,13 @@ pub fn length_behind(length: u64, first: u8) -> ([u8; 5], usize) {
     (bytes, count)
 }
 
-/// Whether releases differ in how a listpack holds this element. Its head has five bytes.
+/// Whether store releases encode this element's trailing length differently. The header of such an
+/// element has five bytes.
 pub(super) fn is_ambiguous(element: &[u8]) -> bool {
     AMBIGUOUS_LENGTHS.contains(&(element.len() as u64 + 5))
 }
 
-/// A signed number of up to eight bytes, the lowest first.
+/// A signed little-endian number of up to eight bytes.
 pub(super) fn little(bytes: &[u8]) -> i64 {
     let bytes_of = bytes.iter().rev();
     let number = bytes_of.fold(0_u64, |number, &byte| number << 8 | u64::from(byte));

@@ -1,4 +1,5 @@
-//! Writes a stream in an earlier layout. Counters and times that the layout lacks are left out.
+//! Converts a Redis stream to an older RDB layout. Counters and times that the older layout does
+//! not have are left out.
 
 use super::packed::{is_ambiguous, listpack};
 use super::{DumpWriter, Obstacle, ValueReader};
@@ -71,10 +72,11 @@ struct Rewriter<'a, 'b> {
 impl Rewriter<'_, '_> {
     fn stream(&mut self) -> Result<(), Obstacle> {
         for _ in 0..self.number(Layout::First)? {
-            // A node is its first id, and a listpack in every layout.
+            // In every layout, a stream node consists of its first id and a listpack.
             self.text()?;
             let elements = listpack(&self.text()?).ok_or(Obstacle::Damaged)?;
-            // The format does not tell which form the target needs, and the wrong form would crash it.
+            // The RDB version does not show which encoding of this element's length the target
+            // needs, and the wrong encoding would crash it.
             if let Some(element) = elements.iter().find(|it| is_ambiguous(it)) {
                 return Err(Obstacle::AmbiguousLength(element.len()));
             }
@@ -131,7 +133,8 @@ impl Rewriter<'_, '_> {
         self.source >= since && self.target < since
     }
 
-    /// Passes on a number that streams have `since` a layout. It is 0 in an earlier source.
+    /// Copies a number that was added in the layout `since`. Returns 0 if the source's layout is
+    /// older.
     fn number(&mut self, since: Layout) -> Result<u64, Obstacle> {
         if self.source < since {
             return Ok(0);

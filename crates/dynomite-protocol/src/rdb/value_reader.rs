@@ -1,4 +1,5 @@
-//! Decodes a value that is in memory as a whole. `None` means damaged, or too large.
+//! Decodes a value that is completely in memory. `None` means that the value is corrupt or too
+//! large.
 
 use super::lzf::unpack;
 use super::packed::{digits, intset, listpack, little, ziplist};
@@ -13,7 +14,7 @@ pub enum Collection {
 }
 
 impl Collection {
-    /// By the type byte. A hash whose fields can have lifetimes has other type bytes.
+    /// The collection for a type byte. A hash with field TTLs has other type bytes.
     pub fn of(encoding: u8) -> Option<Self> {
         match encoding {
             1 | 10 | 14 | 18 => Some(Self::List),
@@ -24,7 +25,7 @@ impl Collection {
         }
     }
 
-    /// The strings of each element.
+    /// How many strings make up one element.
     pub fn width(self) -> usize {
         match self {
             Self::List | Self::Set => 1,
@@ -37,12 +38,13 @@ impl Collection {
 #[derive(Clone)]
 pub struct ValueReader<'a> {
     bytes: &'a [u8],
-    /// `None` after a compressed string has not fitted.
+    /// The remaining budget for decompressed bytes; `None` once a compressed string has exceeded
+    /// it.
     room: Option<usize>,
 }
 
 impl<'a> ValueReader<'a> {
-    /// All its compressed strings together may unpack to `room` bytes.
+    /// `room` limits the total decompressed size of the value's compressed strings, in bytes.
     pub fn new(bytes: &'a [u8], room: usize) -> Self {
         Self {
             bytes,
@@ -114,7 +116,7 @@ impl<'a> ValueReader<'a> {
         }
     }
 
-    /// Passes on the strings of a [`Collection`]. A value or a score follows its member.
+    /// Calls `take` with each string of a [`Collection`]. A value or a score follows its member.
     pub fn elements(
         &mut self,
         encoding: u8,
@@ -145,7 +147,7 @@ impl<'a> ValueReader<'a> {
         Some(())
     }
 
-    /// Passes on each field of a hash, with its value and its expiry time.
+    /// Calls `take` with each field of a hash, its value and its expiry time.
     pub(super) fn fields(
         &mut self,
         form: TimedHash,
@@ -183,7 +185,7 @@ impl<'a> ValueReader<'a> {
     }
 }
 
-/// The encodings of a hash whose fields can have lifetimes, with their type bytes.
+/// The encodings of a hash with field TTLs, with their type bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TimedHash {
     Valkey = 22,

@@ -2,7 +2,7 @@
 
 use super::ProtocolError;
 
-/// Where a line ends: the range of its text is `start..end`, the next one begins at `next`.
+/// Where a line ends: its text is `start..end`, and the next line begins at `next`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Line {
     pub(super) end: usize,
@@ -31,11 +31,11 @@ pub(super) fn find(
     }
 }
 
-/// The usual length line at `start`: its number, and where the next line begins. `None` for any
-/// other line, such as one with more than eight digits.
+/// The fast path for a length line at `start`: returns its number, and where the next line begins.
+/// `None` for any unusual line, such as one with more than eight digits.
 #[inline]
 pub fn short_length(bytes: &[u8], start: usize) -> Option<(usize, usize)> {
-    /// So many digits overflow no `usize`.
+    /// This many digits cannot overflow a `usize`.
     const DIGITS: usize = 8;
     let (mut value, mut at) = (0, start);
     while let digit @ b'0'..=b'9' = *bytes.get(at)?

@@ -13,10 +13,10 @@ pub use request::{Request, RequestParser};
 /// message is unknown.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProtocolError {
-    /// The count behind `*` is not a number or above the limit.
+    /// The count after `*` is not a number, or exceeds the limit.
     #[error("invalid multibulk length")]
     ArrayLength,
-    /// The length behind `$` is not a number or above the limit.
+    /// The length after `$` is not a number, or exceeds the limit.
     #[error("invalid bulk length")]
     BulkLength,
     #[error("unauthenticated multibulk length")]
@@ -26,7 +26,7 @@ pub enum ProtocolError {
     /// Something other than `$` begins an argument.
     #[error("expected '$', got '{0}'")]
     ExpectedBulk(char),
-    /// A length line without end.
+    /// A length line is too long.
     #[error("too big mbulk count string")]
     LengthLine,
     #[error("too big inline request")]
@@ -34,10 +34,11 @@ pub enum ProtocolError {
     /// A bulk string that is not followed by CR LF, or a line with a bare CR.
     #[error("expected CRLF")]
     MissingEnd,
-    /// A request is larger than allowed. It was skipped: the next one may follow.
+    /// A request is larger than allowed. It was skipped, so parsing can continue with the next
+    /// request.
     #[error("the request is larger than max_request_bytes, which is {0}")]
     TooLarge(usize),
-    /// A quote in an inline command that is not closed, or is not followed by a blank.
+    /// A quote in an inline command that is not closed, or is not followed by a space.
     #[error("unbalanced quotes in request")]
     Quotes,
     #[error("unknown reply type '{0}'")]

@@ -6,13 +6,13 @@ use memchr::memchr;
 use super::{ProtocolError, line};
 use crate::limits::MAX_LENGTH_LINE;
 
-/// Replaces a reply that is too large. It must not read like a refusal that another node could
-/// answer: the request was executed, and the next store would answer the same.
+/// Replaces a reply that is too large. It must not look like an error that is worth retrying on
+/// another node: the request was executed, and another store would give the same reply.
 pub const TOO_LARGE: &[u8] = b"-ERR Dynomite: The request was executed, but its answer is too \
     large to be passed on: ask for less at once\r\n";
 
-/// Precedes a reply in RESP3 on its way from a store to a client. It is an attribute without content, so the two are
-/// one valid reply.
+/// Marks a reply as RESP3 on its way from a store to a client. The mark is an empty RESP3
+/// attribute, so mark and reply together are one valid reply.
 const RESP3_MARK: &[u8] = b"|0\r\n";
 
 /// The part of a reply at the parser's position.
@@ -23,15 +23,15 @@ enum Inside {
     Head,
     /// The text of a status, an error, or another value of one line.
     Text,
-    /// So many bytes of a string.
+    /// A bulk string, with this many bytes left.
     String(usize),
     /// The end of a text or a string.
     End,
 }
 
-/// Finds the end of replies in RESP2 or RESP3. It accepts any shape, so that no reply of a store costs
-/// the connection. It reads each byte once, and its memory does not grow with the number or depth
-/// of elements.
+/// Finds the end of replies in RESP2 or RESP3. It accepts any nesting, so that no reply of a store
+/// forces the engine to close the connection. It reads each byte once, and its memory does not grow
+/// with the number or depth of elements.
 #[derive(Debug, Default)]
 pub struct ReplyParser {
     position: usize,
@@ -72,7 +72,7 @@ impl ReplyParser {
         Ok(Some(reply))
     }
 
-    /// Bytes that are missing of the string that has begun to arrive, its line end included.
+    /// How many bytes of the current bulk string have yet to arrive, including its line end.
     pub fn missing(&self) -> usize {
         match self.inside {
             Inside::String(left) => left.saturating_add(2),
@@ -184,10 +184,11 @@ fn head(kind: u8, bytes: &[u8]) -> Result<Option<ElementHead>, ProtocolError> {
     let digits = &bytes[1..found.end];
     match (kind, line::number(digits)) {
         (b':', Some(_)) | (_, Some(-1)) => {}
-        // Kvrocks answers with unsigned sizes, which wrap around in a damaged key.
+        // Kvrocks reports sizes as unsigned numbers. For a corrupt key they wrap around, and exceed
+        // an `i64`.
         (b':', None) if !digits.is_empty() && digits.iter().all(u8::is_ascii_digit) => {}
         (b'*' | b'~', Some(count)) => head.children = u64::try_from(count).map_err(|_| wrong)?,
-        // The value that an attribute describes follows its pairs.
+        // An attribute has one extra element: the value that it describes, which follows its pairs.
         (b'%' | b'|', Some(pairs)) => {
             head.children = 2 * u64::try_from(pairs).map_err(|_| wrong)? + u64::from(kind == b'|');
         }
@@ -201,7 +202,8 @@ pub fn is_error(reply: &[u8]) -> bool {
     reply.first() == Some(&b'-')
 }
 
-/// Says that a store has written this reply in RESP3. An error is the same in both protocols, and stays as it is.
+/// Marks a reply that a store has written in RESP3. An error is the same in both protocols, and
+/// stays unmarked.
 pub fn mark_as_resp3(reply: Bytes) -> Bytes {
     if is_error(&reply) {
         reply
@@ -221,15 +223,15 @@ pub fn integer(reply: &[u8]) -> Option<i64> {
     line::number(reply.strip_prefix(b":")?.strip_suffix(b"\r\n")?)
 }
 
-/// The content of a whole RESP string; `None` for any other reply.
+/// The content of a complete bulk string; `None` for any other reply.
 pub fn string(reply: &Bytes) -> Option<Bytes> {
     let start = reply.iter().position(|&byte| byte == b'\n')? + 1;
     let is_string = reply.first() == Some(&b'$') && start + 2 <= reply.len();
     is_string.then(|| reply.slice(start..reply.len() - 2))
 }
 
-/// The elements of an array reply, each as its own bytes; `None` when it is no array. The reply
-/// must be one that [`ReplyParser`] has found.
+/// The elements of an array reply, each as its own bytes; `None` if the reply is not an array. The
+/// reply must come from [`ReplyParser`].
 pub fn elements(reply: &Bytes) -> Option<Vec<Bytes>> {
     if reply.first() != Some(&b'*') {
         return None;

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use super::{ProtocolError, line, write};
 use crate::limits::{Limits, MAX_LENGTH_LINE, MAX_LINE, MAX_REPLY};
 
-/// Where an argument stands in the request's bytes.
+/// The position of an argument in the request's bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Span {
     start: u32,
@@ -23,7 +23,7 @@ impl Span {
     }
 }
 
-/// One whole request: its bytes as they came, and where each argument is in them.
+/// One complete request: its bytes as received, and the position of each argument in them.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Request {
     raw: Bytes,
@@ -42,7 +42,8 @@ impl std::fmt::Debug for Request {
 impl Request {
     pub fn from_args<A: AsRef<[u8]>>(args: &[A]) -> Self {
         const FRAME_BYTES: usize = 12;
-        // Growing past a large argument would copy it, and double the buffer.
+        // Reserve the full size now. Growing the buffer after a large argument would copy that
+        // argument, and double the capacity.
         let bytes: usize = args.iter().map(|it| it.as_ref().len() + FRAME_BYTES).sum();
         let mut out = BytesMut::with_capacity(bytes + FRAME_BYTES);
         write::array(&mut out, args.len());
@@ -94,7 +95,7 @@ impl Request {
         }
     }
 
-    /// Whether argument `index` is this word, in any case.
+    /// Whether argument `index` is this word, ignoring case.
     #[inline]
     pub fn arg_is(&self, index: usize, word: &str) -> bool {
         self.arg(index).eq_ignore_ascii_case(word.as_bytes())
@@ -110,7 +111,7 @@ impl Request {
 }
 
 /// An incremental parser of requests. Nothing is parsed twice, so a request that arrives byte by
-/// byte costs as much as a request that arrives whole.
+/// byte costs no more than a request that arrives at once.
 #[derive(Debug, Default)]
 pub struct RequestParser {
     position: usize,
@@ -169,7 +170,7 @@ impl RequestParser {
         Ok(Some(Request { raw, args }))
     }
 
-    /// Bytes that `buffer` lacks of the argument that has begun to arrive.
+    /// How many bytes of the current argument have yet to arrive in `buffer`.
     pub fn missing(&self, buffer: &[u8]) -> usize {
         self.awaited.saturating_sub(buffer.len())
     }
@@ -285,7 +286,8 @@ enum Inline {
     Request(Request),
 }
 
-/// An inline command: words on one line, as people type them or `redis-cli --pipe` sends a file of them.
+/// An inline command: arguments on one line, as a user types them or as `redis-cli --pipe` sends
+/// them from a file.
 fn inline(buffer: &mut BytesMut) -> Result<Inline, ProtocolError> {
     let window = &buffer[..buffer.len().min(MAX_LINE)];
     let Some(length) = window.iter().position(|&byte| byte == b'\n') else {
@@ -302,7 +304,8 @@ fn inline(buffer: &mut BytesMut) -> Result<Inline, ProtocolError> {
     Ok(Inline::Request(Request::from_args(&words)))
 }
 
-/// The words of a line. A word may be quoted, with escapes between `"` and with `\'` between `'`.
+/// The arguments of a line. An argument may be quoted, with escapes between `"` and with `\'`
+/// between `'`.
 fn words(line: &[u8]) -> Result<Vec<Vec<u8>>, ProtocolError> {
     let mut words = Vec::new();
     let mut rest = line.trim_ascii_start();
@@ -311,7 +314,7 @@ fn words(line: &[u8]) -> Result<Vec<Vec<u8>>, ProtocolError> {
         if matches!(first, b'"' | b'\'') {
             rest = quoted(&rest[1..], first, &mut word)?;
         } else {
-            // Redis knows quotes inside of words as well: a"b c" is one word.
+            // Redis also accepts quotes inside an argument: a"b c" is one argument.
             while let Some(&byte) = rest.first().filter(|byte| !byte.is_ascii_whitespace()) {
                 rest = &rest[1..];
                 if matches!(byte, b'"' | b'\'') {
@@ -327,7 +330,7 @@ fn words(line: &[u8]) -> Result<Vec<Vec<u8>>, ProtocolError> {
     Ok(words)
 }
 
-/// Reads to the closing quote, and returns what is behind it.
+/// Reads to the closing quote, and returns what follows it.
 fn quoted<'a>(
     mut rest: &'a [u8],
     quote: u8,

@@ -80,8 +80,8 @@ pub fn bulk_reply(bytes: &[u8]) -> Bytes {
     out.freeze()
 }
 
-/// A status reply. CR and LF in the text become blanks, so that a text taken from outside cannot
-/// forge a second reply.
+/// A status reply. CR and LF in the text become spaces, so that untrusted text cannot forge a
+/// second reply.
 pub fn status_reply(text: &str) -> Bytes {
     line(b'+', text)
 }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::{RELEASES, Release, Vendor};
 
-/// The first nine bytes: the header of an RDB file.
+/// A version of the RDB format, as written in the first nine bytes of an RDB file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Format {
     /// `REDIS` and four digits; Valkey wrote these too before its version 9.
@@ -25,7 +25,7 @@ impl Format {
         Self::parse_any(text).filter(|format| format.is_known())
     }
 
-    /// Reads a header, also that of a future format.
+    /// Reads a header, even that of an unknown future format.
     pub fn parse_any(text: &[u8]) -> Option<Self> {
         let number = |digits: &[u8]| -> Option<u16> {
             if !digits.iter().all(u8::is_ascii_digit) {
@@ -97,7 +97,7 @@ impl Format {
 }
 
 impl std::fmt::Display for Format {
-    /// As it stands in the file.
+    /// The header as it is written in the file.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Redis(number) => write!(f, "REDIS{number:04}"),
@@ -129,7 +129,8 @@ impl Release {
     /// # Errors
     /// When it cannot, or is not known to.
     pub fn reads(self, writer: Self) -> Result<(), Unreadable> {
-        // memcached is copied by its commands, which every release reads.
+        // A warm-up copies memcached with ordinary commands, which every release accepts, so a
+        // downgrade works too.
         let is_upgrade = self.vendor == writer.vendor
             && (self.series >= writer.series || self.vendor == Vendor::Memcached);
         if is_upgrade || !writer.is_unknown() && self.format().covers(writer.format()) {

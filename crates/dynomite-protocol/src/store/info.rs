@@ -15,7 +15,8 @@ impl<'a> Info<'a> {
         Self(text)
     }
 
-    /// Searches the text: a follower reads one field of a new answer before each confirmation.
+    /// The value of a field. It searches the text instead of parsing all fields, because a follower
+    /// reads a single field of a fresh `INFO` before each acknowledgement.
     pub fn text(&self, name: &str) -> &'a str {
         let value = memmem::find_iter(self.0.as_bytes(), name).find_map(|at| {
             let (before, line) = self.0.split_at_checked(at)?;
@@ -44,7 +45,7 @@ impl<'a> Info<'a> {
         })
     }
 
-    /// How many errors with this first word the store has answered.
+    /// How many errors with this code (their first word) the store has returned.
     pub fn errors(&self, word: &str) -> u64 {
         count_in(self.text(&format!("errorstat_{word}")), "count")
     }
@@ -70,13 +71,13 @@ impl<'a> Info<'a> {
         self.numbered("db").map(|line| count_in(line, "keys")).sum()
     }
 
-    /// Whether it has no key, apart from one that may be a follower's applied position.
+    /// Whether the store has no keys, apart from one key that may be a follower's applied position.
     pub fn is_empty(&self) -> bool {
         let records = self.text(&format!("db{}", StoreDatabase::RECORDS));
         self.all_keys() <= count_in(records, "keys").min(1)
     }
 
-    /// `lru` or `lfu`, if the use of keys decides what the store evicts.
+    /// `lru` or `lfu`, if the store evicts keys by how they are accessed.
     pub fn eviction_basis(&self) -> Option<&'a str> {
         let (_, basis) = self.text("maxmemory_policy").split_once('-')?;
         (self.number("maxmemory") > 0 && matches!(basis, "lru" | "lfu")).then_some(basis)
@@ -99,7 +100,7 @@ impl<'a> Info<'a> {
         })
     }
 
-    /// Vendor and version; `None` when the store names no version.
+    /// Vendor and version; `None` if the store reports no version.
     pub fn release(&self) -> Option<Release> {
         let version = self.version();
         (!version.is_empty()).then(|| Release::new(Some(self.vendor()), version))
@@ -118,7 +119,7 @@ impl<'a> Info<'a> {
         Some(count_in(line, "ver"))
     }
 
-    /// Kvrocks has no such id, so the name of its kind stands for it.
+    /// The store's replication id. Kvrocks has no such id, so the name of its kind is used instead.
     pub fn replication_id(&self) -> &'a str {
         match self.vendor() {
             Vendor::Kvrocks => StoreKind::Kvrocks.name(),
@@ -126,8 +127,8 @@ impl<'a> Info<'a> {
         }
     }
 
-    /// Whether a rewrite of the append-only file runs, is due, or has failed. After a copy, the files have the
-    /// earlier data until then.
+    /// Whether a rewrite of the append-only file is running, is scheduled, or has failed. After a
+    /// full sync, the files on disk still hold the old data until the rewrite succeeds.
     pub fn awaits_rewrite(&self) -> bool {
         let rewrites = self.flag("aof_rewrite_in_progress") || self.flag("aof_rewrite_scheduled");
         self.flag("aof_enabled") && (rewrites || self.text("aof_last_bgrewrite_status") == "err")

@@ -1,7 +1,7 @@
 //! The kinds of store, and what each of them can do.
 //!
-//! Code that decides asks for an [`Ability`], never for a kind. Only the seams of the engine and of
-//! the sidecar turn a kind into its folder.
+//! Code should branch on an [`Ability`], never on a kind. The engine and the sidecar match on the
+//! kind only where they select the module that implements it.
 
 use std::fmt;
 
@@ -30,11 +30,13 @@ pub enum Ability {
     Volume,
     MemoryOnly,
     PeriodicSaves,
-    /// Without it, a change of settings or of memory replaces the pods.
+    /// Settings can change while the store runs. Without this ability, a change of settings or of
+    /// memory replaces the pods.
     LiveSettings,
     Backups,
     Resharding,
-    /// Without it, a warm-up copies key by key.
+    /// The store can stream its writes to a replica. Without this ability, a warm-up copies key by
+    /// key.
     ReplicationStream,
     Comparison,
     Passwords,
@@ -42,11 +44,14 @@ pub enum Ability {
     LocalWrites,
     Databases,
     NetflixEngine,
-    /// Without it, a reported number of keys only tells an empty store from any other.
+    /// The store can count its keys. Without this ability, a reported number of keys only shows
+    /// whether the store is empty.
     KeyCount,
-    /// Without it, a store is never a replica of its engine, and its offsets count records.
+    /// The store speaks Redis' replication protocol. Without this ability, it never acts as a
+    /// replica of its engine, and its offsets count records instead of bytes.
     RedisReplication,
-    /// Without it, only a restart ends an endless request.
+    /// A running script can be killed. Without this ability, only a restart stops an endless
+    /// request.
     ScriptKill,
     Modules,
 }
@@ -81,14 +86,16 @@ impl Ability {
 /// How a container runs a store.
 #[derive(Debug)]
 pub struct Program {
-    /// The image where the spec names none. It is frozen, because another image would replace pods.
+    /// The default image. It must never change, because a different image would replace the pods of
+    /// existing rings.
     pub image: &'static str,
-    /// The words before the path of the configuration.
+    /// The program and the arguments that precede the path of the configuration file.
     pub command: &'static [&'static str],
-    /// The text directly before that path. The launcher replaces `@FILE` with the file's lines.
+    /// A prefix for that path. The launcher replaces `@FILE` with the file's lines.
     pub path_prefix: &'static str,
-    /// A command that exits at once. A store with files logs its release and fails, because
-    /// Kubernetes reports only the log of a failure.
+    /// The command for a dry run of the image, which exits at once. A store with files logs its
+    /// release and then fails on purpose, because Kubernetes reports a container's log only after a
+    /// failure.
     pub trial: &'static [&'static str],
     /// The lowest memory limit that is accepted, in mebibytes.
     pub least_memory_mib: Option<u64>,
@@ -127,7 +134,7 @@ struct Row {
     settings: Option<&'static [ListedSetting]>,
     feature: Option<&'static str>,
     is_cache: bool,
-    /// The abilities that it lacks, each with the reason.
+    /// The abilities that this kind does not have, each with the reason.
     lacks: &'static [(Ability, &'static str)],
 }
 
@@ -247,7 +254,7 @@ const MEMCACHED: Row = Row {
     ],
 };
 
-/// A kind of store was asked for an ability that it lacks.
+/// The error for a kind of store that does not have a required ability.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a store of kind {kind} lacks the ability \"{}\", because {why}", ability.name())]
 pub struct MissingAbility {
@@ -279,7 +286,7 @@ impl StoreKind {
         }
     }
 
-    /// The name as it stands in the spec.
+    /// The name as it is written in the spec.
     pub fn name(self) -> &'static str {
         self.row().name
     }
@@ -297,12 +304,14 @@ impl StoreKind {
         &self.row().clients
     }
 
-    /// The only settings that people may give; `None` if the running store judges them itself.
+    /// The only settings that a user may set; `None` if the running store validates settings
+    /// itself.
     pub fn listed_settings(self) -> Option<&'static [ListedSetting]> {
         self.row().settings
     }
 
-    /// The feature of a sidecar that runs this kind; `None` if every sidecar and engine does.
+    /// The feature that a sidecar must report in order to run this kind; `None` if every sidecar
+    /// and engine can run it.
     pub fn feature(self) -> Option<&'static str> {
         self.row().feature
     }
@@ -345,7 +354,7 @@ mod tests {
 
     const PAGE: &str = include_str!("../../../../docs/reference/stores.md");
 
-    /// The first table with this head has exactly these rows.
+    /// Asserts that the first table with this header has exactly these rows.
     fn assert_table(head: &str, rows: &BTreeSet<String>) {
         let table = PAGE.lines().skip_while(|line| !line.starts_with(head));
         let shown = table.skip(2).take_while(|line| !line.is_empty());

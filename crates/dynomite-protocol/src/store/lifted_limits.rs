@@ -1,9 +1,10 @@
-//! A store's limits for clients, lifted so that only the engine enforces them.
+//! Lifts a store's client limits (`maxclients`, `timeout` and buffer sizes) out of reach, so that
+//! only the engine enforces them.
 //!
-//! All clients share the engine's connections. A store that closed such a connection for one
-//! client's request would fail all clients. So the store gets a value that it never reaches, and
-//! that still contains the limit: `timeout 5` becomes `timeout 1000000005`. The store thus remains
-//! the only record of the limits, and a restarted engine finds them there.
+//! All clients share the engine's connections. If a store closed such a connection because of one
+//! client's request, all clients would fail. So the store gets a value that is too high to reach,
+//! but that still encodes the limit: `timeout 5` becomes `timeout 1000000005`. The store thus
+//! remains the only record of the limits, and a restarted engine finds them there.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,25 +16,28 @@ pub const QUERY_LIMIT: &str = "client-query-buffer-limit";
 pub const BUFFER_LIMIT: &str = "client-output-buffer-limit";
 pub const CLIENT_EVICTION: &str = "maxmemory-clients";
 
-/// Holds the lifted `maxclients`, because a store allocates for each allowed client. Only Sentinel
-/// reads this setting.
+/// The setting that encodes the original `maxclients`. `maxclients` itself cannot get a huge value,
+/// because a store allocates memory for each allowed client. Only Sentinel reads this setting, so
+/// it is free for this use.
 pub const MAX_CLIENTS_RECORD: &str = "replica-priority";
 
-/// Matches all of these names, and few others. Redis 6.2 takes only one pattern in `CONFIG GET`.
+/// A glob pattern that matches all the settings above, and few others. Redis 6.2 accepts only one
+/// pattern in `CONFIG GET`.
 pub const PATTERN: &str = "[cmprt][aeilr][imopx][celmt]*[nsty]";
 
-/// The `maxclients` of a store with a lifted limit. It has room for all watches of an engine, and
-/// fits into the common limit of 4,096 open files.
+/// The `maxclients` of a store with a lifted limit. It is enough for all of an engine's `WATCH`
+/// connections, and fits into the common limit of 4,096 open files.
 const STORE_CONNECTIONS: u64 = 4001;
 /// The default of a store's `maxclients`, and of the engine's `max_client_connections`.
 pub const DEFAULT_CLIENTS: u64 = 10_000;
-/// Open files that a store keeps for itself when it lowers `maxclients` to its limit of files.
+/// The file descriptors that a store reserves for itself when it lowers `maxclients` to fit its
+/// limit of open files.
 const STORE_FILES: u64 = 32;
 
 const LIFTED_NUMBER: u64 = 1_000_000_000;
 const LIFTED_BYTES: u64 = 1_000_000_000_000_000;
-/// This setting also bounds what `SETRANGE` allocates. So the lifted value stays near the default:
-/// it is the default plus the limit in KiB.
+/// The default of `proto-max-bulk-len`. That setting also limits what `SETRANGE` allocates, so its
+/// lifted value stays near the default: it is the default plus the limit in KiB.
 const DEFAULT_BULK: u64 = 512 << 20;
 /// Stores reject a lower limit for requests.
 const LEAST_REQUEST: u64 = 1 << 20;
@@ -54,7 +58,7 @@ pub fn parse_bytes(text: &str) -> Option<u64> {
     digits.parse::<u64>().ok()?.checked_mul(unit)
 }
 
-/// 0 means no limit, so it stays.
+/// Adds the offset `by` to a limit. 0 means no limit, and stays 0.
 fn raised(value: u64, by: u64) -> u64 {
     if (1..by).contains(&value) {
         value + by
@@ -146,8 +150,9 @@ impl fmt::Display for ClientClass {
     }
 }
 
-/// The settings that lift a limit, in the order in which to set them. `None` if the value is
-/// harmless or invalid. The class of replicas is left out, because it concerns no client.
+/// The settings that lift a limit, in the order in which to set them. `None` if the value needs no
+/// lifting or is invalid. The buffer limit for replicas is left alone, because it affects no
+/// client.
 pub fn lift(name: &str, value: &str) -> Option<Vec<(&'static str, String)>> {
     let number = || {
         value
@@ -193,19 +198,19 @@ pub fn lift_all(settings: &BTreeMap<String, String>) -> Vec<(&'static str, Strin
         .collect()
 }
 
-/// Whether a person has chosen this `maxclients`. Otherwise it is the default, or comes from a limit
-/// of open files such as 1,024, and says nothing about the clients of an engine.
+/// Whether a user has set this `maxclients`. Otherwise it is the default, or the store derived it
+/// from a limit of open files such as 1,024, and the engine should not apply it to its clients.
 fn is_chosen(max_clients: u64) -> bool {
     let files = max_clients.saturating_add(STORE_FILES);
     max_clients != DEFAULT_CLIENTS && !(files >= 1024 && files.is_power_of_two())
 }
 
-/// The limits for the clients of an engine. The default is that of a store.
+/// The limits that an engine enforces on its clients. The defaults are those of Redis.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClientLimits {
-    /// `None` leaves it to `max_client_connections`.
+    /// With `None`, only the engine's `max_client_connections` applies.
     pub max_clients: Option<u64>,
-    /// 0 lets idle clients stay.
+    /// The idle timeout; 0 disables it.
     pub idle_seconds: u64,
     pub bulk_bytes: u64,
     pub query_bytes: u64,

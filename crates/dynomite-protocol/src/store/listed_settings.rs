@@ -1,7 +1,8 @@
-//! The settings that people may give to stores that read them only at their start.
+//! The settings that a user may set for stores that read their settings only at start.
 //!
-//! Such a store would reject a value only after its pod has been replaced, so each value has a shape.
-//! All other settings concern files, memory or replication, which the sidecar and the engine decide.
+//! Such a store would reject an invalid value only after its pod has been replaced, so each value
+//! is validated in advance against a [`Shape`]. All other settings concern files, memory or
+//! replication, and the sidecar and the engine set them.
 
 use std::fmt;
 
@@ -15,10 +16,11 @@ pub type ListedSetting = (&'static str, Shape);
 pub enum Shape {
     Number(i32, i32),
     Word(&'static [&'static str]),
-    /// Mebibytes, as in `2m`. A store does not start with more than half of its memory.
+    /// A size in mebibytes, as in `2m`. The store fails to start if it exceeds half of the store's
+    /// memory.
     Size(i32, i32),
-    /// The ratio between two sizes of slabs. memcached has only 63 sizes. If they end too early, each
-    /// larger item takes half a mebibyte.
+    /// The ratio between consecutive slab sizes. memcached has only 63 slab sizes. If the ratio is
+    /// too small, the largest size is small too, and every item above it uses half a mebibyte.
     Factor,
 }
 
@@ -60,7 +62,7 @@ pub(super) const KVROCKS: &[ListedSetting] = &[
     ("slowlog-max-len", Number(0, 100_000)),
 ];
 
-/// Each name is a long option.
+/// Each name is a long command-line option of memcached.
 pub(super) const MEMCACHED: &[ListedSetting] = &[
     ("max-item-size", Size(1, 128)),
     ("max-reqs-per-event", Number(1, 100_000)),

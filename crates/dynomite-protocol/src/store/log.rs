@@ -14,33 +14,36 @@ const DAMAGED: &[&str] = &[
     "Unexpected end of file reading the append only file",
     "AOF MANIFEST FILE ERROR",
     "Unable to obtain the AOF file",
-    // Kvrocks. A full volume or a held lock is no damage.
+    // Messages of Kvrocks. Errors about a full volume or a held lock are left out, because they do
+    // not mean corruption.
     "open the database: Corruption",
     "open the database: IO error: No such file",
     "column families: Corruption",
     "column families: IO error: No such file",
 ];
 
-/// Only a store that goes on after a failed write says this. One that syncs each write exits instead, and
-/// leaves a file that merely ends early.
+/// Messages of a store that keeps running after a failed write to its append-only file. A store
+/// that syncs each write exits instead, and leaves a file that is merely truncated.
 const FAILED_WRITE: [&str; 2] = ["AOF write error looks solved", "Fail to fsync the AOF file"];
 
-/// Kvrocks then refuses all writes until it restarts. Only from a lack of room does it recover by itself.
+/// After this error, Kvrocks refuses all writes until it restarts. It recovers by itself only if
+/// the cause was a full volume.
 const FAILED_DATABASE: &str = "bg_error: IO error";
 const NO_ROOM: &str = "No space left";
 
 const NEWER_FORMAT: &str = "Can't handle RDB format version";
 
-/// Stands for a line that [`tells_of_unknown_data`], whose gist would not keep the cause.
+/// Replaces a line that matches [`tells_of_unknown_data`], because redacting that line would remove
+/// the cause.
 pub const UNKNOWN_DATA: &str = "the files need a module or a command that the store lacks";
 
-/// Precedes Valkey's name of a setting that no module has taken.
+/// In Valkey's log, precedes the name of a setting that no loaded module uses.
 const UNUSED_SETTING: &str = "Unused Module Configuration: ";
 
 /// Precedes a rejected line of the configuration.
 const BAD_LINE: &str = ">>> '";
 
-/// Messages about a rejected setting that do not quote it, and the setting.
+/// Messages that reject a setting without naming it, each with the name of that setting.
 const BAD_SETTINGS: &[(&str, &str)] = &[("Failed to configure LOCALE", "locale-collate")];
 
 pub fn cannot_load(line: &str) -> bool {
@@ -53,7 +56,8 @@ pub fn tells_of_unknown_data(line: &str) -> bool {
         || line.contains("nknown command '") && line.contains("reading the append only file")
 }
 
-/// Whether the store has ended because it cannot load this module's file; any file if `path` is empty.
+/// Whether the store has exited because it cannot load this module file; any file if `path` is
+/// empty.
 pub fn rejects_module(log: &str, path: &str) -> bool {
     log.contains(&format!("Can't load module from {path}"))
 }

@@ -1,30 +1,32 @@
-//! Tells a store that works on a slow request from a store that is frozen.
+//! Distinguishes a store that is busy with a slow request from a store that is frozen.
 //!
-//! Both are silent, but Linux shows the difference in the `stat` file of the store's main thread.
-//! Other threads count only while the main thread sleeps, as it does when a write waits for a vector
-//! search. They may also free memory while the main thread waits for a disk.
+//! Both are unresponsive, but Linux shows the difference in the `stat` file of the store's main
+//! thread. The CPU time of other threads counts only while the main thread sleeps, as it does when
+//! a write waits for a vector search. At other times it proves nothing: other threads may free
+//! memory while the main thread is stuck on a disk.
 
 use std::time::Duration;
 
-/// The socket at which a store's launcher offers the `stat` file, relative to the directory of the
-/// store's socket. Each connection gets the file's text, with the open file attached. The file of
-/// the whole process may follow it.
+/// The socket at which a store's launcher serves the `stat` file, relative to the directory of the
+/// store's socket. Each connection receives the file's text, with the open file descriptor
+/// attached. The `stat` file of the whole process may follow.
 pub const STAT_SOCKET: &str = "launch/store.stat";
 
-/// No `stat` file has more bytes.
+/// An upper bound on the size of a `stat` file, in bytes.
 pub const MAX_STAT: usize = 2048;
 
 /// The unit of the times in a `stat` file.
 const CLOCK_TICK: Duration = Duration::from_millis(10);
 
-/// The error of a processor time: its two parts are rounded separately.
+/// The maximum rounding error of a CPU time: user time and system time are each rounded to a clock
+/// tick.
 pub const ROUNDING: Duration = CLOCK_TICK.saturating_mul(2);
 
 pub fn stat_path(pid: i32) -> String {
     format!("/proc/{pid}/task/{pid}/stat")
 }
 
-/// The `stat` file with the main thread's state, and the processor time of all threads.
+/// The `stat` file with the main thread's state, and the CPU time of all threads.
 pub fn process_stat_path(pid: i32) -> String {
     format!("/proc/{pid}/stat")
 }
@@ -32,7 +34,7 @@ pub fn process_stat_path(pid: i32) -> String {
 /// One reading of a `stat` file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ThreadSample {
-    /// The thread runs, waits for a processor, or is throttled by its CPU limit.
+    /// The thread is running, waits for a CPU, or is throttled by its CPU limit.
     is_runnable: bool,
     is_asleep: bool,
     processor_time: Duration,
@@ -41,7 +43,7 @@ pub struct ThreadSample {
 
 impl ThreadSample {
     pub fn parse(stat: &[u8]) -> Option<Self> {
-        // The program's name stands in brackets, and may hold any bytes.
+        // The program's name is in parentheses, and may contain any bytes.
         let after_name = stat.rsplit(|byte| *byte == b')').next()?;
         let mut fields = str::from_utf8(after_name).ok()?.split_ascii_whitespace();
         let state = fields.next()?;
@@ -69,8 +71,9 @@ impl ThreadSample {
         self.processor_time
     }
 
-    /// Whether the thread has worked since a sample that is `age` older. An idle store also wakes
-    /// up for its periodic tasks, but briefly, and gives them at most a quarter of its time.
+    /// Whether the thread has been busy since the `earlier` sample, which is `age` old. An idle
+    /// store also wakes up for its periodic tasks, but briefly, and spends at most a quarter of its
+    /// time on them.
     pub fn has_worked_since(self, earlier: Self, age: Duration) -> bool {
         let used = self.processor_time.saturating_sub(earlier.processor_time);
         let all_threads = self.time_of_all_threads.zip(earlier.time_of_all_threads);

@@ -1,7 +1,7 @@
 //! The modules that a ring's stores may load, and their types of values.
 //!
-//! A spec names a module by what it is, because each vendor has its own implementation. What the engine must know
-//! about their commands is in its `command/modules.rs`.
+//! A spec lists a module by a generic name such as `JSON`, because each vendor has its own
+//! implementation. The engine's knowledge of the modules' commands is in its `command/modules.rs`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -21,7 +21,7 @@ impl Module {
     pub const ALL: [Self; 4] = [Self::Json, Self::Bloom, Self::TimeSeries, Self::Search];
     pub const NO_OTHER: &str = "name the module JSON, Bloom, TimeSeries or Search";
 
-    /// The name as it stands in the spec.
+    /// The name as it is written in the spec.
     pub fn name(self) -> &'static str {
         match self {
             Self::Json => "JSON",
@@ -31,14 +31,15 @@ impl Module {
         }
     }
 
-    /// The settings that a store must have beside this module.
+    /// The store settings that this module requires.
     pub fn settings(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Search => &[
-                // By default, a query finds nothing above `maxmemory`, and only a part after its timeout.
+                // With the defaults, a query returns nothing while memory is above `maxmemory`, and
+                // partial results after a timeout.
                 ("search-on-oom", "ignore"),
                 ("search-on-timeout", "fail"),
-                // A rewrite without the preamble drops all indexes.
+                // An AOF rewrite without the RDB preamble drops all indexes.
                 ("aof-use-rdb-preamble", "yes"),
             ],
             _ => &[],
@@ -66,7 +67,7 @@ impl Module {
         }
     }
 
-    /// Its places in the images `redis` and `valkey/valkey-bundle`.
+    /// The module's paths in the images `redis` and `valkey/valkey-bundle`.
     fn vendors_paths(self) -> &'static [&'static str] {
         match self {
             Self::Json => &[
@@ -102,12 +103,12 @@ impl FromStr for Module {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ModuleFile {
     pub module: Module,
-    /// Without it, the file is where a vendor puts it.
+    /// With `None`, the module is loaded from its default path in a vendor's image.
     pub path: Option<String>,
 }
 
 impl ModuleFile {
-    /// The launcher's option that takes one.
+    /// The launcher's command-line option whose value is a `ModuleFile`.
     pub const OPTION: &str = "--module";
 
     /// The first of these paths that exists is loaded. There is at least one.
@@ -166,8 +167,9 @@ impl Modules {
         Self(self.0 & others.0)
     }
 
-    /// Extends the [rank of a release](super::Release::rank), so that it grows with each added module. The store
-    /// of the lowest rank leads, so a module's commands begin when every replica has that module.
+    /// Extends the [rank of a release](super::Release::rank), so that it grows with each added
+    /// module. The store with the lowest rank is the leader, so a module's commands become
+    /// available only once every replica has that module.
     pub fn rank_with(self, release: u32) -> u64 {
         u64::from(release) << u8::BITS | u64::from(self.0)
     }
@@ -196,11 +198,11 @@ impl<'a> FromIterator<&'a ModuleFile> for Modules {
 pub struct DataType {
     /// As `TYPE` shows it.
     pub name: &'static str,
-    /// `None` if no spec can name its module.
+    /// The module that defines the type; `None` if the spec has no name for that module.
     pub module: Option<Module>,
     /// Exactly the stores that have this command can load the type.
     pub command: &'static str,
-    /// Where the type comes from.
+    /// The product that provides the type, for messages.
     pub maker: &'static str,
 }
 
@@ -235,14 +237,15 @@ pub const DATA_TYPES: &[DataType] = &[
 
 impl DataType {
     pub const JSON: &str = "ReJSON-RL";
-    /// The definitions of all indexes, which stand before the first key of a snapshot.
+    /// The type that holds the definitions of all indexes. It precedes the first key of a snapshot.
     pub const INDEXES: &str = "ft_index0";
 
     pub fn named(name: &str) -> Option<&'static Self> {
         DATA_TYPES.iter().find(|it| it.name == name)
     }
 
-    /// The name in the id that precedes a module's data in a snapshot: nine letters of six bits, and a version.
+    /// Decodes the type name from the id that precedes a module's data in a snapshot. The id has
+    /// nine 6-bit letters and a version.
     pub fn name_in(id: u64) -> String {
         const LETTERS: &[u8; 64] =
             b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";

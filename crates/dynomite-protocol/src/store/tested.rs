@@ -1,4 +1,4 @@
-//! The releases that the tests have run, and the warning about all others.
+//! The store releases that are tested, and the warning about all other releases.
 
 use super::{Release, Vendor};
 
@@ -20,7 +20,7 @@ impl Release {
         self.vendor.tested().iter().all(|it| *it < self.series)
     }
 
-    /// Says what will not work with a release that is not tested.
+    /// For an untested release: a warning that says what may not work.
     pub fn untested(self) -> Option<String> {
         let (vendor, tested) = (self.vendor, self.vendor.tested());
         if tested.contains(&self.series) {

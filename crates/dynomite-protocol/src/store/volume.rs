@@ -1,11 +1,13 @@
-//! The reserve on a data volume. A store needs room even to delete, and stops without it.
+//! The reserve of free space on a data volume. A store needs free space even to delete keys, and
+//! stops without it.
 
 use super::Info;
 
 /// The folder of the store's files on that volume.
 pub const STORE_FOLDER: &str = "store";
 
-/// With fewer free bytes, the engine refuses writes: a tenth, but no more than a large compaction needs.
+/// The engine refuses writes when fewer bytes than this are free: a tenth of the volume, but no
+/// more than a large compaction needs.
 pub fn reserve(capacity: u64) -> u64 {
     (capacity / 10).min(4 << 30)
 }
@@ -21,8 +23,8 @@ pub const XFS: u32 = 0x5846_5342;
 /// The folders with files that grow by appending.
 pub const GROWING_FOLDERS: [&str; 2] = [STORE_FOLDER, "store/appendonlydir"];
 
-/// The room that XFS has set aside behind the end of a growing file, up to the file's size. It counts
-/// that as used, but gives it back before any write fails.
+/// The space that XFS has preallocated beyond the end of a growing file, which can be as large as
+/// the file. XFS reports that space as used, but releases it before any write fails.
 pub fn preallocated(length: u64, blocks: u64) -> u64 {
     blocks.saturating_mul(512).saturating_sub(length)
 }
