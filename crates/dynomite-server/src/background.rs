@@ -1,5 +1,6 @@
-//! The second thread. It does all that may wait or take long, so that requests never wait for it:
-//! the admin port, the seeds provider, the access file, dialling, handshakes and signals.
+//! The background thread. It runs everything that may block or take long, so that requests are
+//! never delayed: the admin port, the seeds provider, the access file, dialling, handshakes and
+//! signals.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::driver_event::{DriverEvent, EventSender};
 use crate::limits::IDLE_POLL_INTERVAL;
 
-/// Starts the thread. It ends with the process.
+/// Starts the thread. It runs until the process exits.
 pub(crate) fn start() -> anyhow::Result<Handle> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
@@ -30,7 +31,7 @@ pub(crate) fn next_poll(period: Duration) -> Instant {
     now + period.saturating_sub(Duration::from_nanos(passed.try_into().unwrap_or(0)))
 }
 
-/// Paces the polls that are rarer while the engine is idle.
+/// The timer for background polls, which run less often while the engine is idle.
 #[derive(Clone, Default)]
 pub(crate) struct Polls {
     is_idle: watch::Sender<bool>,
@@ -46,7 +47,8 @@ impl Polls {
         *self.is_idle.borrow()
     }
 
-    /// Waits for the next poll. The end of the idleness ends the longer pause at once.
+    /// Waits for the next poll. An idle engine waits longer, but the wait ends as soon as the
+    /// engine becomes active.
     pub(crate) async fn pause(&self, period: Duration) {
         if self.is_idle() {
             let mut is_idle = self.is_idle.subscribe();
@@ -58,7 +60,7 @@ impl Polls {
 }
 
 /// Reports SIGTERM and SIGINT. Ignores the signals that control the log of Netflix's engine; by
-/// default they would end or stop the process. 21 and 22 are SIGTTIN and SIGTTOU.
+/// default they would terminate or suspend the process. 21 and 22 are SIGTTIN and SIGTTOU.
 pub(crate) fn watch_signals(background: &Handle, events: &EventSender) -> anyhow::Result<()> {
     let _inside = background.enter();
     for kind in [SignalKind::terminate(), SignalKind::interrupt()] {

@@ -4,7 +4,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use dynomite_engine::Now;
 
-/// Tells the time since the process began, and the wall clock's.
+/// Provides the time since the process started, and the wall-clock time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Clock {
     start: Instant,

@@ -7,8 +7,8 @@
 //!   tick ───────┘
 //! ```
 //!
-//! A turn reads each ready socket once and then writes, so that all bytes ready for one connection
-//! leave in one write. `threads` runs the turns.
+//! A *turn* is one iteration of the loop. It reads each ready socket once and then writes, so that
+//! all pending bytes of a connection are sent in one write. The module `threads` runs the turns.
 
 mod admission;
 mod cipher;
@@ -62,7 +62,8 @@ use processor_meter::ProcessorMeter;
 use store_activity::StoreActivity;
 use transfer::{Reading, Writing};
 
-/// The token by which the background thread wakes the loop; it follows those of the listeners.
+/// The mio token with which the background thread wakes the loop. It is the first number after the
+/// listeners' tokens.
 const BACKGROUND: Token = Token(CALLERS.len());
 
 /// Serves until SIGTERM or SIGINT, then until open requests are answered.
@@ -102,9 +103,11 @@ pub(crate) fn run(
     driver.listeners.open(Party::At(Port::Peers), peers)?;
     driver.waiting_clients = Some(listener::bind(&config.listen, config.backlog)?);
     let stats = listener::bind(&config.stats_listen, config.backlog)?;
-    // Only the engine that has the ports may touch the files.
+    // Open the volume only after binding the ports, so that a second engine fails before it touches
+    // the files.
     driver.open_volume()?;
-    // Nobody is accepted before the loop runs.
+    // The ports are bound, but no connection is accepted until the loop runs, so the access rules
+    // apply to all connections.
     driver.apply_access(access)?;
     background.spawn(admin::serve(stats, events.clone()));
     background.spawn(source.watch(driver.polls.clone(), events.clone()));
@@ -134,7 +137,7 @@ struct Driver {
     events: EventSender,
     incoming: Receiver<DriverEvent>,
     listeners: Listeners,
-    /// The port for clients, until the engine has met its peers.
+    /// The listener for clients, held back until the engine has connected to its peers.
     waiting_clients: Option<Listener>,
     connections: Connections,
     doors: Doors,
@@ -145,7 +148,7 @@ struct Driver {
     processor_meter: ProcessorMeter,
     cuts: HashMap<CutId, oneshot::Sender<AdminAnswer>>,
     volume: Option<Volume>,
-    /// After SIGTERM: when open requests are given up.
+    /// After SIGTERM: the deadline for finishing open requests.
     stop_by: Option<Instant>,
 }
 
@@ -176,7 +179,7 @@ impl Driver {
         self.try_tls(now);
     }
 
-    /// How long deferred messages may still wait.
+    /// The time until the engine's deferred (batched) messages must be sent.
     fn deferral(&self) -> Option<Duration> {
         Some(
             self.engine
@@ -191,11 +194,13 @@ impl Driver {
         }
     }
 
-    /// Takes note of what the system reports, and accepts new connections.
+    /// Records the readiness events of a poll, handles the background thread's events, and accepts
+    /// new connections.
     fn take_in(&mut self, ready: &Events) {
         for event in ready {
             if event.token() == BACKGROUND {
-                // Every event that is sent meanwhile wakes the loop again.
+                // Stopping at the limit loses nothing: every event that is sent meanwhile wakes the
+                // loop again.
                 for _ in 0..MAX_EVENTS {
                     let Ok(event) = self.incoming.try_recv() else {
                         break;
@@ -255,7 +260,8 @@ impl Driver {
             }
             DriverEvent::Seeds(known) => {
                 self.engine.set_quorum_racks(known.quorum_racks);
-                // Before the peers, so that no write is distributed in a ring with one order.
+                // Set the order before the peers. Otherwise a ring with a leader could briefly send
+                // writes to all replicas, as a classical ring does.
                 self.engine.set_order(now, known.order, known.feed);
                 self.engine.set_rescale(now, known.rescale.map(|it| *it));
                 self.engine.handle_seeds(now, &known.seeds);
@@ -339,7 +345,8 @@ impl Driver {
         Some((key, self.connections.get_mut(key)?))
     }
 
-    /// Adds a connection to the loop, or reports its end to the engine.
+    /// Adds a connection to the loop. If that fails, tells the engine that the connection is
+    /// closed.
     fn add(&mut self, connection: Connection) -> Option<ConnectionKey> {
         let owner = connection.owner?;
         let added = self.connections.add(connection).inspect_err(|error| {
@@ -365,7 +372,7 @@ impl Driver {
             return;
         };
         let Some(owner) = connection.owner else {
-            // It lingers: its bytes are dropped.
+            // The connection is closed and only lingers, so its input is discarded.
             if !read.is_ok_and(|arrival| !arrival.is_last) {
                 self.connections.remove(key);
             }
@@ -381,7 +388,8 @@ impl Driver {
         } else {
             Some(arrival.bytes)
         };
-        // The clock is read after the bytes: a lease must hold when a request has arrived.
+        // Read the clock after reading the bytes. A leader's lease must be checked against a time
+        // at which the request had already arrived.
         let bytes = bytes.filter(|bytes| !bytes.is_empty());
         let bytes = match bytes.map(|bytes| self.decipher(key, bytes)).transpose() {
             Ok(bytes) => bytes,
@@ -402,7 +410,8 @@ impl Driver {
         }
     }
 
-    /// Returns the first bytes of a connection without TLS, if they are for the engine.
+    /// Inspects the first bytes of a plaintext connection. Returns them, unless they start a TLS
+    /// handshake or lead to a refusal.
     fn take_first_bytes(
         &mut self,
         key: ConnectionKey,
@@ -475,8 +484,8 @@ impl Driver {
         }
     }
 
-    /// Whether the process ends now, after SIGTERM. Copies of acknowledged writes may still wait for
-    /// their links, so all bytes must have been offered to their sockets.
+    /// Whether the process may exit now, after SIGTERM. Acknowledged writes may still be queued for
+    /// replicas, so all queued bytes must first have been offered to their sockets.
     fn has_stopped(&self, has_open_work: bool) -> bool {
         let has_offered_all = !has_open_work && self.connections.queued_to_write() == 0;
         match self.stop_by {
@@ -489,8 +498,9 @@ impl Driver {
         }
     }
 
-    /// A new engine would refuse requests that it can answer a moment later. Until then, the system
-    /// holds the connections of clients.
+    /// Starts accepting clients once the engine has connected to its peers, or after a timeout. Any
+    /// earlier, it would refuse requests that it can answer a moment later. Until then, the clients
+    /// wait in the kernel's listen backlog.
     fn let_clients_in(&mut self) -> io::Result<()> {
         let due = self.waiting_clients.take_if(|_| {
             self.engine.has_met_its_peers() || self.clock.now().since_start >= MEET_PEERS
@@ -501,7 +511,8 @@ impl Driver {
         }
     }
 
-    /// Takes no new clients or peers. The store may still connect: a leader needs it to hand over.
+    /// Stops accepting clients and peers. The store may still connect, because a leader needs its
+    /// store to hand over leadership.
     fn begin_stop(&mut self, now: Now) {
         tracing::info!("stopping: open requests are finished first");
         self.stop_by = Some(Instant::now() + DRAIN);

@@ -17,7 +17,7 @@ use crate::tls_handshake::{HandshakeError, Port, Secured};
 
 pub(crate) enum DriverEvent {
     Handshake(SessionId, Port, HandshakeEnd),
-    /// The store is connected, and has answered the greeting.
+    /// The store is connected, and has answered the greeting (the queries about its capabilities).
     StoreUp(Attempt, Socket, Box<Greeting>, Option<ClientLimits>),
     /// The store answers, but cannot be used for this reason.
     StoreUnfit(Attempt, String),
@@ -25,9 +25,9 @@ pub(crate) enum DriverEvent {
     ClearLinkUp(LinkId, Attempt, Socket, ClearLinkTo),
     SecuredLinkUp(LinkId, Attempt, Secured),
     LinkFailed(LinkId, Attempt, LinkFailure),
-    /// Whether the peer of a clear link speaks TLS by now.
+    /// The result of retrying TLS with the peer of a plaintext link: whether it worked.
     TlsTried(LinkId, Attempt, bool),
-    /// The store is to be fed at this listener.
+    /// The listener at which a follower's store connects to replicate from the engine.
     Feed(Listener),
     Seeds(ProvidedRing),
     Volume(VolumeEvent),
@@ -58,7 +58,7 @@ pub(crate) enum ClearLinkTo {
 }
 
 pub(crate) enum LinkFailure {
-    /// The other side is down or silent.
+    /// The other side is down or does not respond.
     Unreachable(String),
     /// One side requires TLS, and TLS is not possible.
     NoTls(String),
@@ -77,7 +77,7 @@ impl EventSender {
         (Self { queue, waker }, receiver)
     }
 
-    /// The event is dropped if the driver has ended: the process ends then too.
+    /// The event is dropped if the driver has stopped, because the process is then exiting.
     pub(crate) async fn send(&self, event: DriverEvent) {
         if self.queue.send(event).await.is_ok()
             && let Err(error) = self.waker.wake()

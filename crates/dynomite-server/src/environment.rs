@@ -1,4 +1,4 @@
-//! The engine's settings: the configuration file, and the variables of the environment.
+//! The engine's settings, from the configuration file and from environment variables.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::PathBuf;
@@ -40,7 +40,7 @@ fn start_state() -> anyhow::Result<Option<RunState>> {
     }
 }
 
-/// Tests turn the corrections off, to see the faults of a store.
+/// Whether the engine works around known bugs of stores. Tests turn that off, to observe the bugs.
 fn store_corrections() -> anyhow::Result<bool> {
     match std::env::var("DYNOMITE_STORE_CORRECTIONS").as_deref() {
         Ok("off") => Ok(false),
@@ -49,7 +49,8 @@ fn store_corrections() -> anyhow::Result<bool> {
     }
 }
 
-/// The name of the ring; a variable for the same reason as the start state.
+/// The name of the ring. It is an environment variable, because Netflix's engine rejects unknown
+/// keys in the file.
 fn ring() -> anyhow::Result<Option<String>> {
     let given = std::env::var("DYNOMITE_RING").ok();
     let given = given.filter(|name| !name.is_empty());
@@ -61,7 +62,8 @@ fn ring() -> anyhow::Result<Option<String>> {
     Ok(given)
 }
 
-/// A fixed number of threads; a variable for the same reason as the start state.
+/// A fixed number of threads. It is an environment variable, because Netflix's engine rejects
+/// unknown keys in the file.
 pub(crate) fn threads() -> anyhow::Result<Option<u8>> {
     let given = std::env::var("DYNOMITE_THREADS").unwrap_or_default();
     let count = given.parse().ok();
@@ -74,7 +76,8 @@ pub(crate) fn threads() -> anyhow::Result<Option<u8>> {
     Ok(count)
 }
 
-/// The directory for votes and backlog; a variable for the same reason as the start state.
+/// The directory for votes and backlog. It is an environment variable, because Netflix's engine
+/// rejects unknown keys in the file.
 pub(crate) fn log_dir() -> Option<PathBuf> {
     std::env::var_os(LOG_DIR_VARIABLE)
         .filter(|it| !it.is_empty())

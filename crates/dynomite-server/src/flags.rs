@@ -34,7 +34,7 @@ pub(crate) struct Flags {
     /// Write the process id to this file
     #[arg(short = 'p', long)]
     pub(crate) pid_file: Option<PathBuf>,
-    /// Not built: the process stays in the foreground
+    /// Not supported: the process always runs in the foreground
     #[arg(short = 'd', long)]
     pub(crate) daemonize: bool,
     /// Accepted for compatibility, without effect

@@ -1,4 +1,4 @@
-//! The file `hard_state`, which has the replica's hard state.
+//! The file that stores the replica's Raft hard state, including its term and vote.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _};
@@ -11,16 +11,17 @@ use dynomite_protocol::store::volume::STORE_FOLDER;
 
 use crate::volume_watch::WriteFailure;
 
-/// Volumes of earlier releases have the file under this name.
+/// The file's name. It must not change, because existing volumes have the file under this name.
 const NAME: &str = "ballot";
-/// The hard state is overwritten in place: one sector needs no new room, and no commit of the file system.
+/// The hard state is overwritten in place. Rewriting one sector needs no free space, and no commit
+/// of the file system's journal.
 const SECTOR: usize = 512;
 const RETRY: Duration = Duration::from_secs(1);
 
 pub(crate) struct HardStateFile {
     dir: PathBuf,
     failure: WriteFailure,
-    /// The last change of the store's folder that is known to be on disk.
+    /// The modification time of the store's folder when that folder was last synced.
     store_synced: Option<SystemTime>,
 }
 
@@ -41,8 +42,10 @@ impl HardStateFile {
         (file, saved.into())
     }
 
-    /// Returns once no earlier hard state is left. A missing hard state only costs the next start an admission, so a
-    /// full volume stops no election. Until then the replica does not count, and sends its clients elsewhere.
+    /// Saves the hard state. If that fails, deletes the file instead, and retries until the old
+    /// state is gone from the disk. Without a file, the replica only has to be admitted again after
+    /// its next start, so a full volume blocks no election. While this call blocks, the replica
+    /// does not count for a quorum, and its clients' requests go to other replicas.
     pub(crate) fn replace(&mut self, hard_state: &[u8]) {
         let mut is_first = true;
         while let Err(error) = self
@@ -60,8 +63,9 @@ impl HardStateFile {
         }
     }
 
-    /// A store does not sync the name of a new `appendonlydir`, and Redis 6 not that of a rewritten file. A
-    /// durable replica saves a hard state before it counts, so those names go first.
+    /// Syncs the store's folder if it has changed. A store does not sync the directory entry of a
+    /// new `appendonlydir`, and Redis 6 does not sync that of a rewritten file. A durable replica
+    /// counts for a quorum once it has saved a hard state, so those entries must be on disk first.
     fn sync_store_folder(&mut self) -> io::Result<()> {
         let folder = self.dir.with_file_name(STORE_FOLDER);
         let changed = fs::metadata(&folder).and_then(|it| it.modified()).ok();
@@ -80,7 +84,8 @@ impl HardStateFile {
             .truncate(false)
             .open(self.dir.join(NAME))?;
         if file.metadata()?.len() == 0 {
-            // A new file and its new folder are on disk only once their parents are.
+            // A new file and its new folder survive a power cut only after their parent directories
+            // are synced.
             for folder in std::path::absolute(&self.dir)?.ancestors().take(2) {
                 File::open(folder)?.sync_all()?;
             }
@@ -91,7 +96,9 @@ impl HardStateFile {
         file.sync_data()
     }
 
-    /// Returns whether no hard state is on the disk. An earlier try may have removed the file only from the cache.
+    /// Deletes the file, and returns whether it is gone from the disk. The directory is synced even
+    /// if the file is already missing, because an earlier attempt may have deleted it without a
+    /// successful sync.
     fn remove(&self) -> bool {
         let is_absent = |it: io::Error| {
             matches!(

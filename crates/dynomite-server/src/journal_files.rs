@@ -1,4 +1,5 @@
-//! The files with local writes. They hold acknowledged writes, so they are synced, unlike the backlog.
+//! The files of the journal of local writes. They hold acknowledged writes, so they are synced to
+//! disk, unlike the backlog.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -8,7 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
-/// The folder, the engine's directory, and the volume's root. Each may have a new entry.
+/// How many directories to sync: the journal's folder, the engine's directory, and the volume's
+/// root. Each may have a new entry.
 const DIRECTORIES: usize = 3;
 
 /// One thread appends while another thread syncs.
@@ -16,7 +18,7 @@ pub(crate) struct JournalFiles {
     folder: PathBuf,
     /// The files that were written since the last sync began.
     unsynced: Mutex<BTreeMap<String, Arc<File>>>,
-    /// The next append returns this error of a sync, so that the status shows it.
+    /// The error of the last failed sync. The next append returns it, so that the status shows it.
     failure: Mutex<Option<io::ErrorKind>>,
 }
 
@@ -45,7 +47,8 @@ impl JournalFiles {
             .iter()
             .try_for_each(|piece| writer.write_all(piece))?;
         writer.flush()?;
-        // A sync may have taken the file meanwhile.
+        // Insert the file after writing, because a concurrent sync may have removed it from the
+        // map.
         self.unsynced().insert(name.to_owned(), Arc::clone(&file));
         self.failure().take().map_or(Ok(()), |it| Err(it.into()))
     }
@@ -64,7 +67,7 @@ impl JournalFiles {
         self.unsynced().remove(name);
     }
 
-    /// Syncs all earlier appends. Without any, it does not touch the volume.
+    /// Syncs all earlier appends. If there are none, it does not touch the volume.
     pub(crate) fn sync(&self) -> io::Result<()> {
         let files = std::mem::take(&mut *self.unsynced());
         if files.is_empty() {
@@ -101,7 +104,8 @@ mod tests {
         }
         assert_eq!(fs::read(folder.join("kept")).unwrap(), b"a-b-");
 
-        // This device takes writes and refuses syncs, which makes a sync visible.
+        // `/dev/null` accepts writes but fails a sync, so the test can see that a sync was
+        // attempted.
         std::os::unix::fs::symlink("/dev/null", folder.join("device")).unwrap();
         for follows_failure in [false, true] {
             assert_eq!(

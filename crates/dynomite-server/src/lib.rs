@@ -4,13 +4,13 @@
 //! |---|---|
 //! | `flags`, `logging`, `environment`, `open_file_limit` | the start of the process |
 //! | `driver`, `clock` | the event loop around the engine |
-//! | `driver/threads`, `thread_count` | the threads that run the loop, and how many they are |
-//! | `background`, `driver_event` | the thread for all that may wait |
+//! | `driver/threads`, `thread_count` | the threads that run the loop, and their number |
+//! | `background`, `driver_event` | the thread for everything that may block |
 //! | `listener`, `socket`, `driver/` | accepting, dialling, reading and writing |
 //! | `access_file/`, `driver/admission`, `tls_handshake` | the access file, and TLS with clients and peers |
 //! | `netflix_cipher/` | the encryption of Netflix's engine, for peers without TLS |
 //! | `seeds_provider` | polling for the list of peers |
-//! | `volume`, `hard_state_file`, `volume_watch` | the backlog, the saved votes, and whether the volume takes writes |
+//! | `volume`, `hard_state_file`, `volume_watch` | the backlog, the saved votes, and whether the volume accepts writes |
 //! | `journal_files` | writing and syncing the files with local writes |
 //! | `admin/` | the admin port: routes, `/info` and metrics |
 //! | `limits` | limits and timeouts |
@@ -115,7 +115,7 @@ fn run(flags: &Flags) -> anyhow::Result<()> {
     }
     let ended = driver::run(&config, threads, access, source);
     if let Some(path) = &flags.pid_file {
-        // The process ends whether or not the file can be removed.
+        // The process exits whether or not the file can be removed.
         let _ = std::fs::remove_file(path);
     }
     ended

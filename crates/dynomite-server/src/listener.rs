@@ -35,7 +35,7 @@ pub(crate) fn bind(endpoint: &Endpoint, backlog: u32) -> anyhow::Result<Listener
     listener.with_context(context)
 }
 
-/// Binds the socket for trusted clients. It has its mode before anybody can connect.
+/// Binds the socket for trusted clients. Its permissions are set before anybody can connect.
 pub(crate) fn bind_local(path: &str, backlog: u32) -> anyhow::Result<Listener> {
     let listener = bind_unix(path).and_then(|socket| {
         std::fs::set_permissions(path, Permissions::from_mode(LOCAL_SOCKET_MODE))?;
@@ -54,8 +54,8 @@ fn bind_unix(path: &str) -> io::Result<socket2::Socket> {
     Ok(socket)
 }
 
-/// In a pod that has an IPv6 address, `0.0.0.0` means both families. The configuration cannot say
-/// so, because Netflix's engine reads the same file.
+/// In a pod that has an IPv6 address, `0.0.0.0` binds both IPv4 and IPv6. The configuration has no
+/// setting for that, because Netflix's engine must be able to read the same file.
 fn bind_tcp(mut address: SocketAddr, pod_addresses: &str) -> io::Result<socket2::Socket> {
     let has_ipv6 = pod_addresses
         .split(',')

@@ -14,7 +14,7 @@ use crate::flags::Flags;
 
 const VERBOSITY_MAX: u8 = 11;
 
-// The log belongs to the process, and so does its level.
+// These are statics, because the log and its level are global to the process.
 static VERBOSITY: AtomicU8 = AtomicU8::new(0);
 static FILTER: OnceLock<reload::Handle<LevelFilter, Registry>> = OnceLock::new();
 

@@ -5,11 +5,12 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::limits::RESERVED_FILES;
 
-/// The most clients that a store's `maxclients` can allow.
+/// The upper bound for a client limit that comes from the store's `maxclients`.
 pub(crate) struct ClientRoom(u64);
 
 impl ClientRoom {
-    /// Call it after [`make_room_for`]. The default of `max_client_connections` gives way to the store.
+    /// Call it after [`make_room_for`]. `max_client_connections` lowers the bound only if it
+    /// differs from its default, so that a higher `maxclients` can take effect.
     pub(crate) fn new(max_client_connections: usize) -> Self {
         let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let room = files.saturating_sub(RESERVED_FILES as u64).max(1);

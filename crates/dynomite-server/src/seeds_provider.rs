@@ -27,11 +27,11 @@ const DEFAULT_REQUEST: &str = "GET /REST/v1/admin/get_seeds HTTP/1.0\r\nHost: 12
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProvidedRing {
     pub(crate) seeds: Arc<[Seed]>,
-    /// The racks that count for a quorum; all when the provider names none.
+    /// The racks that count for a quorum; empty means all racks.
     pub(crate) quorum_racks: Vec<String>,
     pub(crate) order: Option<DesiredOrder>,
     pub(crate) rescale: Option<Box<DesiredRescale>>,
-    /// The loopback address at which the store is fed.
+    /// The loopback address from which a follower's store replicates.
     pub(crate) feed: Option<(String, u16)>,
 }
 
@@ -43,8 +43,8 @@ pub(crate) struct Florida {
 }
 
 impl Florida {
-    /// The variables of Netflix's engine. `DYNOMITE_FLORIDA_REQUEST` is a whole HTTP request
-    /// there; a mere path is understood too.
+    /// Reads the environment variables of Netflix's engine. In that engine,
+    /// `DYNOMITE_FLORIDA_REQUEST` is a whole HTTP request; here a bare path is accepted too.
     pub(crate) fn from_env() -> Self {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let port = variable("DYNOMITE_FLORIDA_PORT").and_then(|port| port.parse().ok());
@@ -62,7 +62,8 @@ impl Florida {
         }
     }
 
-    /// Takes the seeds from `parsed` if the list is unchanged.
+    /// Fetches the ring. `parsed` caches the last list, so that an unchanged list is not parsed
+    /// again.
     async fn ask(&self, parsed: &mut (String, Arc<[Seed]>)) -> anyhow::Result<ProvidedRing> {
         let mut stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
         stream.write_all(self.request.as_bytes()).await?;
@@ -81,7 +82,8 @@ impl Florida {
                     seeds: Arc::clone(&parsed.1),
                     quorum_racks: quorum_racks(&answer),
                     order: header(&answer, ORDER_HEADER).and_then(|it| DesiredOrder::parse(&it)),
-                    // Seeds without their map would give keys to the wrong nodes.
+                    // An invalid ring map fails the whole answer, because seeds without their map
+                    // would route keys to the wrong nodes.
                     rescale: header(&answer, RESCALE_HEADER)
                         .map(|it| serde_json::from_str(&it))
                         .transpose()
@@ -136,7 +138,7 @@ fn header(answer: &[u8], wanted: &str) -> Option<String> {
     named.next()
 }
 
-/// Only a loopback address is taken: the caller at that address is sent the writes.
+/// Accepts only a loopback address, because whoever connects to that address receives all writes.
 fn feed(answer: &[u8]) -> Option<(String, u16)> {
     let address: SocketAddr = header(answer, FEED_HEADER)?.parse().ok()?;
     address
@@ -191,7 +193,8 @@ pub(crate) async fn poll(provider: Florida, every: Duration, events: EventSender
                 complained = true;
             }
         }
-        // A node without a ring serves nothing, and a move waits for its next task.
+        // Poll faster while the ring is unknown, because the node cannot serve, and during a
+        // rescale, because a move waits for its next task.
         let usual = every.max(SEEDS_INTERVAL_MIN);
         let has_task = |it: &ProvidedRing| it.rescale.as_ref().is_some_and(|it| it.task.is_some());
         let pause = if last.as_ref().is_none_or(has_task) {

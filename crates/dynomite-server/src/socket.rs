@@ -12,7 +12,7 @@ use tokio::net::{TcpStream, UnixStream};
 
 use crate::limits::KEEP_ALIVE;
 
-/// An address for `CLIENT LIST`. Its readers expect a port, also for a Unix socket.
+/// An address for `CLIENT LIST`. Tools that parse that list expect a port, even for a Unix socket.
 pub(crate) fn shown_address(address: Option<SocketAddr>) -> String {
     address.map_or_else(
         || "unix:0".to_owned(),
@@ -64,7 +64,7 @@ impl Socket {
         shown_address(self.0.local_addr().ok().and_then(|it| it.as_socket()))
     }
 
-    /// Sends a last message, if the socket accepts it at once.
+    /// Sends a final message, unless that would block.
     pub(crate) fn say(&self, text: &[u8]) {
         if let Err(error) = self.0.send(text) {
             tracing::trace!(%error, "cannot send the last message of a connection");
@@ -79,7 +79,8 @@ impl Socket {
         }
     }
 
-    /// Acknowledges the received bytes now. The kernel would wait up to 40 ms for bytes to send.
+    /// Sends the TCP ACK now. The kernel would delay it by up to 40 ms, to combine it with outgoing
+    /// data.
     pub(crate) fn acknowledge(&self) {
         if let Err(error) = self.0.set_tcp_quickack(true) {
             tracing::trace!(%error, "cannot hasten a connection's acknowledgement");
@@ -99,8 +100,8 @@ impl AsRawFd for Socket {
     }
 }
 
-// In a process with threads, the C library makes each call a point of cancellation, which takes
-// time. `rustix` calls the kernel directly.
+// These use `rustix`, which calls the kernel directly. In a multi-threaded process, the C library
+// makes each call a cancellation point, which costs time.
 impl Read for &Socket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         Ok(recv(&self.0, buffer, RecvFlags::empty())?.0)
@@ -124,8 +125,8 @@ impl Write for &Socket {
     }
 }
 
-/// A socket while the background thread greets the other side. Tokio's stream only reports
-/// readiness here, so it serves for a Unix socket too.
+/// A socket that the background thread uses for a handshake or for the first queries. Tokio's
+/// `TcpStream` is used only for readiness here, so it works for a Unix socket too.
 pub(crate) struct AsyncSocket(TcpStream);
 
 impl AsyncSocket {
@@ -160,7 +161,7 @@ impl AsyncSocket {
         self.read_by(|mut socket| socket.read(buffer)).await
     }
 
-    /// Calls `write` when there is room.
+    /// Calls `write` when the socket is writable.
     pub(crate) async fn write_by(
         &self,
         mut write: impl FnMut(&socket2::Socket) -> io::Result<usize>,

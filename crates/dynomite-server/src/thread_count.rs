@@ -1,7 +1,7 @@
 //! How many threads serve requests.
 //!
-//! One thread needs the least processor time for a request, because it gathers the largest batches.
-//! So another thread joins only while all serving threads are busy.
+//! A single thread needs the least CPU time per request, because it builds the largest batches. So
+//! another thread is added only while all serving threads are busy.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ pub(crate) struct ThreadCount {
     /// The value of `DYNOMITE_THREADS`.
     fixed: Option<u8>,
     wanted: u8,
-    /// The last review, and the processor time of the process until then.
+    /// The time of the last review, and the CPU time of the process until then.
     reviewed: (Instant, Duration),
 }
 
@@ -34,7 +34,7 @@ impl ThreadCount {
         self.fixed.unwrap_or(MAX_THREADS)
     }
 
-    /// Follows the load since the last review.
+    /// Adjusts the number of threads to the CPU usage since the last review.
     pub(crate) fn review(&mut self, now: Instant) {
         if self.fixed.is_none() {
             let used = processor_time();
@@ -45,7 +45,7 @@ impl ThreadCount {
     }
 }
 
-/// The threads for a load that keeps `busy` processors busy.
+/// The number of threads for a load that keeps `busy` CPUs busy.
 fn needed(busy: f64, processors: impl FnOnce() -> u8) -> u8 {
     let is_enough = |threads: &u8| busy < BUSY_THREAD * f64::from(*threads);
     match (1..MAX_THREADS).find(is_enough).unwrap_or(MAX_THREADS) {
@@ -54,7 +54,8 @@ fn needed(busy: f64, processors: impl FnOnce() -> u8) -> u8 {
     }
 }
 
-/// This follows the container's limit, which Kubernetes may change while the process runs.
+/// The number of available CPUs. It reflects the container's CPU limit, which Kubernetes may change
+/// while the process runs.
 fn processors() -> u8 {
     std::thread::available_parallelism().map_or(1, |it| u8::try_from(it.get()).unwrap_or(u8::MAX))
 }

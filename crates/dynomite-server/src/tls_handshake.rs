@@ -1,7 +1,7 @@
 //! TLS handshakes with clients and peers. They run on the background thread.
 //!
-//! Engines without TLS skip a `ClientHello` as garbage and stay silent, so that only a timeout
-//! would tell them from a slow engine. Therefore an engine asks its peer first:
+//! Engines without TLS skip a `ClientHello` as garbage and send no reply, so they cannot be
+//! distinguished from a slow engine except by a timeout. Therefore an engine asks its peer first:
 //!
 //! ```text
 //!   dials                                       accepts
@@ -11,7 +11,8 @@
 //!     │◀────────────────────── a blank, over TLS ─│  "your certificate is accepted"
 //! ```
 //!
-//! The blank is needed because in TLS 1.3 the dialler finishes before its certificate is checked.
+//! The blank (a space character) is needed because in TLS 1.3 the dialling side finishes its
+//! handshake before its certificate is checked.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::Ipv4Addr;
@@ -35,8 +36,8 @@ pub(crate) const TLS_BEGINS: u8 = 0x16;
 /// The alert `handshake_failure`, for a client that begins TLS at an engine without keys.
 pub(crate) const NO_TLS_ALERT: &[u8] = &[0x15, 3, 3, 0, 2, 2, 40];
 
-/// The PING claims to come from another datacenter, so that it is not taken for a coordinator
-/// that does not number its writes.
+/// The probe that asks a peer for TLS. Its PING claims to come from another datacenter, so that the
+/// peer does not mistake the sender for a coordinator without sequence numbers.
 pub(crate) const QUESTION: &[u8] = b"TLS?   $2014$ 1 3 0 1 0 *1 h *14\r\n*1\r\n$4\r\nPING\r\n";
 const YES: u8 = b'Y';
 const REQUIRED: u8 = b'R';
@@ -69,7 +70,7 @@ pub(crate) fn name_of(tls: &rustls::Connection) -> Option<String> {
 }
 
 pub(crate) enum HandshakeError {
-    /// The connection broke; that says nothing about the other side's TLS.
+    /// The connection broke, so it is unknown whether the other side supports TLS.
     Broken(io::Error),
     NotOffered,
     Refused(String),
@@ -81,13 +82,14 @@ impl From<io::Error> for HandshakeError {
     }
 }
 
-/// The end of every message about a certificate of the wrong kind.
+/// Advice that is appended to every message about an unsupported certificate.
 pub(crate) const USABLE_CERTIFICATES: &str = "a certificate must be X.509 version 3 and no CA, \
     signed with SHA-256 or SHA-384; its key and its CA's key must be P-256, P-384, Ed25519, or RSA \
     of 2048 to 4096 bits; make the key with `openssl req -newkey rsa:2048`, and sign with \
     `openssl x509 -req -extfile <(echo extendedKeyUsage=clientAuth,serverAuth)`";
 
-/// The fault of the other side's certificate, if a certificate of another kind may help.
+/// Describes what is wrong with the other side's certificate, if another kind of certificate may
+/// fix the problem.
 fn certificate_fault(error: &rustls::Error) -> Option<String> {
     use CertificateError as Fault;
     let fault = match error {
@@ -98,7 +100,7 @@ fn certificate_fault(error: &rustls::Error) -> Option<String> {
         }
         _ => return None,
     };
-    // The library has no public type for some faults.
+    // rustls has no public variant for some errors, so match on their text.
     let name = fault.to_string();
     let what = match fault {
         Fault::BadSignature => "is not from a CA that this engine trusts, or a key is too short",
@@ -166,8 +168,8 @@ pub(crate) enum Offer {
     ToPeer(Option<PeerKeys>),
 }
 
-/// Answers the handshake that begins with the bytes `first`. Only the limit of sessions bounds how
-/// many run at once: with a lower limit, a few stalled handshakes would keep everybody out.
+/// Answers the handshake that begins with the bytes `first`. Concurrent handshakes are limited only
+/// by the limit on sessions. With a lower limit, a few stalled handshakes would lock everybody out.
 pub(crate) async fn accept(socket: Socket, first: &[u8], offer: Offer) -> HandshakeEnd {
     let from = socket.remote();
     let failed = |why: String| HandshakeEnd::Failed { from, why };
@@ -198,13 +200,14 @@ pub(crate) async fn accept(socket: Socket, first: &[u8], offer: Offer) -> Handsh
     }
 }
 
-/// Lets the alert arrive: closing a socket with unread input would reset the connection.
+/// Drains the socket, so that the other side receives the TLS alert. Closing a socket with unread
+/// input would reset the connection.
 async fn linger(socket: &AsyncSocket) {
     if socket.shutdown_write().is_err() {
         return;
     }
     let drained = async { while socket.read(&mut [0; 512]).await.is_ok() {} };
-    // However it ends, the socket is dropped.
+    // The socket is dropped whether or not this times out.
     let _ = timeout(LINGER, drained).await;
 }
 
@@ -264,10 +267,12 @@ pub(crate) enum PeerOffers {
     Tls,
 }
 
-/// Asks a peer whether it speaks TLS. After [`PeerOffers::Clear`] the connection is of no use.
+/// Asks a peer whether it supports TLS. After [`PeerOffers::Clear`], the connection cannot be
+/// reused.
 pub(crate) async fn ask(socket: &AsyncSocket) -> io::Result<PeerOffers> {
     socket.write_all(QUESTION).await?;
-    // Takes all of a longer answer, so that closing does not reset the connection.
+    // Use a buffer that holds a longer answer completely, because closing with unread input would
+    // reset the connection.
     let mut answer = [0; 512];
     let count = socket.read(&mut answer).await?;
     Ok(match answer[..count] {

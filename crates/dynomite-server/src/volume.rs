@@ -1,4 +1,5 @@
-//! The engine's directory on the data volume: the file `hard_state`, and the folder `backlog`.
+//! The engine's directory on the data volume: the hard state file `ballot`, and the folder
+//! `backlog`.
 //!
 //! Each has a thread, so that no request waits for the volume, and no vote waits for the backlog.
 //! The journal of local writes shares the backlog's folder and thread. A third thread syncs the journal,
@@ -21,32 +22,32 @@ use crate::hard_state_file::HardStateFile;
 use crate::journal_files::JournalFiles;
 use crate::volume_watch::{self, WriteFailure};
 
-/// Bytes of entries that may wait for a slow volume, beside twice the largest job. Further entries leave a
-/// gap in the backlog.
+/// The limit on the bytes of entries that are queued for a slow volume, in addition to twice the
+/// largest job. Further entries are dropped, which leaves a gap in the backlog.
 const QUEUED_BYTES: usize = 16 << 20;
-/// The pause between two trims of the backlog, and between two syncs of the journal.
+/// The interval between trims of the backlog, and between syncs of the journal.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long the end of the process waits for the last entries.
+/// At shutdown: how long to wait for the queued backlog entries to be written.
 const LAST_WRITES: Duration = Duration::from_millis(300);
-/// How long it then waits for the journal.
+/// At shutdown: how much longer to wait for the journal to be synced.
 const LAST_SYNC: Duration = Duration::from_secs(10);
 
 /// The jobs that the backlog's thread has not finished.
 #[derive(Default)]
 struct Queue {
     bytes: AtomicUsize,
-    /// The process ends, so only the jobs that must not be dropped are carried out.
+    /// The process is exiting, so only the jobs that must not be dropped are carried out.
     is_ending: AtomicBool,
 }
 
 pub(crate) struct Volume {
     hard_states: Sender<Bytes>,
-    /// `None` follows the last job.
+    /// `None` tells the thread to exit.
     jobs: Sender<Option<BacklogJob>>,
     queue: Arc<Queue>,
-    /// It ends after the backlog's thread.
+    /// The thread that syncs the journal. It exits after the backlog's thread.
     syncing: JoinHandle<()>,
-    /// Ends the thread that watches.
+    /// Dropping this sender stops the thread that watches the volume.
     _is_watched: Sender<()>,
     /// Since the queue was last empty: the largest job, and whether a job was dropped.
     largest: usize,
@@ -105,7 +106,7 @@ impl Volume {
         ))
     }
 
-    /// The threads end only with this value, so sending cannot fail.
+    /// Queues a job. The threads exit only when `self` is dropped, so sending cannot fail.
     pub(crate) fn give(&mut self, job: VolumeJob) {
         match job {
             VolumeJob::SaveHardState(hard_state) => drop(self.hard_states.send(hard_state)),
@@ -149,7 +150,7 @@ impl Drop for Volume {
     }
 }
 
-/// Syncs a last time when the sender of `closing` is dropped.
+/// Syncs the journal periodically, and a last time when the sender of `closing` is dropped.
 fn keep_synced(journal: &JournalFiles, failure: &WriteFailure, closing: &Receiver<()>) {
     let (mut is_open, mut began) = (true, Instant::now());
     while is_open {

@@ -1,4 +1,4 @@
-//! Watches whether the data volume has room and takes writes, on a thread of its own.
+//! Watches whether the data volume has free space and accepts writes, on a thread of its own.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
@@ -11,17 +11,18 @@ use std::time::Duration;
 use dynomite_engine::VolumeCondition;
 use dynomite_protocol::store::volume::{GROWING_FOLDERS, STORE_FOLDER, XFS, preallocated, reserve};
 
-/// No store writes faster, so the next look comes before the reserve is reached.
+/// An upper bound on a store's write rate. It is used to schedule the next check before the free
+/// space can fall below the reserve.
 const BYTES_PER_MILLISECOND: u64 = 256 << 10;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(25);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// The error of the last write that has failed, until the volume takes a write again.
+/// The error of the last failed write, until a write to the volume succeeds again.
 #[derive(Clone, Default)]
 pub(crate) struct WriteFailure(Arc<Mutex<Option<String>>>);
 
 impl WriteFailure {
-    /// A lack of room is no failure of the volume.
+    /// Records a write error. Running out of space does not count as a failure of the volume.
     pub(crate) fn note(&self, error: &io::Error) {
         let lacks_room = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded].contains(&error.kind());
         *self.text() = (!lacks_room).then(|| error.to_string());
@@ -31,7 +32,8 @@ impl WriteFailure {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// An idle ring writes nothing, so only a trial shows that the volume works again.
+    /// Returns the failure if a test write still fails. An idle ring writes nothing, so only a test
+    /// write shows that the volume works again.
     fn confirm(&self, dir: &Path) -> Option<String> {
         self.text().as_ref()?;
         match try_write(dir) {
@@ -51,7 +53,7 @@ fn try_write(dir: &Path) -> io::Result<()> {
     fs::remove_file(path)
 }
 
-/// The free bytes and the capacity of the volume that has `path`, or will have it.
+/// The free bytes and the capacity of the volume that contains `path`, which need not exist yet.
 pub(crate) fn measure(path: &Path) -> Option<[u64; 2]> {
     let facts = path
         .ancestors()

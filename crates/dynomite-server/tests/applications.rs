@@ -1,4 +1,4 @@
-//! The applications of `tests/applications` at a ring on loopback.
+//! Runs the applications of `tests/applications` against a ring on loopback.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::SocketAddr;
@@ -17,7 +17,8 @@ pub struct Application {
 }
 
 impl Application {
-    /// Installs and starts an application. `hosts` are the variables that name its further nodes.
+    /// Installs and starts an application. `hosts` are environment variables with the addresses of
+    /// further nodes.
     pub fn start(
         name: &str,
         node: SocketAddr,
@@ -76,7 +77,8 @@ fn frameworks_work_in_database_1_while_leaders_are_killed_in_long_runs() {
     let (first_group, second_group) = ([0, 2, 4], [1, 3, 5]);
     let mut ring = Ring::start(&engine(), &store, shape);
     ring.set_level("dc_quorum");
-    // No Service finds another node here, so the applications' node must survive.
+    // There is no Kubernetes Service to fail over to another node, so connect the applications to a
+    // node that is not killed.
     let entry = (ring.leader_among(&second_group) + 2) % 6;
     let mut applications = ["rq", "arq", "channels", "walrus", "laravel"]
         .map(|name| Application::start(name, ring.node(entry).clients, 2, &[]));
@@ -100,7 +102,7 @@ fn frameworks_work_in_database_1_while_leaders_are_killed_in_long_runs() {
     }
     ring.wait_until_equal();
 
-    // Laravel ends with a flush of its cache. Only its queue is in database 0.
+    // Laravel flushes its cache at the end. Only its queue is in database 0.
     applications.into_iter().for_each(Application::finish);
     let mut client = ring.client(entry);
     let keys = client.ask(&["KEYS", "*"]).texts();

@@ -1,4 +1,4 @@
-//! A store over a Unix socket, in a thread.
+//! A fake store that listens on a Unix socket, in a thread.
 
 use std::collections::HashMap;
 use std::io::{Read as _, Write as _};
@@ -21,7 +21,8 @@ struct Shared {
     closes_at_unknown: bool,
 }
 
-/// Knows PING, ECHO, GET, SET and INFO as Redis 6.0 does. It ends, with its connections, when it is dropped.
+/// Supports PING, ECHO, GET, SET and INFO as Redis 6.0 does. Dropping it stops the store and closes
+/// its connections.
 pub struct FakeStore {
     path: PathBuf,
     shared: Arc<Mutex<Shared>>,
@@ -60,7 +61,7 @@ impl FakeStore {
         self.shared.lock().unwrap().data.get(key).cloned()
     }
 
-    /// The store executes nothing until `steps` have ended.
+    /// The store executes nothing until `steps` returns.
     pub fn stall_during(&self, steps: impl FnOnce()) {
         let _held = self.shared.lock().unwrap();
         steps();

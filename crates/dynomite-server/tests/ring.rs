@@ -1,4 +1,4 @@
-//! The binary over real sockets, with stores that know a handful of commands.
+//! Tests the binary over real sockets, with fake stores that support a handful of commands.
 
 use std::mem::MaybeUninit;
 use std::process::Command;
@@ -117,7 +117,8 @@ fn the_first_client_waits_until_a_new_node_has_met_its_peers() {
     wait_until_it_serves(&b);
     b.client().expect("SET k v", "+OK");
     let seeds = format!("  dyn_seeds:\n  - {}\n", b.seed());
-    // Stopped, the peer cannot be met before the client has connected. The new node has no store.
+    // Suspend the peer, so that the client connects before the new node has reached that peer. The
+    // new node has no store.
     b.signal(Signal::STOP);
     let a = start_node(&dir, "a", "r1", &seeds);
     let mut client = a.client();
@@ -228,7 +229,8 @@ fn the_admin_port_speaks_as_the_original_does() {
     }
     let ring: serde_json::Value = serde_json::from_str(&get("/cluster_describe")).unwrap();
     assert_eq!(ring["dcs"][0]["racks"][0]["servers"][0]["token"], TOKEN);
-    // A health check gets no statistics and keeps its connection. Any other request ends it.
+    // A health check gets no statistics and keeps its connection. Any other request closes the
+    // connection.
     let check = "GET /info HTTP/1.1\r\nPrefer: return=minimal\r\n\r\n";
     let requests = check.repeat(2) + &"GET /info HTTP/1.1\r\n\r\n".repeat(2);
     let answers = http(node.admin, &requests).unwrap();
@@ -421,7 +423,8 @@ fn bytes_that_are_no_resp_get_an_error_and_others_do_not_notice() {
 fn clients_leave_files_for_the_store_and_the_admin_port() {
     let dir = Dir::fresh();
     let _store = FakeStore::start(&dir.join("a.sock"));
-    // A soft limit is raised; a hard one is shared out.
+    // The engine raises a soft limit. Under a hard limit, it reserves some files and gives the rest
+    // to clients.
     for (files, served) in [("-Sn 256", 300), ("-n 256", 128)] {
         let mut shell = Command::new("sh");
         let script = format!("ulimit {files} && exec \"$0\" \"$@\"");

@@ -24,7 +24,8 @@ pub(crate) struct Access {
     pub(crate) doors: DoorRules,
 }
 
-/// The part of the file that the driver keeps; the engine keeps the users.
+/// The access file's rules for connections: TLS keys and the local socket. The driver keeps these,
+/// and the engine keeps the users.
 #[derive(Default)]
 pub(crate) struct DoorRules {
     pub(crate) id: String,
@@ -50,7 +51,7 @@ pub(crate) struct Transports {
     pub(crate) clear: u64,
 }
 
-/// Connections that were not let in, since the start.
+/// Counters of refused connections, since the engine's start.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Refusals {
     pub(crate) client_handshakes: u64,
@@ -78,7 +79,7 @@ impl Access {
     }
 }
 
-/// The file, and what it held when it was last read.
+/// The access file's path, and its content when it was last read.
 pub(crate) struct AccessSource {
     path: PathBuf,
     must_exist: bool,
@@ -95,7 +96,8 @@ impl AccessSource {
         }
     }
 
-    /// The access at the start: open to all if there is no file.
+    /// Reads the file at the engine's start. Without a file, the engine requires neither a password
+    /// nor TLS.
     pub(crate) fn first(&mut self) -> anyhow::Result<Access> {
         self.seen = self.read();
         if self.seen == Err(io::ErrorKind::NotFound) && !self.must_exist {
@@ -104,7 +106,8 @@ impl AccessSource {
         self.parse_seen()
     }
 
-    /// Reports every change. It compares the content, because a file's times can repeat.
+    /// Polls the file, and reports every change. It compares the content, because two versions can
+    /// have the same modification time.
     pub(crate) async fn watch(mut self, polls: Polls, events: EventSender) {
         loop {
             polls.pause(ACCESS_INTERVAL).await;

@@ -1,4 +1,5 @@
-//! Which certificate a peer must show: from a trusted CA, with the ring's common name, for any host.
+//! Verifies a peer's certificate: it must be from a trusted CA and have the ring's common name. The
+//! host name is not checked.
 
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ pub(crate) struct PeerKeys {
     pub(crate) dialling: Arc<ClientConfig>,
     pub(crate) common_name: Arc<str>,
     pub(crate) required: bool,
-    /// Seconds since 1970.
+    /// When this engine's certificate expires, in seconds since 1970.
     pub(crate) expires: i64,
 }
 

@@ -22,7 +22,7 @@ pub(crate) struct ClientKeys {
     pub(crate) accepting: Arc<ServerConfig>,
     pub(crate) required: bool,
     pub(crate) certificate_required: bool,
-    /// Seconds since 1970.
+    /// When this engine's certificate expires, in seconds since 1970.
     pub(crate) expires: i64,
 }
 
@@ -46,7 +46,8 @@ impl ClientKeys {
         };
         Ok(Self {
             accepting: accepting(rustls::ALL_VERSIONS, verifier, own)?,
-            // A client in clear has no certificate.
+            // Requiring a certificate implies requiring TLS, because a plaintext client has no
+            // certificate.
             required: file.required || file.certificate_required,
             certificate_required: file.certificate_required,
             expires,
@@ -62,7 +63,8 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(provider)
 }
 
-/// Sessions are never resumed, so every connection proves a certificate that is valid now.
+/// The server side of TLS. Session resumption is off, so that every connection must present a
+/// currently valid certificate.
 pub(super) fn accepting(
     versions: &[&'static SupportedProtocolVersion],
     verifier: Arc<dyn ClientCertVerifier>,
@@ -78,7 +80,8 @@ pub(super) fn accepting(
     Ok(Arc::new(config))
 }
 
-/// The errors of the PEM parser are dropped here and below: they quote lines, perhaps of a key.
+/// The errors of the PEM parser are discarded here and below, because they quote lines that may
+/// belong to a private key.
 fn certificates(pem: &str) -> Option<Vec<CertificateDer<'static>>> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     all.ok().filter(|all| !all.is_empty())
@@ -124,7 +127,8 @@ impl DoorRules {
         ]
     }
 
-    /// An expired certificate replaces no other. It may stay, or passwords could not be changed.
+    /// Rejects a file that replaces a certificate with an expired one. A file that keeps an already
+    /// expired certificate is accepted, so that passwords can still be changed.
     pub(crate) fn check_expiry(&self, in_force: &Self, now: Now) -> anyhow::Result<()> {
         for ((section, new), (_, old)) in self.expiries().into_iter().zip(in_force.expiries()) {
             ensure!(

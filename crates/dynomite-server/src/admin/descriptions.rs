@@ -50,7 +50,7 @@ missing_writes                numbered writes that did not reach this node
 late_writes                   numbered writes refused because they came too late: given up, or overtaken by a later one
 ";
 
-/// Always 0, at the top of `/info`.
+/// Fields at the top level of `/info` that are always 0.
 pub(super) const UNUSED_AT_TOP: &[&str] = &[
     "average_cross_region_queue_wait",
     "99_cross_region_queue_wait",
@@ -68,7 +68,7 @@ pub(super) const UNUSED_AT_TOP: &[&str] = &[
     "free_mbufs",
 ];
 
-/// Always 0, in the pool.
+/// Fields in the pool's section of `/info` that are always 0.
 pub(super) const UNUSED_IN_POOL: &[&str] = &[
     "dnode_client_in_queue",
     "dnode_client_in_queue_bytes",
@@ -80,7 +80,7 @@ pub(super) const UNUSED_IN_POOL: &[&str] = &[
     "stats_count",
 ];
 
-/// Always 0, under the store's address.
+/// Fields in the store's section of `/info` that are always 0.
 pub(super) const UNUSED_AT_STORE: &[&str] = &["in_queue", "out_queue_bytes"];
 
 pub(crate) fn descriptions() -> String {

@@ -1,4 +1,4 @@
-//! HTTP around the routes.
+//! The HTTP server of the admin port.
 
 use std::convert::Infallible;
 
@@ -18,7 +18,7 @@ use crate::limits::{ACCEPT_PAUSE, ADMIN_TIMEOUT, MAX_ADMIN_BODY};
 use crate::listener::Listener;
 
 /// Serves one request per connection, as Netflix's engine does. Only a health check may reuse its
-/// connection, until [`ADMIN_TIMEOUT`] ends the connection.
+/// connection, which is closed after [`ADMIN_TIMEOUT`].
 pub(crate) async fn serve(listener: Listener, events: EventSender) {
     let Some(Ok(listener)) = listener.into_tcp().map(TcpListener::from_std) else {
         return;

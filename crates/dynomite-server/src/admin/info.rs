@@ -9,7 +9,7 @@ use crate::admin::descriptions::{UNUSED_AT_STORE, UNUSED_AT_TOP, UNUSED_IN_POOL}
 use crate::admin::routes::pretty;
 use crate::admin::topology::unreached;
 
-/// Resident memory in kilobytes, 0 where the system does not say.
+/// Resident memory in kilobytes; 0 if the system does not report it.
 pub(super) fn resident_kilobytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     status
@@ -32,7 +32,7 @@ struct Sum {
     counters: LinkCounters,
 }
 
-/// The sum of some links, and of the removed links of these groups.
+/// Sums the counters of these links, and of the links that have been removed from these groups.
 fn sum<'a>(links: impl Iterator<Item = &'a LinkReport>, groups: &[&LinkGroup]) -> Sum {
     let mut sum = Sum::default();
     for group in groups {
@@ -47,7 +47,8 @@ fn sum<'a>(links: impl Iterator<Item = &'a LinkReport>, groups: &[&LinkGroup]) -
     sum
 }
 
-/// The JSON of `/info`: the fields of Netflix's engine, then our own. `-D` names those that stay 0.
+/// The JSON of `/info`: the fields of Netflix's engine, then our own. `-D` lists the fields that
+/// are always 0.
 pub(super) fn render(
     report: &Report<'_>,
     received: Option<&Received>,

@@ -1,8 +1,8 @@
-//! `/metrics`: the same numbers for Prometheus.
+//! `/metrics`: the engine's statistics for Prometheus.
 //!
-//! The sidecar passes this page on with its own, so every name begins with
-//! `dynomite_engine_`, units are base units, and labels are bounded by the ring:
-//! no addresses, which change with every pod.
+//! The sidecar serves these metrics together with its own, so every name begins with
+//! `dynomite_engine_`, and units are base units. The number of label values is bounded by the
+//! ring's size: labels contain no addresses, which change with every pod.
 //!
 //! The text is written by hand, because `prometheus-client` cannot write a summary.
 
@@ -25,7 +25,7 @@ const STATES: [(&str, &str); 4] = [
     ("Normal", "NORMAL"),
 ];
 
-/// The buckets of latency end at these powers of two, in microseconds: from 64 µs to 8 s.
+/// The upper bounds of the latency buckets, as powers of two in microseconds: from 64 µs to 8 s.
 const BUCKET_POWERS: RangeInclusive<u32> = 6..=23;
 
 struct Page(String);
@@ -161,7 +161,8 @@ impl Page {
         );
     }
 
-    /// Metrics of numbered writes. A label per coordinator would be unbounded.
+    /// Metrics of writes with sequence numbers. There is no label per coordinator, because its
+    /// cardinality would be unbounded.
     fn writes(&mut self, report: &Report<'_>) {
         self.gauge(
             "held_writes",
@@ -297,7 +298,8 @@ impl Page {
         );
     }
 
-    /// A node that moved briefly has two links; their values are summed.
+    /// After a peer's address changes, it briefly has two links with the same labels. Their values
+    /// are summed.
     fn links(&mut self, report: &Report<'_>) {
         type LinkValue = fn(&LinkReport) -> u64;
         let families: [(&str, &str, &str, LinkValue); 6] = [

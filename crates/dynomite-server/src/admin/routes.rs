@@ -1,5 +1,6 @@
-//! The routes of the admin port. The sidecars of donor and newcomer ask for cut and capture at
-//! the end of a copy.
+//! The routes of the admin port. At the end of a warm-up, the donor's sidecar calls `/cut` to learn
+//! where the copy ends. The new replica's sidecar then calls `/capture` to apply the live writes
+//! that its engine has buffered.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -26,7 +27,7 @@ pub(crate) struct AdminRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Reply {
     Now(AdminAnswer),
-    /// When the engine has made this cut.
+    /// The reply is sent when the engine has completed this cut (the end point of a copy).
     WhenCut(CutId),
 }
 
@@ -139,7 +140,7 @@ pub(crate) fn answer(
         (["written"], Some(key)) => Reply::Now(AdminAnswer::text(
             json!(engine.has_written(&QualifiedKey::decode(key.clone().into()))).to_string(),
         )),
-        // A wrong method must not look like success here.
+        // Other unknown requests get OK, but a GET of `/capture` must not look like success.
         (["capture", ..], None) => Reply::Now(AdminAnswer::plain(
             StatusCode::METHOD_NOT_ALLOWED,
             "POST the `received` of a cut\n".to_owned(),
@@ -261,7 +262,8 @@ pub(crate) fn refused(why: &impl Display) -> AdminAnswer {
     AdminAnswer::plain(StatusCode::CONFLICT, format!("{why}\n"))
 }
 
-/// Answers the check and the commit of a capture. The body is the `received` of a cut.
+/// Serves `/capture/check` and `/capture/commit`. The body is the `received` field of the donor's
+/// reply to `/cut`.
 fn capture(engine: &mut Engine, now: Now, commit: bool, body: &[u8]) -> AdminAnswer {
     let received: Received = match serde_json::from_slice(body) {
         Ok(received) => received,

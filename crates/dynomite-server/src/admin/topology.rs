@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::admin::routes::pretty;
 use crate::limits::{MAX_UNREACHED, UNREACHED_AFTER};
 
-/// The address to show for this node, by the variables of Netflix's engine.
+/// The address to show for this node, from the environment variables that Netflix's engine reads.
 pub(crate) fn advertised_address() -> Option<String> {
     let names = ["EC2_PUBLIC_IPV4", "EC2_LOCAL_IPV4"];
     names

@@ -1,7 +1,8 @@
-//! New connections: their first bytes lead to TLS, to a clear session, or to a refusal.
-//! A client of the local socket needs neither TLS nor a password.
+//! Admits new connections. Their first bytes lead to a TLS handshake, to a plaintext session, or to
+//! a refusal. A client of the local socket needs neither TLS nor a password.
 //!
-//! A changed access file is put in force or refused here, and ends the connections that it forbids.
+//! This module also applies or rejects a changed access file, and closes the connections that the
+//! new file forbids.
 
 use std::collections::BTreeSet;
 use std::os::fd::AsRawFd as _;
@@ -42,20 +43,21 @@ const MEMCACHED_ERRORS: ClientErrors = ClientErrors {
     is_full: b"SERVER_ERROR max number of clients reached\r\n",
 };
 
-/// Engines that do not know this line skip it as garbage.
+/// The reply to a plaintext peer when TLS is required. Engines that do not know this line skip it
+/// as garbage.
 pub(super) const PEER_NEEDS_TLS: &[u8] = b"!TLS is required\r\n";
 
 pub(super) struct Doors {
     pub(super) rules: DoorRules,
-    /// Why the newest access file is not in force.
+    /// Why the newest access file was rejected.
     pub(super) refused: Option<String>,
-    /// The users that can log in by the file in force.
+    /// The users that can log in according to the current access file.
     users: Vec<String>,
     pub(super) refusals: Refusals,
     pub(super) backlog: u32,
     /// The handshakes that the background thread runs.
     handshakes: SecondaryMap<SessionId, AbortHandle>,
-    /// Clear connections that the rules forbid, and when they are ended.
+    /// Plaintext connections that the rules forbid, each with the time at which it is closed.
     deadlines: BTreeSet<(Instant, ConnectionKey)>,
     /// When a refused client, and a refused peer, was last logged as a warning.
     complained: [Option<Instant>; 2],
@@ -82,7 +84,8 @@ impl Doors {
         }
     }
 
-    /// Whether the rules allow an open connection. A certificate counts as it did at the handshake.
+    /// Whether the rules allow an open connection. A certificate is not checked again after the
+    /// handshake.
     pub(super) fn allow(&self, connection: &Connection) -> bool {
         match (connection.party, connection.transport) {
             (Party::Local, _) => self.rules.local_socket.is_some(),
@@ -107,7 +110,8 @@ impl Doors {
         }
     }
 
-    /// Logs a refusal. Anybody can cause one, so most are logged only for debugging.
+    /// Logs a refusal. Warnings are rate-limited, because anybody can cause a refusal. The rest are
+    /// logged at debug level.
     pub(super) fn complain(&mut self, port: Port, from: &str, why: &str) {
         let now = Instant::now();
         let last = &mut self.complained[port as usize];
@@ -153,7 +157,8 @@ impl Driver {
         }
     }
 
-    /// A connection is a session from the start, so the limits of sessions bound handshakes too.
+    /// Registers a new connection. It counts as a session even before its handshake, so the limit
+    /// on sessions also limits handshakes.
     pub(super) fn admit(&mut self, socket: Socket, address: String, party: Party) {
         let kind = match party {
             Party::At(Port::Clients) => SessionKind::Client(address),
@@ -165,7 +170,8 @@ impl Driver {
             Ok(id) => id,
             Err(error) => {
                 tracing::debug!(%error, "a connection is refused");
-                // A dialling engine would take any answer for "no TLS here".
+                // Send no error to a peer: a dialling engine would interpret any reply as "this
+                // node has no TLS".
                 if party != Party::At(Port::Peers) {
                     socket.say(self.client_errors().is_full);
                 }
@@ -185,7 +191,8 @@ impl Driver {
         }
     }
 
-    /// Looks at the first bytes of a session. Returns them if they are for the engine.
+    /// Checks the first bytes of a session. Returns them, unless they start a TLS handshake or the
+    /// session is refused.
     pub(super) fn sort_by_first_bytes(
         &mut self,
         key: ConnectionKey,
@@ -236,7 +243,7 @@ impl Driver {
         self.doors.complain(port, &from, why);
     }
 
-    /// Ends a session with a last word. Returns its address.
+    /// Sends a final message and closes the session. Returns the remote address.
     fn turn_away(&mut self, key: ConnectionKey, id: SessionId, answer: &[u8]) -> String {
         let from = self.connections.get_mut(key).map(|connection| {
             let from = connection.socket.remote();
@@ -292,17 +299,17 @@ impl Driver {
                 self.engine.authenticate_by_certificate(now, id, &user);
             }
             (Port::Clients, None) => {}
-            // That peer may just have got its keys.
+            // That peer may have just received its TLS keys, so retry TLS on our plaintext links.
             (Port::Peers, _) => self.links.try_tls_soon(),
         }
     }
 
-    /// Ends a session that did nothing wrong, so that it does not count as an error.
+    /// Closes a session as if the other side had closed it, so that it does not count as an error.
     fn dismiss(&mut self, id: SessionId) {
         self.engine.handle_session_eof(self.clock.now(), id);
     }
 
-    /// Ends the connections that are still clear at their deadline.
+    /// Closes the forbidden connections that are still plaintext at their deadline.
     pub(super) fn end_forbidden(&mut self, now: Instant) {
         while let Some(&(end, key)) = self.doors.deadlines.first()
             && end <= now
@@ -364,7 +371,7 @@ impl Driver {
         }
     }
 
-    /// Puts a file in force, or changes nothing.
+    /// Applies an access file. On an error, nothing changes.
     pub(super) fn apply_access(&mut self, access: Access) -> anyhow::Result<()> {
         let old_socket = self.doors.rules.local_socket.as_deref();
         if access.doors.local_socket.as_deref() != old_socket {
@@ -395,7 +402,8 @@ impl Driver {
                 (Some(Conn::Session(id)), Party::At(Port::Clients)) if connection.has_spoken => {
                     self.engine.finish_session(now, id);
                 }
-                // A silent client may be about to begin TLS, and a peer's link to move to it.
+                // Allow a grace period: a client that has sent nothing yet may be about to start
+                // TLS, and a peer may be about to move its link to TLS.
                 _ => self.doors.end_unless_allowed(key, MOVE_TO_TLS),
             }
         }

@@ -1,4 +1,4 @@
-//! Puts the encryption of Netflix's engine on the connections of peers without TLS.
+//! Applies the encryption of Netflix's engine to peer connections that do not use TLS.
 
 use std::io;
 
@@ -17,12 +17,14 @@ impl Driver {
         }
     }
 
-    /// The layer for a new link to a peer without TLS; `None` if the link stays clear.
+    /// The encryption layer for a new link to a peer without TLS; `None` if the link stays
+    /// unencrypted.
     pub(super) fn cipher_for_link(&self, id: LinkId) -> Result<Option<CipherLayer>, CipherError> {
         let Some(cipher) = &self.cipher else {
             return Ok(None);
         };
-        // The engine sends nothing to a peer that it has removed.
+        // If the peer is not found, the engine has removed it and will send it nothing, so the link
+        // needs no encryption.
         let links = self.engine.report().links;
         let peer = links.into_iter().find(|link| link.id == id);
         let peer = peer.and_then(|link| link.peer);

@@ -26,7 +26,7 @@ pub(super) enum Party {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Transport {
     Clear,
-    /// `has_certificate`: the other side has shown a certificate.
+    /// `has_certificate`: the other side has presented a certificate.
     Tls {
         has_certificate: bool,
     },
@@ -38,26 +38,28 @@ pub(super) struct Connection {
     /// `None` while a thread reads or writes. Only one thread at a time does, so bytes keep their order.
     stream: Option<Stream>,
     pub(super) transport: Transport,
-    /// The encryption of Netflix's engine. It authenticates nobody, so the transport counts as clear.
+    /// The encryption of Netflix's engine. It authenticates nobody, so the transport still counts
+    /// as `Clear`.
     pub(super) cipher: Option<Box<CipherLayer>>,
     pub(super) party: Party,
-    /// The engine's name for it; `None` once the engine has forgotten it.
+    /// The engine's id for this connection; `None` once the engine considers it closed.
     pub(super) owner: Option<Conn>,
     unwritten: VecDeque<Bytes>,
-    /// Whether any bytes have arrived. The first bytes tell TLS from clear text.
+    /// Whether any bytes have arrived. The first bytes show whether the connection uses TLS.
     pub(super) has_spoken: bool,
-    /// The socket may hold bytes. The system reports only new bytes, so this stays set until a read
-    /// has taken all.
+    /// The socket may have unread bytes. Polling is edge-triggered, so this stays set until a read
+    /// has drained the socket.
     pub(super) may_read: bool,
-    /// The other side has closed: a short read does not mean that nothing is left to learn.
+    /// The other side has closed the connection. Reading must then continue after a short read, to
+    /// see the end of the stream.
     pub(super) hung_up: bool,
     has_ended: bool,
     pub(super) is_paused: bool,
-    /// The socket takes no bytes until the system reports room.
+    /// The socket's send buffer is full. Writing resumes when the socket becomes writable.
     pub(super) is_full: bool,
-    /// Whether the system is asked to report room.
+    /// Whether the socket is registered for writable events.
     pub(super) awaits_room: bool,
-    /// It is to be closed when everything is written.
+    /// The connection is closed once everything is written.
     pub(super) is_closing: bool,
     pub(super) is_queued_to_read: bool,
     pub(super) is_queued_to_write: bool,
@@ -109,15 +111,15 @@ impl Connection {
         Arc::into_inner(self.socket)
     }
 
-    /// Closes the socket. If a thread has yet to write to it, that write fails: nothing may leave
-    /// through a connection that the engine has dropped.
+    /// Closes the socket. If a thread is about to write to it, that write fails: nothing may be
+    /// sent on a connection that the engine has dropped.
     pub(super) fn close(self) {
         if self.stream.is_none() {
             self.socket.shutdown_write();
         }
     }
 
-    /// Ends the writing. All further input is read only to be dropped.
+    /// Shuts down the write side. All further input is read and discarded.
     pub(super) fn linger(&mut self) {
         self.socket.shutdown_write();
         if let Some(stream) = &mut self.stream {
@@ -136,7 +138,7 @@ impl Connection {
         let Some(stream) = &self.stream else {
             return false;
         };
-        // TLS answers some records without the engine.
+        // TLS may have records of its own to send, even if the engine has queued nothing.
         let has_records = stream.tls.as_ref().is_some_and(|tls| tls.wants_write());
         let has_work = !self.unwritten.is_empty() || has_records || self.is_closing;
         has_work && !self.is_full && self.owner.is_some()
@@ -175,7 +177,7 @@ impl Connection {
     pub(super) fn end_read(&mut self, reading: Reading) -> io::Result<Arrival> {
         self.stream = Some(reading.stream);
         let arrival = reading.arrival?;
-        // A short read has emptied the socket; asking again would only cost a system call.
+        // A short read has drained the socket, so another read would only waste a system call.
         self.may_read |= arrival.was_full || (self.hung_up && !arrival.was_empty);
         self.has_ended = arrival.is_last;
         self.has_spoken |= !arrival.bytes.is_empty();
@@ -193,7 +195,7 @@ impl Connection {
         })
     }
 
-    /// Returns how many of the pushed bytes have left.
+    /// Returns how many of the queued bytes were sent.
     pub(super) fn end_write(&mut self, mut writing: Writing) -> io::Result<usize> {
         self.stream = Some(writing.stream);
         writing.unwritten.append(&mut self.unwritten);

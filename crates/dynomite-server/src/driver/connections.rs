@@ -17,7 +17,8 @@ use crate::limits::LINGER;
 use crate::socket::Socket;
 
 slotmap::new_key_type! {
-    /// A key has its version in the upper half, so as a token it differs from all small numbers.
+    /// A key has its version in its upper 32 bits. So, as a mio token, it never collides with the
+    /// small tokens of the listeners.
     pub(super) struct ConnectionKey;
 }
 
@@ -37,7 +38,8 @@ pub(super) struct Connections {
     links: BTreeMap<(LinkId, u32), ConnectionKey>,
     to_read: VecDeque<ConnectionKey>,
     to_write: VecDeque<ConnectionKey>,
-    /// Closed connections, and when they are dropped at the latest.
+    /// Closed connections that still drain their input, each with the deadline at which it is
+    /// dropped.
     lingering: VecDeque<(Instant, ConnectionKey)>,
 }
 
@@ -85,12 +87,12 @@ impl Connections {
         self.all.get_mut(key)
     }
 
-    /// The connections that the engine knows.
+    /// The connections that the engine still uses.
     pub(super) fn owned(&self) -> impl Iterator<Item = (ConnectionKey, &Connection)> {
         self.all.iter().filter(|(_, it)| it.owner.is_some())
     }
 
-    /// Separates a connection from its name in the engine.
+    /// Removes the mapping between a connection and its id in the engine.
     pub(super) fn disown(&mut self, key: ConnectionKey) {
         match self.all.get_mut(key).and_then(|it| it.owner.take()) {
             Some(Conn::Session(id)) => self.sessions.remove(id),
@@ -137,7 +139,7 @@ impl Connections {
         let Some(connection) = self.all.get_mut(key) else {
             return;
         };
-        // The next read or write tells what is wrong with a broken socket.
+        // Treat a broken socket as ready, so that the next read or write returns its error.
         let is_broken = event.is_error() || event.is_write_closed();
         connection.hung_up |= is_broken || event.is_read_closed();
         connection.may_read |= event.is_readable() || connection.hung_up;
@@ -202,14 +204,15 @@ impl Connections {
         Some((key, connection.begin_write()?))
     }
 
-    /// Returns how many of the connection's bytes have left.
+    /// Returns how many of the connection's queued bytes were sent.
     pub(super) fn end_write(&mut self, key: ConnectionKey, writing: Writing) -> io::Result<usize> {
         let Some(connection) = self.all.get_mut(key) else {
             return Ok(0);
         };
         let count = connection.end_write(writing)?;
-        // Room is awaited only while the socket is full: a Unix socket would report it after every
-        // read of the store. Asking again also repeats a report that came during the write.
+        // Register for writable events only while the socket is full. Otherwise a Unix socket would
+        // raise an event after every read by the store. Registering again also repeats an event
+        // that arrived during the write.
         if connection.awaits_room || connection.is_full {
             connection.awaits_room = connection.is_full;
             let interest = if connection.is_full {
@@ -226,7 +229,7 @@ impl Connections {
     }
 }
 
-/// Events that arrive while a thread has borrowed the connection.
+/// Tests of events that arrive while a thread has borrowed the connection.
 #[cfg(test)]
 mod tests {
     use std::io::{Read as _, Write as _};

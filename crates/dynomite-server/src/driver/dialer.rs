@@ -17,7 +17,8 @@ use crate::limits::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT, READ_BYTES};
 use crate::socket::{AsyncSocket, Socket};
 use crate::tls_handshake::{self, HandshakeError, PeerOffers, Secured};
 
-/// The longest answer to the greeting that is kept, bytes. A store describes its commands in about 200 KiB.
+/// The size limit for a store's reply during the greeting (the capability queries on a new link),
+/// in bytes. A store describes its commands in about 200 KiB.
 const ANSWER_MAX: usize = 4 << 20;
 
 /// Resolves the name at every attempt, so that a changed address is found, and a name that does
@@ -52,7 +53,8 @@ async fn greet(
 ) -> io::Result<DriverEvent> {
     let mut limits = None;
     if lifts_limits {
-        // Protects the shared connection until a new `maxmemory-clients` is noticed.
+        // If somebody sets `maxmemory-clients`, the store must not evict this shared connection
+        // before the engine has lifted that limit.
         ask(
             &socket,
             Request::from_args(&["CLIENT", "NO-EVICT", "on"]).raw(),
@@ -73,7 +75,8 @@ async fn greet(
     ))
 }
 
-/// Greets a store that closes its connection at an unknown command. Only a trial shows which commands it has.
+/// Greets a store that closes its connection when it gets an unknown command. The only way to learn
+/// which commands it has is to try each one.
 async fn try_commands(attempt: Attempt, endpoint: &Endpoint) -> io::Result<DriverEvent> {
     let mut fatal = Vec::new();
     for name in Greeting::trials() {
@@ -81,7 +84,8 @@ async fn try_commands(attempt: Attempt, endpoint: &Endpoint) -> io::Result<Drive
             fatal.push(name);
         }
     }
-    // The first trial may have met another store at the moment of its end.
+    // Repeat the first check: that connection may have closed only because an earlier store process
+    // was exiting.
     if !is_fatal(endpoint, Greeting::UNKNOWN).await? {
         return Err(io::ErrorKind::ConnectionReset.into());
     }
@@ -93,7 +97,7 @@ async fn try_commands(attempt: Attempt, endpoint: &Endpoint) -> io::Result<Drive
     Ok(DriverEvent::StoreUp(attempt, socket, greeting.into(), None))
 }
 
-/// Whether a store that works closes its connection after this command.
+/// Whether a healthy store closes its connection after this command.
 async fn is_fatal(endpoint: &Endpoint, name: &str) -> io::Result<bool> {
     let socket = AsyncSocket::new(Socket::connect(endpoint).await?)?;
     let ping = Request::from_args(&["PING"]);
@@ -132,8 +136,8 @@ pub(super) async fn memcached(attempt: Attempt, endpoint: Endpoint) -> DriverEve
     })
 }
 
-/// Connects with TLS if there are `keys` and the peer can. Only the peer's own answer leads to a
-/// clear link, never its silence.
+/// Connects with TLS if there are `keys` and the peer supports TLS. It falls back to plaintext only
+/// after an answer from the peer, never after a timeout.
 pub(super) async fn peer(
     link: LinkId,
     attempt: Attempt,
@@ -164,7 +168,7 @@ pub(super) async fn peer(
     }
 }
 
-/// A connection with TLS, or why there is none and what the peer offers.
+/// Opens a TLS connection. The error says why that failed, and what the peer offers.
 pub(super) async fn secure(
     endpoint: &Endpoint,
     keys: &PeerKeys,

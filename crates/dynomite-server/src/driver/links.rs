@@ -1,4 +1,5 @@
-//! The connections that the engine asks for, and the move of clear links to TLS.
+//! The outgoing connections (links) that the engine asks for, and the upgrade of plaintext links to
+//! TLS.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -20,9 +21,11 @@ pub(super) struct Links {
     store: Endpoint,
     has_netflix_peers: bool,
     connecting: BTreeMap<LinkId, (Attempt, AbortHandle)>,
-    /// By link and attempt: a link has two connections while it moves.
+    /// The plaintext links, by link and attempt, because a link has two connections while it is
+    /// upgraded.
     clear: BTreeMap<(LinkId, u32), ClearLink>,
-    /// The last logged reason why a link is unfit: a peer or a store fails the same way at every retry.
+    /// The last logged problem of each link. A peer or a store fails the same way at every retry,
+    /// and that is logged only once.
     logged: BTreeMap<LinkId, String>,
     /// The last logged reason why `pem_key_file` is unusable.
     logged_key: Option<String>,
@@ -30,7 +33,7 @@ pub(super) struct Links {
 
 struct ClearLink {
     endpoint: Endpoint,
-    /// When TLS is tried on a second connection.
+    /// When TLS is next tried, on a second connection.
     try_at: Instant,
     wait: Duration,
     is_trying: bool,
@@ -70,7 +73,7 @@ impl Links {
         self.clear.remove(&(id, attempt.0));
     }
 
-    /// `None` if the engine has given up that attempt.
+    /// `None` if the engine has abandoned that attempt.
     fn end_connecting(&mut self, id: LinkId, attempt: Attempt) -> Option<AbortHandle> {
         self.connecting.get(&id).filter(|it| it.0 == attempt)?;
         self.connecting.remove(&id).map(|(_, task)| task)
@@ -188,7 +191,8 @@ impl Driver {
         self.fail_link(id, attempt, LinkFailure::NoTls(why));
     }
 
-    /// Follows a change of the access file.
+    /// After a change of the access file: retries TLS on plaintext links, and reconnects them if
+    /// TLS has become required.
     pub(super) fn review_clear_links(&mut self) {
         self.links.try_tls_soon();
         if self.doors.requires_tls(Port::Peers) {
@@ -198,7 +202,8 @@ impl Driver {
         }
     }
 
-    /// Tries TLS beside each clear link that is due. The link goes on meanwhile.
+    /// Tries TLS on a second connection for each plaintext link whose retry is due. The link stays
+    /// in use meanwhile.
     pub(super) fn try_tls(&mut self, now: Instant) {
         let Some(keys) = self.dialling_keys().cloned() else {
             return;

@@ -11,7 +11,7 @@ use crate::listener::Listener;
 use crate::socket::{Socket, would_block};
 use crate::tls_handshake::Port;
 
-/// The party that connects to each listener. The position is the listener's token.
+/// The party that connects to each listener. The index in this array is the listener's mio token.
 pub(super) const CALLERS: [Party; 4] = [
     Party::At(Port::Clients),
     Party::At(Port::Peers),
@@ -60,7 +60,8 @@ impl Listeners {
         self.open[position(callers)] = None;
     }
 
-    /// Takes note of new connections. Returns false if the token is not a listener's.
+    /// Records that a listener has pending connections. Returns false if the token is not a
+    /// listener's.
     pub(super) fn note(&mut self, token: Token) -> bool {
         if let Some(Some(open)) = self.open.get_mut(token.0)
             && open.state == Backlog::Empty

@@ -1,4 +1,4 @@
-//! How much of a processor the engine and its store use.
+//! Measures the CPU usage of the engine and its store.
 
 use std::time::{Duration, Instant};
 
@@ -7,10 +7,10 @@ use dynomite_engine::ProcessorUse;
 use super::store_activity::StoreActivity;
 use crate::thread_count::processor_time;
 
-/// The store's time has steps of 10 ms, so this period measures whole percents.
+/// The store's CPU time has a resolution of 10 ms, so one second gives a resolution of 1%.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// The processor times at the last reading.
+/// The CPU times at the last reading.
 pub(super) struct ProcessorMeter {
     at: Instant,
     engine: Duration,
@@ -33,7 +33,7 @@ impl ProcessorMeter {
             return None;
         }
         let last = std::mem::replace(self, Self::new(now, store.processor_time()));
-        // The time of a store that has restarted goes back.
+        // A store's CPU time decreases when the store restarts. There is no reading then.
         let percent = |(before, after): (Duration, Duration)| {
             u32::try_from(100 * after.checked_sub(before)?.as_micros() / passed.as_micros()).ok()
         };

@@ -1,7 +1,8 @@
 //! Which serving threads sleep, and which of them is woken next.
 //!
-//! Only the threads with the lowest numbers serve. The allocator keeps freed memory for the thread that
-//! asked for it, so each further thread that took a turn at the load would keep buffers for all of it.
+//! The threads with the lowest numbers are always woken first. The allocator caches freed memory
+//! per thread. If the load rotated over all threads, each of them would end up holding enough
+//! buffers for the whole load.
 
 use std::collections::BTreeSet;
 
@@ -47,7 +48,7 @@ mod tests {
             sleepers.note_asleep(thread);
         }
         assert_eq!(sleepers.call(2), Some(0));
-        // A thread may also wake by itself.
+        // A thread may also wake up without being called.
         sleepers.note_awake(3);
         assert_eq!(sleepers.call(2), None);
         sleepers.note_awake(0);

@@ -1,9 +1,10 @@
-//! Watches the main thread of a silent store, so that a store that works keeps its lead.
+//! Watches the main thread of an unresponsive store, so that a replica stays leader while its store
+//! is merely busy.
 //!
-//! The thread's `stat` file is opened whenever the store connects. An open file belongs to one
-//! process, even if its pid is used again. In a pod the store's launcher hands the file over, because
-//! the containers share no pids. Reading the file needs nothing from the store's container, which may
-//! be throttled.
+//! The thread's `stat` file is opened whenever the store connects. An open file keeps referring to
+//! the same process, even if its pid is reused. In a pod, the store's launcher passes the open file
+//! over a socket, because the containers share no pid namespace. Reading the file needs no CPU time
+//! in the store's container, which may be throttled.
 
 use std::fs::{self, File};
 use std::io::{self, IoSliceMut};
@@ -24,7 +25,8 @@ use tokio::task::AbortHandle;
 use super::dialer::ask;
 use crate::socket::{AsyncSocket, Socket};
 
-/// An older sample belongs to an earlier silence.
+/// An older sample is ignored, because it is from an earlier period in which the store was
+/// unresponsive.
 const SAMPLE_KEPT: Duration = Duration::from_secs(1);
 
 const SEARCH_PAUSE: Duration = Duration::from_secs(1);
@@ -65,7 +67,7 @@ impl StoreActivity {
         Some(sample(&self.stat.get()?.main_thread)?.processor_time())
     }
 
-    /// Whether the store has worked since the last call.
+    /// Whether the store has been busy since the last call.
     pub(super) fn has_worked(&mut self, now: Instant) -> bool {
         let read = |files: &StatFiles| {
             Some(sample(&files.main_thread)?.within(files.process.as_ref().and_then(sample)))
@@ -135,8 +137,9 @@ async fn stat_from_launcher(store: &Endpoint) -> Option<StatFiles> {
     stat
 }
 
-/// In another pid namespace, the store's pid names an unrelated process. So the process must also
-/// have the name and the processor time that the store reports.
+/// Finds the `stat` files by the pid in the store's `INFO`. If the store is in another pid
+/// namespace, that pid refers to an unrelated process. So the process must also have the name and
+/// the CPU time that the store reports.
 async fn stat_by_pid(store: &Endpoint) -> io::Result<Option<StatFiles>> {
     let socket = Socket::connect(store).await?;
     let address = socket.remote().parse::<IpAddr>();

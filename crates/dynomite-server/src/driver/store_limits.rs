@@ -1,4 +1,5 @@
-//! Asks the store for its limits for clients, and lifts them there, so that the engine enforces them.
+//! Reads the store's client limits, such as `maxclients`, and lifts them in the store, so that only
+//! the engine enforces them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -58,8 +59,8 @@ pub(super) async fn take_over(
     Ok(Some(ClientLimits::read(&settings)))
 }
 
-/// Follows `CONFIG SET` at the store, which announces no change. The connection stays open, because
-/// a lowered `maxclients` would refuse a new connection.
+/// Polls the store's limits, because the store sends no notification of a `CONFIG SET`. The
+/// connection stays open, because a lowered `maxclients` would refuse a new connection.
 pub(super) async fn watch(endpoint: Endpoint, polls: Polls, events: EventSender) {
     loop {
         if let Err(error) = watch_connection(&endpoint, &polls, &events).await {
@@ -79,7 +80,8 @@ async fn watch_connection(
     let mut last = None;
     loop {
         if let Some(limits) = take_over(&store, &mut rejected).await? {
-            // A new link to the store reports limits too, so only an idle engine is sure to have the last.
+            // A new link to the store also reports limits, which may overwrite these. So send them
+            // even if they are unchanged, unless the engine is idle.
             if last.replace(limits) != Some(limits) || !polls.is_idle() {
                 events.send(DriverEvent::StoreLimits(limits)).await;
             }

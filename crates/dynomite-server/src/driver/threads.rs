@@ -1,13 +1,15 @@
-//! The threads that run the loop. All threads run the same turns, and any thread serves any socket.
+//! The threads that run the event loop. All threads run the same loop, and any thread serves any
+//! socket.
 //!
 //! ```text
-//!   with the driver:      take_in         end_read, tick          end_write
+//!   with the lock:        take_in         end_read, tick          end_write
 //!   without it:      poll         read                    write
 //! ```
 //!
-//! One lock guards the driver and its engine, so the engine sees one event after the other. A thread
-//! gives up the lock for the system calls and TLS, which take most of the time. One thread at a time
-//! polls. Another thread without work sleeps until a thread takes sockets to read or write.
+//! One lock guards the driver and its engine, so the engine sees one event after the other. A
+//! thread releases the lock for system calls and TLS, which take most of the time. Only one thread
+//! polls at a time. Any other idle thread sleeps until a thread starts to read or write, and wakes
+//! it to help.
 
 use std::io;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError, TryLockError};
@@ -38,7 +40,7 @@ pub(super) fn serve(driver: Driver, poll: Poll, count: ThreadCount) -> io::Resul
         work: (0..most).map(|_| Condvar::new()).collect(),
     };
     std::thread::scope(|scope| {
-        // If a thread cannot be started, dropping this worker ends the other threads.
+        // If a thread cannot be started, dropping this worker stops the other threads.
         let first = Worker::new(shared, 0);
         let start = |number| {
             let thread = std::thread::Builder::new().name(format!("serve-{number}"));
@@ -59,7 +61,7 @@ pub(super) fn serve(driver: Driver, poll: Poll, count: ThreadCount) -> io::Resul
 
 struct Shared {
     state: Mutex<State>,
-    /// Each wakes the thread with its number.
+    /// One condition variable for each thread, by thread number.
     work: Vec<Condvar>,
 }
 
@@ -76,7 +78,7 @@ struct State {
 type Locked<'a> = MutexGuard<'a, State>;
 
 enum End {
-    /// The driver has stopped, or another thread has ended.
+    /// The driver has stopped, or another thread has exited.
     Stopped,
     Failed(io::Error),
 }
@@ -87,7 +89,8 @@ impl Shared {
         state.filter(|it| !it.has_ended).ok_or(End::Stopped)
     }
 
-    /// Runs `work` without the lock. Meanwhile another thread polls, or takes the sockets that are left.
+    /// Runs `work` without the lock. First wakes another thread, which meanwhile polls or serves
+    /// the remaining sockets.
     fn transfer(&self, mut state: Locked<'_>, work: impl FnOnce()) -> Result<Locked<'_>, End> {
         let called = state.call();
         self.unlocked(state, || {
@@ -113,12 +116,14 @@ impl Shared {
 
     fn sleep<'a>(&self, mut state: Locked<'a>, thread: u8) -> Result<Locked<'a>, End> {
         if state.poll.is_some() {
-            // No thread polls, and the wanted threads may all sleep.
+            // No thread is polling, and all threads that should serve may be asleep. Wake one of
+            // them.
             self.wake(state.call());
         }
         state.sleepers.note_asleep(thread);
         let work = &self.work[usize::from(thread)];
-        // The polling thread may not know of the deferred messages.
+        // Wake up when deferred messages are due, because the polling thread may have set its
+        // timeout before they were deferred.
         let woken = match state.driver.deferral().filter(|_| state.count.wanted() > 1) {
             Some(time) => work.wait_timeout(state, time).ok().map(|it| it.0),
             None => work.wait(state).ok(),
@@ -129,7 +134,8 @@ impl Shared {
     }
 }
 
-/// Spins before it sleeps. `None` after a panic: the engine's state may be wrong then.
+/// Locks the mutex, and spins for a moment before it blocks. `None` if another thread has panicked,
+/// because the engine's state may then be inconsistent.
 fn lock_soon<T>(mutex: &Mutex<T>) -> Option<MutexGuard<'_, T>> {
     let mut first_miss = None;
     loop {
@@ -194,7 +200,8 @@ impl<'a> Worker<'a> {
 
     fn turn(&mut self, mut state: Locked<'a>) -> Result<Locked<'a>, End> {
         state = self.read(state)?;
-        // After the reads, so that a process that was stopped does not call its peers silent.
+        // Tick after reading. A process that was suspended must see its peers' messages first, or
+        // it would consider the peers unresponsive.
         let now = Instant::now();
         let is_shared = state.count.wanted() > 1;
         if state.ticks.take(now, is_shared) {
@@ -203,7 +210,8 @@ impl<'a> Worker<'a> {
         }
         state.driver.send_deferred();
         state.driver.carry_out();
-        // Later writes wait for the next turn, or a busy link would never be read.
+        // Write only to the sockets that are queued now. If newly queued writes were included, this
+        // loop could starve the reads of a busy link.
         let mut left = state.driver.connections.queued_to_write();
         while left > 0 {
             let share = state.share(left);
@@ -234,7 +242,8 @@ impl<'a> Worker<'a> {
         Ok(state)
     }
 
-    /// Writing may cause more outputs.
+    /// Writes to `share` sockets, then carries out the engine's outputs, because completed writes
+    /// may cause new ones.
     fn write(&mut self, mut state: Locked<'a>, share: usize) -> Result<Locked<'a>, End> {
         for _ in 0..share {
             self.writes.extend(state.driver.connections.begin_write());
@@ -252,7 +261,8 @@ impl<'a> Worker<'a> {
         Ok(state)
     }
 
-    /// Polls, or sleeps. Work is never left to a polling thread, which may not return for a tick.
+    /// Polls, or sleeps. A thread never sleeps while there is work and another thread polls,
+    /// because that poll may block until the next tick.
     fn wait(&mut self, mut state: Locked<'a>) -> Result<Locked<'a>, End> {
         let connections = &state.driver.connections;
         let has_work = connections.queued_to_read() + connections.queued_to_write() > 0;
@@ -264,7 +274,8 @@ impl<'a> Worker<'a> {
             return self.shared.sleep(state, self.number);
         };
         let engine = &state.driver.engine;
-        // With several threads, work could begin while this thread sleeps.
+        // Postpone a tick only with a single thread. Another thread could start new work while this
+        // thread is blocked in the poll.
         let postpones = state.has_one_thread() && engine.may_postpone_tick();
         let slack =
             TICK_SLACK * u32::from(engine.expects_heartbeat()) + TICK * u32::from(postpones);
@@ -276,7 +287,7 @@ impl<'a> Worker<'a> {
         let mut polled = Ok(());
         state = self.shared.unlocked(state, || {
             polled = poll.poll(&mut self.ready, Some(wait));
-            // A stop of the process interrupts the call.
+            // Suspending and resuming the process (SIGSTOP, SIGCONT) interrupts the poll.
             while matches!(&polled, Err(error) if error.kind() == io::ErrorKind::Interrupted) {
                 polled = poll.poll(&mut self.ready, Some(Duration::ZERO));
             }
@@ -292,7 +303,7 @@ impl<'a> Worker<'a> {
 }
 
 impl Drop for Worker<'_> {
-    /// The end of one thread ends all threads, also after a panic.
+    /// When one thread exits, even by a panic, all threads stop.
     fn drop(&mut self) {
         let state = self.shared.state.lock();
         state.unwrap_or_else(PoisonError::into_inner).has_ended = true;

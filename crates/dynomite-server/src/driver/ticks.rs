@@ -1,26 +1,29 @@
 //! When the engine gets its next tick.
 //!
-//! The engine counts ticks to find silent peers. So ticks must not run ahead of input that has
-//! arrived, and that a stalled thread has not handed over yet.
+//! The engine counts ticks to detect unresponsive peers. So it must get no further ticks while a
+//! stalled thread holds input that has arrived but that the engine has not seen.
 
 use std::time::{Duration, Instant};
 
 use dynomite_engine::limits::{POSTPONED_TICK_KEPT, TICK};
 
-/// The tick after a postponed tick may come this early, so that it stays with the leader's heartbeat.
+/// The tick after a postponed tick may happen this much early, so that it stays aligned with the
+/// leader's heartbeat.
 const EARLY: Duration = Duration::from_millis(10);
 
 pub(super) struct Ticks {
     pub(super) next: Instant,
     count: u64,
-    /// Threads that have worked without the lock since before the last tick.
+    /// The number of threads that have been polling, reading or writing without the lock since
+    /// before the last tick.
     stalled: usize,
-    /// Threads that began such work after the last tick.
+    /// The number of threads that started to work without the lock after the last tick.
     working: usize,
     was_put_off: bool,
 }
 
-/// Stands for one thread's work without the lock; holds the count of ticks at its start.
+/// A handle for one thread's work without the lock. It holds the tick count at the start of that
+/// work.
 pub(super) struct UnlockedWork(u64);
 
 impl Ticks {
@@ -52,7 +55,8 @@ impl Ticks {
         self.stalled + self.working > 0
     }
 
-    /// Whether to make up for a tick that the thread has slept through. The sleep delays no later tick.
+    /// Whether to run a tick now that the thread has deliberately slept through. The later ticks
+    /// keep their schedule.
     pub(super) fn take_postponed(&mut self, now: Instant) -> bool {
         let is_due = (self.next..self.next + POSTPONED_TICK_KEPT).contains(&now);
         if is_due {
@@ -69,7 +73,8 @@ impl Ticks {
         if now < self.next {
             return false;
         }
-        // After a pause of the whole process, a thread has read only its share of the sockets.
+        // After the whole process was suspended, this thread has read only its share of the
+        // sockets. Skip one tick, so that the others are read first.
         let was_paused = is_shared && now > self.next + TICK && !self.was_put_off;
         self.was_put_off = was_paused;
         self.next = now + TICK;

@@ -1,4 +1,4 @@
-//! Reads and writes of sockets, with their TLS. They need nothing of the driver, so several threads
+//! Socket reads and writes, including TLS. They do not need the driver's lock, so several threads
 //! run them at once.
 
 use std::collections::VecDeque;
@@ -21,7 +21,7 @@ pub(super) struct Reading {
     pub(super) is_first: bool,
     /// The most bytes to read.
     pub(super) room: usize,
-    /// Whether the other side is a following store.
+    /// Whether the other side is a follower's store, which replicates from this engine.
     pub(super) is_feed: bool,
     pub(super) arrival: io::Result<Arrival>,
 }
@@ -32,7 +32,7 @@ pub(super) struct Arrival {
     pub(super) was_empty: bool,
     /// The read filled its buffer, so the socket may hold more.
     pub(super) was_full: bool,
-    /// Nothing more comes after these bytes.
+    /// The stream ends after these bytes.
     pub(super) is_last: bool,
 }
 
@@ -40,8 +40,9 @@ impl Reading {
     /// Reads through `scratch`, so that thousands of idle connections hold no read buffers.
     pub(super) fn run(&mut self, scratch: &mut [u8]) {
         self.arrival = self.stream.read(&mut scratch[..self.room]);
-        // A store that resumes its replication leaves Nagle's algorithm on. It then holds back its
-        // next offset, for which a client waits, until this offset is acknowledged.
+        // Send the TCP ACK at once. A store that resumes its replication leaves Nagle's algorithm
+        // on. It would hold back its next replication offset, for which a client waits, until this
+        // segment is acknowledged.
         if self.is_feed {
             self.stream.socket.acknowledge();
         }
@@ -54,7 +55,7 @@ pub(super) struct Writing {
     pub(super) unwritten: VecDeque<Bytes>,
     /// The connection is closed after these bytes.
     pub(super) is_last: bool,
-    /// How many bytes of `unwritten` have left.
+    /// How many bytes of `unwritten` were sent.
     pub(super) count: usize,
     /// `WouldBlock` if the socket is full.
     pub(super) outcome: io::Result<()>,
@@ -74,14 +75,14 @@ impl Writing {
         };
     }
 
-    /// `None` when nothing is left. Bytes are encrypted only when the earlier records have left,
-    /// so the engine sees how much a slow reader holds.
+    /// `None` when nothing is left. New bytes are encrypted only after the earlier TLS records were
+    /// sent. Unsent bytes thus stay in `unwritten`, where the engine can account for a slow reader.
     fn write_once(&mut self) -> io::Result<Option<usize>> {
         let (unwritten, mut socket) = (&mut self.unwritten, &*self.stream.socket);
         match &mut self.stream.tls {
             Some(tls) if tls.wants_write() => tls.write_tls(&mut socket).map(|_| Some(0)),
             Some(tls) if unwritten.is_empty() && self.is_last => {
-                // Only the first call makes a record.
+                // Repeated calls are harmless: only the first call queues a record.
                 tls.send_close_notify();
                 Ok(tls.wants_write().then_some(0))
             }
@@ -112,7 +113,7 @@ impl Stream {
     }
 }
 
-/// Writes from the front of `queue`, and removes what was taken.
+/// Writes from the front of `queue`, and removes the bytes that were written.
 fn hand_over(queue: &mut VecDeque<Bytes>, mut to: impl Write) -> io::Result<usize> {
     let taken = if queue.len() == 1 {
         to.write(&queue[0])?
@@ -138,7 +139,7 @@ fn hand_over(queue: &mut VecDeque<Bytes>, mut to: impl Write) -> io::Result<usiz
     Ok(taken)
 }
 
-/// Returns the clear bytes, and whether the other side has closed.
+/// Returns the plaintext, and whether the other side has closed the connection.
 fn decrypt(tls: &mut rustls::Connection, mut wire: &[u8]) -> io::Result<(BytesMut, bool)> {
     let mut bytes = BytesMut::with_capacity(wire.len());
     loop {

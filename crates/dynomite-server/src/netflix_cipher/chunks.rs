@@ -13,14 +13,15 @@ use super::uneven_chunks;
 
 pub(super) const BLOCK: usize = 16;
 
-/// Bytes of `mbuf_size` that Netflix's engine keeps for itself, on a 64-bit machine.
+/// The bytes of `mbuf_size` that Netflix's engine uses for its buffer header, on a 64-bit machine.
 const MBUF_HEADER: usize = 64;
 
 /// The cipher of one connection, for both directions.
 pub(super) struct ChunkCipher {
     aes: Aes128,
     vector: [u8; BLOCK],
-    /// Clear bytes of a full chunk: whole blocks, so that its padding is one further block.
+    /// The plaintext size of a full chunk. It is a multiple of the block size, so its padding is
+    /// one extra block.
     pub(super) full: usize,
 }
 
@@ -50,8 +51,8 @@ impl ChunkCipher {
         }
     }
 
-    /// The payload, if it is exactly one RESP message. That check is all that can reveal a wrong
-    /// guess of the chunks, or damage.
+    /// Decrypts a payload, and returns it if it is exactly one RESP message. That check is the only
+    /// way to detect corruption, or a wrong guess of the chunk boundaries.
     pub(super) fn decrypt(&self, encrypted: &[u8]) -> Option<Bytes> {
         let uneven = || uneven_chunks::decrypt(self, encrypted).and_then(one_message);
         let even = self.decrypt_full_chunks(encrypted).and_then(one_message);

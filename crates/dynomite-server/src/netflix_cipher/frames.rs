@@ -1,4 +1,4 @@
-//! Splits a stream of the peer protocol into messages, clear or encrypted.
+//! Splits a stream of the peer protocol into messages, encrypted or not.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::dnode::{HeaderParser, Kind, RawHeader};

@@ -14,12 +14,12 @@ use super::shared_key::KeyFile;
 const NO_TAG: &[u8] = b"d";
 
 enum Mode {
-    /// The first message of an accepted connection decides.
+    /// An accepted connection, until its first message shows whether it is encrypted.
     Undecided {
         key: Arc<KeyFile>,
         mbuf_size: usize,
     },
-    /// Bytes pass unread, so a clear link costs nothing.
+    /// Bytes pass through unparsed, so an unencrypted link has no overhead.
     Clear,
     Encrypted(Box<ChunkCipher>),
 }
@@ -47,7 +47,7 @@ impl Direction {
 /// The encryption of one connection. After an error, the connection must be closed.
 pub(crate) struct CipherLayer {
     mode: Mode,
-    /// The RSA block with the connection's key, until the first message takes it along.
+    /// The RSA block with the connection's key, until it is sent with the first message.
     key_block: Option<Vec<u8>>,
     /// We have connected, and the other side has sent nothing yet.
     awaits_first_byte: bool,
@@ -55,7 +55,7 @@ pub(crate) struct CipherLayer {
     outgoing: Direction,
     /// Bytes from the engine that it still counts as unsent.
     unsent_clear: usize,
-    /// Bytes for the peer that the socket has not taken.
+    /// Bytes for the peer that have not yet been written to the socket.
     unsent_encrypted: usize,
 }
 
@@ -82,7 +82,8 @@ impl CipherLayer {
         Ok(Self::new(Mode::Encrypted(cipher), Some(block)))
     }
 
-    /// Takes the engine's bytes, in any pieces. Returns the messages that are complete, for the peer.
+    /// Encrypts the engine's bytes, which may be split anywhere. Returns the complete messages, to
+    /// be sent to the peer.
     pub(crate) fn encrypt(&mut self, clear: Bytes) -> Result<Bytes, CipherError> {
         self.unsent_clear += clear.len();
         let Mode::Encrypted(cipher) = &self.mode else {
@@ -107,8 +108,9 @@ impl CipherLayer {
         Ok(out.freeze())
     }
 
-    /// The socket has taken `count` bytes. Returns the count to report to the engine, which knows
-    /// only clear bytes. The engine's backlog is zero exactly when the socket has taken everything.
+    /// Records that `count` encrypted bytes were written to the socket. Returns the count to report
+    /// to the engine, which knows only plaintext sizes. The engine's count of unsent bytes reaches
+    /// zero exactly when everything is written.
     pub(crate) fn sent(&mut self, count: usize) -> usize {
         self.unsent_encrypted = self.unsent_encrypted.saturating_sub(count);
         let sent = self.unsent_clear.saturating_sub(self.unsent_encrypted);
@@ -116,10 +118,11 @@ impl CipherLayer {
         sent
     }
 
-    /// Takes the peer's bytes, in any pieces. Returns the messages that are complete, for the
-    /// engine. The engine should get an empty result too: it shows that the peer is alive.
+    /// Decrypts the peer's bytes, which may be split anywhere. Returns the complete messages. Pass
+    /// even an empty result to the engine, because it shows that the peer is alive.
     pub(crate) fn decrypt(&mut self, bytes: BytesMut) -> Result<BytesMut, CipherError> {
-        // An error line is no message. The engine knows what to tell a person about it.
+        // A RESP status or error line is not a peer message. Pass it on unchanged, so that the
+        // engine can report a helpful error.
         let is_refusal = std::mem::take(&mut self.awaits_first_byte)
             && matches!(bytes.first(), Some(b'-' | b'+'));
         if is_refusal || matches!(self.mode, Mode::Clear) {
@@ -143,7 +146,7 @@ impl CipherLayer {
         Ok(out)
     }
 
-    /// Reads the first header of an accepted connection. Only this header may bring a key, so a
+    /// Reads the first header of an accepted connection. Only this header may carry a key, so a
     /// connection costs at most one RSA decryption.
     fn decide(&mut self, out: &mut BytesMut) -> Result<(), CipherError> {
         let Mode::Undecided { key, mbuf_size } = &self.mode else {

@@ -1,5 +1,5 @@
-//! The encryption of Netflix's engine (`secure_server_option`), as a layer between the engine and
-//! a peer's connection. The engine reads and writes only clear messages.
+//! The encryption of Netflix's engine (`secure_server_option`), as a layer between the engine and a
+//! peer's connection. The engine reads and writes only plaintext messages.
 //!
 //! ```text
 //!   connects                                                       accepts
@@ -9,13 +9,13 @@
 //! ```
 //!
 //! Netflix's engine ignores the bytes after the RSA block, so our first tag fits there. It would
-//! take a later tag of several bytes for a new key, but the engine sends those tags only to our
-//! engines. Headers and tags stay clear. Nothing authenticates a peer or a message.
+//! mistake a later tag of several bytes for a new key, but our engine sends such tags only to its
+//! own kind. Headers and tags are not encrypted. Nothing authenticates a peer or a message.
 //!
 //! | files, in reading order | contents |
 //! |---|---|
 //! | `shared_key` | the RSA key of all nodes, which encrypts a connection's key |
-//! | `layer` | one connection: clear messages to encrypted messages, and back |
+//! | `layer` | one connection: plaintext messages to encrypted messages, and back |
 //! | `frames` | splitting a stream into messages |
 //! | `chunks`, `uneven_chunks` | AES for one payload |
 
@@ -43,10 +43,12 @@ pub(crate) enum CipherError {
         "secure_server_option needs the RSA key that all nodes share, but pem_key_file '{path}' {why}"
     )]
     KeyFile { path: String, why: String },
-    /// One error for all causes: the cause would help an attacker to decrypt the key.
+    /// One error for all causes, because knowing the cause would help an attacker to decrypt the
+    /// key.
     #[error("cannot decrypt the peer's key: give all nodes the same pem_key_file")]
     PeerKey,
-    /// One error for all causes, for the same reason.
+    /// One error for all causes, because knowing the cause would help an attacker to decrypt
+    /// messages.
     #[error("cannot decrypt a message of the peer: give all nodes the same mbuf_size")]
     Payload,
     #[error("the peer announces an encrypted message of more than {0} bytes")]
@@ -59,7 +61,7 @@ pub(crate) enum CipherError {
     Resp(#[from] ProtocolError),
 }
 
-/// Gives peer connections their layer, as `secure_server_option` asks.
+/// Creates the encryption layer for each peer connection, according to `secure_server_option`.
 pub(crate) struct NetflixCipher {
     config: Config,
     key: Arc<KeyFile>,
@@ -79,12 +81,12 @@ impl NetflixCipher {
         Ok(Some(Self { config, key }))
     }
 
-    /// The layer for a connection that a peer has made. The peer decides whether it is encrypted.
+    /// The layer for an incoming connection. The peer decides whether it is encrypted.
     pub(crate) fn accept(&self) -> CipherLayer {
         CipherLayer::accepting(Arc::clone(&self.key), self.config.mbuf_size)
     }
 
-    /// The layer for our connection to `peer`; `None` if that link stays clear.
+    /// The layer for our connection to `peer`; `None` if that link stays unencrypted.
     pub(crate) fn connect(&self, peer: &Seed) -> Result<Option<CipherLayer>, CipherError> {
         let layer = || CipherLayer::connecting(&self.key, self.config.mbuf_size);
         self.config.encrypts_link_to(peer).then(layer).transpose()

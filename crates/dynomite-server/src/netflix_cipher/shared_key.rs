@@ -12,13 +12,14 @@ use sha1::Sha1;
 
 use super::CipherError;
 
-/// Bytes of a key file that are read.
+/// The most bytes that are read from a key file.
 const MAX_KEY_FILE: u64 = 64 * 1024;
 
-/// Bits of the largest key. Every new connection costs the engine's only thread one decryption.
+/// The largest accepted key, in bits. It is limited, because every new connection blocks the engine
+/// for one RSA decryption.
 const MAX_KEY_BITS: usize = 4096;
 
-/// The random bytes of one connection. AES uses only the first half.
+/// The random key of one connection. AES uses only the first half.
 pub(super) type CipherKey = [u8; 32];
 
 /// The file `pem_key_file`, which is read when its key is first needed.
@@ -67,7 +68,7 @@ impl KeyFile {
 pub(super) struct SharedKey(PrivateKey);
 
 impl SharedKey {
-    /// Like OpenSSL, takes the first private key of the text, in PKCS #1 or PKCS #8.
+    /// Like OpenSSL, reads the first private key of the text, in PKCS #1 or PKCS #8.
     pub(super) fn from_pem(text: &str) -> Result<Self, String> {
         let pkcs1 = || PrivateKey::from_pkcs1_pem(section(text, "RSA PRIVATE KEY")?).ok();
         let pkcs8 = || PrivateKey::from_pkcs8_pem(section(text, "PRIVATE KEY")?).ok();

@@ -233,7 +233,7 @@ fn string() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-/// Clear messages of every kind that the engine sends.
+/// Plaintext messages of every kind that the engine sends.
 fn stream() -> impl Strategy<Value = Vec<u8>> {
     let kind = prop::sample::select(vec![
         Kind::Request,
@@ -294,7 +294,8 @@ proptest! {
         prop_assert_eq!(carry(&mut far, &mut near, &answers, &cuts), answers);
     }
 
-    /// Netflix's engine moves length lines and keys to the next buffer.
+    /// Netflix's engine does not split a length line or a key between buffers, so a chunk can end
+    /// early before either.
     #[test]
     fn short_chunks_between_any_strings_are_decrypted(
         strings in prop::collection::vec((prop::collection::vec(any::<u8>(), 1..600), 0..3), 1..8))
@@ -310,8 +311,8 @@ proptest! {
         prop_assert_eq!(found.as_deref(), Some(&clear[..]));
     }
 
-    /// Damage inside a string goes unnoticed. But the engine must never get broken RESP, in which
-    /// a later message would become a part of a value.
+    /// Corruption inside a string goes unnoticed. But the engine must never get broken RESP, in
+    /// which a later message would become a part of a value.
     #[test]
     fn a_damaged_payload_is_refused_or_is_one_message(
         strings in prop::collection::vec(string(), 0..4), at: Index, bits in 1..=255_u8, cut: bool)

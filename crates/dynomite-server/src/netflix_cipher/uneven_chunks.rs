@@ -1,18 +1,18 @@
 //! Decrypts a payload that has short chunks before its end.
 //!
-//! Netflix's engine sends such payloads. It moves a length line or a key that would cross the end
-//! of a buffer to the next buffer, and it passes on a peer's answer without the header that was in
-//! the first buffer.
+//! Netflix's engine sends such payloads in two cases. It moves a length line or a key to the next
+//! buffer if it would cross the end of a buffer. And when it forwards a peer's answer, it removes
+//! the header from the first buffer, which leaves that buffer short.
 //!
 //! Only padding shows the end of a short chunk, and a string may hold bytes that look like padding.
-//! So RESP decides. Padding in a line always ends a chunk. Padding in a string ends a chunk if that
-//! is the only way for the string to have its announced length.
+//! So the RESP structure resolves the ambiguity. Padding in a line always ends a chunk. Padding in
+//! a string ends a chunk if that is the only way for the string to have its announced length.
 
 use bytes::{BufMut as _, BytesMut};
 
 use super::chunks::{BLOCK, ChunkCipher};
 
-/// The clear payload; `None` if no division into chunks fits, or if several do.
+/// The plaintext; `None` if no division into chunks fits, or if several do.
 pub(super) fn decrypt(cipher: &ChunkCipher, encrypted: &[u8]) -> Option<BytesMut> {
     let (blocks, []) = encrypted.as_chunks() else {
         return None;
@@ -41,7 +41,7 @@ fn string_length(line: &[u8]) -> Option<usize> {
     str::from_utf8(digits).ok()?.parse().ok()
 }
 
-/// A position in the payload. A copy looks ahead.
+/// A position in the payload. To look ahead, copy the reader.
 #[derive(Clone, Copy)]
 struct Reader<'a> {
     cipher: &'a ChunkCipher,
@@ -53,7 +53,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// The clear block that holds the next byte.
+    /// The decrypted block that holds the next byte.
     fn block(&self) -> Option<[u8; BLOCK]> {
         let index = self.at / BLOCK;
         let block = *self.blocks.get(index)?;
@@ -80,7 +80,8 @@ impl Reader<'_> {
         is_padding
     }
 
-    /// Goes to the next byte of a line. An empty buffer is a chunk too.
+    /// Skips to the next byte of a line. There may be several paddings in a row, because an empty
+    /// buffer is encrypted as a chunk too.
     fn skip_all_padding(&mut self) {
         while self.skip_padding() {}
     }
@@ -102,7 +103,8 @@ impl Reader<'_> {
         (self.chunk + self.cipher.full).checked_sub(self.at)
     }
 
-    /// Passes `count` bytes of a string across full chunks, and copies them if `clear` is given.
+    /// Advances over `count` bytes of a string, assuming full chunks. Copies the bytes to `clear`
+    /// if it is given.
     fn pass(&mut self, mut count: usize, mut clear: Option<&mut BytesMut>) -> Option<()> {
         loop {
             let here = count.min(self.room()?);
@@ -122,7 +124,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Whether a string ends after `count` bytes across full chunks.
+    /// Whether a string ends after `count` bytes, assuming full chunks.
     fn ends_string_after(mut self, count: usize) -> bool {
         self.pass(count, None).is_some()
             && self.line_byte() == Some(b'\r')

@@ -145,7 +145,7 @@ fn large_values_reach_a_slow_reader_whole_while_others_are_served() {
     let value = numbers.join(",");
     let (mut slow, mut other) = (caller(), caller());
     slow.expect(&format!("SET large {value}"), "+OK");
-    // More than the buffers of the system hold.
+    // More data than the kernel's socket buffers hold.
     let count = 8;
     slow.write("GET large\r\n".repeat(count)).unwrap();
     slow.write("QUIT\r\n").unwrap();
@@ -177,7 +177,7 @@ fn stalled_handshakes_delay_nobody_and_are_ended() {
     let mut served = Connection::tls(member.clients, &ca, None);
     served.expect("PING", "+PONG");
     let connected = member.metric("clients ");
-    // On a busy machine, the first handshakes may have been ended by now.
+    // On a busy machine, the first handshakes may have timed out by now.
     let is_late = start.elapsed() >= Duration::from_secs(9);
     assert!(connected == Some(522) || is_late, "{connected:?}");
     for stream in &mut stalled {

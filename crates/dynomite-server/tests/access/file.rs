@@ -17,7 +17,7 @@ fn with_password(password: &str) -> AccessFile {
     }
 }
 
-/// Files with one mistake each, and the words that name the mistake.
+/// Files with one mistake each, and the text that the error must contain.
 fn invalid_files() -> Vec<(String, &'static str)> {
     let ca = Authority::new("ca");
     let good = ca.issue("ring").for_clients(false);

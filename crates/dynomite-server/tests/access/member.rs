@@ -21,7 +21,8 @@ impl Member {
         Self::start("r1", file, "", false)
     }
 
-    /// A node that waits for [`Self::meet`]. Every rack must take every write.
+    /// A node that has no peers until [`Self::meet`] is called. Its writes need a quorum, which
+    /// with two racks is both.
     pub fn in_rack(rack: &str, file: Option<&AccessFile>, extra: &str) -> Self {
         let quorum = "  read_consistency: DC_QUORUM\n  write_consistency: DC_QUORUM\n";
         Self::start(rack, file, &format!("{quorum}{extra}"), true)
@@ -49,12 +50,12 @@ impl Member {
         self.provider().set(&other.seed());
     }
 
-    /// Meets a peer of the rack `r2`.
+    /// Adds the peer at this address, in the rack `r2`.
     pub fn meet_at(&self, address: SocketAddr) {
         self.provider().set(&format!("{address}:r2:dc1:{TOKEN}"));
     }
 
-    /// Writes a file with a new id, and waits until it is in force.
+    /// Writes an access file with a new id, and waits until the engine has loaded it.
     pub fn put(&self, file: &AccessFile) {
         static PUT: AtomicU32 = AtomicU32::new(0);
         let id = format!("version-{}", PUT.fetch_add(1, Ordering::Relaxed));

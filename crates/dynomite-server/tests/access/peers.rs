@@ -12,7 +12,7 @@ use dynomite_rig::{
 
 use super::member::Member;
 
-/// Probes and greetings are shorter.
+/// A size in bytes that only test payloads exceed. The engines' probes and greetings are shorter.
 const LONG: usize = 2000;
 
 /// A write as a peer sends it.
@@ -42,7 +42,7 @@ fn wait_for_links(pair: &[Member; 2], transport: &str) {
     });
 }
 
-/// Runs `steps` while each caller writes and reads without a pause. Every request must succeed.
+/// Runs `steps` while each caller writes and reads continuously. Every request must succeed.
 fn under_load(callers: Vec<Connection>, steps: impl FnOnce()) {
     let (stop, rounds) = (&AtomicBool::new(false), &AtomicU64::new(0));
     thread::scope(|scope| {
@@ -227,7 +227,7 @@ fn clear_links_get_time_to_move_when_tls_becomes_required() {
 fn a_relay_sees_no_data_and_a_flipped_bit_changes_none() {
     let ca = Authority::new("ca");
     let long = "x".repeat(2 * LONG);
-    // Without TLS the relay sees and changes data, so the test can fail.
+    // The run without TLS is the control: it shows that the relay can see and change data.
     for file in [None, Some(of(&ca, true))] {
         let is_clear = file.is_none();
         let [a, b] = ["r1", "r2"].map(|rack| Member::in_rack(rack, file.as_ref(), ""));

@@ -1,5 +1,6 @@
-//! Blocked clients at several nodes. Their timeout is shorter than the engine's own retry, so only a
-//! keeper can serve them in time.
+//! Blocked clients at several nodes. Their timeout is shorter than the engine's periodic retry. So
+//! they are served in time only if they are woken by their *keeper*, the replica that holds the
+//! wait queue for their key.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -10,7 +11,8 @@ use rustix::process::Signal;
 
 use crate::clients::grid::{BOTH_KINDS, Grid};
 
-/// A client that gets its answer later may have got it from the retry.
+/// The limit for a wake-up. A client that waits longer may have been served by the engine's
+/// periodic retry instead.
 pub const WAKE_UP: Duration = Duration::from_secs(4);
 
 /// How often the stores have executed a command.
@@ -25,7 +27,8 @@ pub fn calls_at(ring: &Ring, node: usize, command: &str) -> usize {
     count.unwrap_or(0)
 }
 
-/// A client that has sent a blocking command and stands in line: its keeper has asked `question`.
+/// Sends a blocking command, and returns once the client is in the key's wait queue. That shows
+/// when a store has executed `question`, with which the engine checks the key.
 pub fn blocked(grid: &Grid, node: usize, request: &str, question: &str) -> Connection {
     let before = calls(grid, question);
     let mut client = grid.client(node);
@@ -126,7 +129,7 @@ fn every_reader_gets_an_entry_and_each_consumer_of_a_group_gets_another() {
     }
 }
 
-/// At its timeout a client tries once more, so only the time of an answer shows that it was woken.
+/// A client tries once more at its timeout, so only a fast answer shows that it was woken.
 #[test]
 fn changes_that_a_store_does_not_report_wake_consumers_too() {
     let Some(program) = stores::release("8.8") else {
@@ -152,7 +155,7 @@ fn changes_that_a_store_does_not_report_wake_consumers_too() {
             let attempts = calls(&grid, "xreadgroup");
             let request = format!("XREADGROUP GROUP g c BLOCK 0 {claim}STREAMS x >");
             let mut consumer = blocked(&grid, 1, &request, "exists");
-            // A client that has joined a line at a stream tries once more.
+            // After joining a stream's wait queue, a client tries once more. Wait for that attempt.
             eventually("the consumer waits", || {
                 calls(&grid, "xreadgroup") >= attempts + 2
             });

@@ -1,10 +1,11 @@
-//! The same requests through a ring and to a store on its own: same answers, same types.
+//! Sends the same requests through a ring and to a standalone store. The answers and their types
+//! must be equal.
 
 use dynomite_rig::stores;
 
 use crate::clients::grid::{BOTH_KINDS, Grid};
 
-/// Each line is a pipeline. `@` begins a key.
+/// Each line is a pipeline. `@` is a placeholder for a key prefix.
 const TRANSACTIONS: &[&str] = &[
     "SET @a 1; MULTI; SET @a 2; DISCARD; GET @a",
     "MULTI; INCRBY @paid 1; EXEC; MULTI; INCRBY @paid 1; EXEC; MULTI; INCRBY @paid 1; EXEC",
@@ -58,7 +59,7 @@ const OTHERS: &[&str] = &[
     "EVAL return~{redis.call('PING'),redis.sha1hex(''),redis.status_reply('x')} 1 @l2",
 ];
 
-/// Commands that some stores lack.
+/// Commands that some stores do not have.
 const NEWER: &[&str] = &[
     "LCS @l2 @l2 IDX",
     "HEXPIRE @h 100 FIELDS 1 f",
@@ -75,7 +76,7 @@ fn a_ring_answers_as_its_store_does() {
     {
         let grid = Grid::start(program, shape);
         let (_store, mut bare) = grid.bare_store(program, "bare");
-        // Both protocols, at the node that executes and at another node.
+        // Both protocols, at the node that executes the requests and at another node.
         for (round, (node, protocol)) in [(0, 2), (1, 2), (0, 3), (1, 3)].iter().enumerate() {
             let mut client = grid.client(*node);
             for client in [&mut client, &mut bare] {

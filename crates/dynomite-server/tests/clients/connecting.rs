@@ -1,4 +1,4 @@
-//! The requests of clients when they connect.
+//! The requests that clients send when they connect.
 
 use dynomite_rig::{stores, strings};
 

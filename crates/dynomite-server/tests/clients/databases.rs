@@ -1,10 +1,10 @@
-//! Databases 1 to 15, where a comparison with a store on its own says nothing.
+//! Behaviour of databases 1 to 15 that a comparison with a standalone store cannot check.
 
 use dynomite_rig::{Connection, Ring, Shape, eventually, stores};
 
 use crate::engine;
 
-/// The first group has not the lowest token.
+/// Chosen so that the first group, which holds databases 1 to 15, does not have the lowest token.
 const TOKENS: &[u32] = &[u32::MAX / 2, 1000];
 
 fn client_in(ring: &Ring, node: usize, database: u8) -> Connection {
@@ -102,7 +102,7 @@ fn clients_of_several_databases_share_the_store(ring: &Ring) {
     for client in &mut clients {
         (1..=100).for_each(|count| assert_eq!(client.answer(), format!(":{count}")));
     }
-    // Grouping by database must keep the order of one client.
+    // The engine groups requests by database, which must not reorder the requests of one client.
     clients[3].expect(
         "SET m 1; MOVE m 2; SELECT 2; INCR m; MOVE m 1; SELECT 1; INCR m",
         "+OK; :1; +OK; :2; :1; +OK; :3",

@@ -1,4 +1,5 @@
-//! A key that is read in one rack counts as used at the leader, which evicts.
+//! A read in any rack must count as an access at the leader, because the leader's store decides
+//! what to evict.
 
 use dynomite_rig::eventually;
 
@@ -32,7 +33,7 @@ fn a_read_in_another_rack_counts_as_a_use_at_the_leader() {
         });
 
         reader.expect("SELECT 1; SET hot v", "+OK; +OK");
-        // With these settings a store counts every use.
+        // With these settings, the LFU counter counts every access.
         set("lfu-log-factor", "0");
         set("lfu-decay-time", "0");
         set("maxmemory-policy", "allkeys-lfu");

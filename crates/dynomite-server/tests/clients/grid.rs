@@ -1,4 +1,5 @@
-//! A ring of some racks with some nodes each. It has hash tags, and one order if it has several racks.
+//! A test ring of several racks with several nodes each. It has hash tags, and one order if it has
+//! several racks.
 
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
@@ -10,7 +11,8 @@ use dynomite_rig::{Connection, Node, PATIENCE, Ring, Shape, Store, digest, event
 
 use crate::{FLUSH, engine};
 
-/// Racks, and nodes in each: an only replica, and a leader with followers.
+/// Pairs of racks and nodes per rack: a ring with a single replica per token, and a ring with a
+/// leader and followers.
 pub const BOTH_KINDS: [(usize, usize); 2] = [(1, 2), (3, 1)];
 
 pub struct Grid {
@@ -44,7 +46,7 @@ impl Grid {
         0..self.members().len()
     }
 
-    /// The index wraps around.
+    /// The node with this index, modulo the number of nodes.
     pub fn node(&self, index: usize) -> &Node {
         self.ring.node(index % self.all().end)
     }
@@ -60,7 +62,7 @@ impl Grid {
         (store, client)
     }
 
-    /// Gives all nodes these users, and waits until they are in force.
+    /// Gives all nodes these users, and waits until every node has loaded them.
     pub fn set_users(&self, users: &str) {
         self.set_access(&AccessFile {
             id: password_hash(users.as_bytes()),
@@ -88,7 +90,8 @@ impl Grid {
             let mut tags = (0..200).map(|number| format!("{{t{number}}}"));
             let found = tags.find(|tag| {
                 client.expect(&format!("SET {tag} 1"), "+OK");
-                // A direct read waits until the stores of this rack have the write.
+                // `DBSIZE` reads the stores of this rack directly, so it waits until they have the
+                // write.
                 client.ask(&["DBSIZE"]);
                 let is_there =
                     self.per_rack == 1 || self.store(node).ask(&["GET", tag]).text() == "1";
@@ -100,7 +103,7 @@ impl Grid {
         (0..self.per_rack).map(&mut tag_of).collect()
     }
 
-    /// This digest knows all types of Kvrocks.
+    /// Waits until all stores are equal, with a digest that supports all types of Kvrocks.
     pub fn wait_until_equal(&self) {
         self.wait_until_equal_by(&[], digest::of_store);
     }

@@ -1,4 +1,5 @@
-//! A store repeats some texts in its errors with their line ends. No other request may get the rest.
+//! A store echoes some arguments in its errors, including their line ends. The text after the line
+//! end must not become the reply to another request.
 
 use dynomite_rig::{Connection, stores};
 

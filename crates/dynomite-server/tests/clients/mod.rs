@@ -1,6 +1,7 @@
-//! The requests of applications, through the binary to real stores, compared with a store on its own.
+//! Sends the requests of applications through the binary to real stores, and compares the results
+//! with a standalone store.
 //!
-//! Comparisons take every store, and the other tests take the first.
+//! The comparisons run with every store. The other tests use only the first store.
 
 pub(crate) mod grid;
 

@@ -5,7 +5,8 @@ use dynomite_rig::stores;
 
 use crate::clients::grid::{BOTH_KINDS, Grid};
 
-/// The first copy has one request for each element. `@` stands for a hash tag.
+/// The requests of the initial copy, which sends one request for each element. `@` stands for a
+/// hash tag.
 const COPY: &str = "ping; info replication; script load return~1; \
     set @text 1; PEXPIRE @text 3600000; rpush @list a; rpush @list b; sadd @set a; sadd @set b; \
     hset @hash f v; zadd @ranks 1.500000 a; \

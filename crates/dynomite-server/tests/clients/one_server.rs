@@ -1,4 +1,4 @@
-//! A client cannot tell which node it has reached.
+//! A ring behaves like one server: a client cannot tell which node it is connected to.
 
 use dynomite_rig::{Connection, Reply, Ring, Shape, eventually, stores, strings};
 
@@ -160,7 +160,8 @@ fn a_cache_learns_of_its_own_write_with_the_answer() {
         {
             let key = format!("k{round}");
             cache.expect(&format!("GET {key}"), "_");
-            // The engine answers `ECHO` by itself, so nothing else could come before that answer.
+            // The engine answers `ECHO` itself, without delay. So the invalidation can precede that
+            // answer only if it was sent with the write's answer.
             let answers = cache.ask_text(&format!("{}; ECHO next", write.replace("KEY", &key)));
             assert!(
                 answers.ends_with(&format!(">[\"invalidate\" *[\"{key}\"]]")),

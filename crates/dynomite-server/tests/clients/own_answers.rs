@@ -1,4 +1,5 @@
-//! Every answer and refusal that the engine makes itself, beside that of a bare store.
+//! Compares every answer and refusal that the engine generates itself with that of a standalone
+//! store.
 //!
 //! The requests come from the store's own list of commands. [`INTENDED`] has all differences.
 
@@ -13,18 +14,18 @@ use crate::clients::grid::Grid;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Difference {
-    /// Only the ring refuses it. If it does so with advice, the bare store does not get the request,
-    /// which could stop or change that store.
+    /// Only the ring refuses the request. If the refusal includes advice, the request is not sent
+    /// to the standalone store, because it could stop or change that store.
     Refused,
-    /// Both answer, with other content.
+    /// Both answer, but with different content.
     Figures,
     /// The ring answers, and some stores refuse.
     Served,
-    /// Both refuse, in other words.
+    /// Both refuse, but with different error texts.
     Worded,
 }
 
-/// The starts of requests, how their answers differ, and why.
+/// Prefixes of requests, how their answers differ, and why.
 #[rustfmt::skip]
 const INTENDED: &[(&str, Difference, &str)] = &[
     ("bgrewriteaof, bgsave, save, shutdown, debug, pfdebug, pfselftest, memory purge, client pause, \
@@ -59,7 +60,7 @@ const INTENDED: &[(&str, Difference, &str)] = &[
         "The stores differ among themselves, and a ring has the words of Redis 8."),
 ];
 
-/// Requests that the list of commands does not yield.
+/// Requests that cannot be derived from the store's list of commands.
 #[rustfmt::skip]
 const FURTHER: &[&str] = &[
     "nosuch", "nosuch a b c d e f g", "sentinel get-master-addr-by-name x", "cluster slots", "hello 2 setname",
@@ -74,8 +75,9 @@ const FURTHER: &[&str] = &[
     "multi; watch k; exec", "hello 3; module list", "hello 3; command count",
 ];
 
-/// Requests for a command or subcommand: with too few, enough and too many arguments. A command with
-/// keys runs in a store, so it gets only the wrong numbers.
+/// Requests for a command or subcommand: with too few, enough and too many arguments. A command
+/// with keys gets only the wrong argument counts, because a valid request would be answered by a
+/// store.
 fn requests_for(description: &Reply, out: &mut Vec<String>) {
     let fields = description.list();
     let name = fields[0].text().replace('|', " ");
@@ -103,7 +105,7 @@ fn answers(address: SocketAddr, requests: &str) -> Vec<Answer> {
         answer => answer.unwrap(),
     };
     let mut answers: Vec<Answer> = std::iter::from_fn(next).map(Answer::sorted).collect();
-    // The answer to `HELLO` has the client's number.
+    // Drop the answer to `HELLO`, because it contains the client id.
     if requests.starts_with("hello 3;") {
         answers.remove(0);
     }
@@ -119,7 +121,7 @@ fn is_intended(request: &str, difference: Difference) -> bool {
     })
 }
 
-/// Describes a difference that [`INTENDED`] lacks.
+/// Describes a difference that is not listed in [`INTENDED`].
 fn compare(ring: SocketAddr, bare: SocketAddr, request: &str) -> Option<String> {
     let ours = answers(ring, request);
     let errors = |answers: &[Answer]| answers.iter().filter(|it| it.error().is_some()).count();
@@ -137,7 +139,7 @@ fn compare(ring: SocketAddr, bare: SocketAddr, request: &str) -> Option<String> 
         (_, 0) => Refused,
         _ => Worded,
     };
-    // A store that lacks a command cannot object to its arguments.
+    // A store that does not have a command cannot validate its arguments.
     let lacks = |it: &Answer| it.error().is_some_and(|it| it.contains("nknown "));
     let is_served = theirs.iter().any(lacks) && is_intended(request, Served);
     // Each store lists its commands in an order of its own.

@@ -1,4 +1,4 @@
-//! Messages of clients, transactions, scripts and stores, to subscribers at every node.
+//! Messages from clients, transactions, scripts and stores reach subscribers at every node.
 
 use dynomite_rig::{Connection, eventually, stores, strings};
 
@@ -10,7 +10,8 @@ fn expect_only(grid: &Grid, subscribers: &mut [Connection], messages: &[&str]) {
     for subscriber in &mut *subscribers {
         assert_eq!(subscriber.answers(messages.len()), messages.join("; "));
     }
-    // A follower that repeats a message does so when it executes the entry.
+    // Wait until the followers have executed all entries, because a follower could publish a
+    // duplicate message when it does.
     grid.wait_until_equal();
     for node in grid.all() {
         grid.client(node).ask_text("PUBLISH c end");
@@ -39,7 +40,7 @@ fn events_and_monitors_have_the_clients_numbers(grid: &Grid, tags: &[String]) {
                 assert_eq!(subscriber.answer(), event);
             }
         }
-        // This stands for an event of the engine's own keys.
+        // Imitate a keyspace event for one of the engine's own keys, which clients must not see.
         client.ask_text("EVAL redis.call('PUBLISH','__keyspace@1__:own','set') 0");
         client.expect("SELECT 2; SET end v", "+OK; +OK");
         assert_eq!(

@@ -1,4 +1,5 @@
-//! The store's own RESP3 on each way to a store. `differential` compares all commands on the usual way.
+//! Checks that a store's native RESP3 replies reach the client on every route to a store.
+//! `differential` compares all commands on the usual route.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use dynomite_rig::{Connection, Datacenters, Shape, stores};
 use crate::clients::grid::Grid;
 use crate::engine;
 
-/// Each line is a pipeline. `@` begins a key.
+/// Each line is a pipeline. `@` is a placeholder for a key prefix.
 const REQUESTS: &[&str] = &[
     "VADD @v VALUES 2 1 0 a; VADD @v VALUES 2 0 1 b; VADD @v VALUES 2 0 1 b; VISMEMBER @v a",
     "VSIM @v ELE a WITHSCORES; VEMB @v a; VGETATTR @v a; VSIM @none ELE a; VSIM @v ELE none",
@@ -18,7 +19,8 @@ const REQUESTS: &[&str] = &[
     "MULTI; VISMEMBER @v a; GET; EXEC; VISMEMBER @v a",
 ];
 
-/// The clients of both protocols take turns, so that each finds the store's connections as the other has left them.
+/// The RESP2 and RESP3 clients alternate, so that each finds the shared store connections in the
+/// other's protocol.
 fn compare(connect: impl Fn() -> Connection, bare: impl Fn() -> Connection, prefix: &str) {
     let mut pairs = [3, 2].map(|protocol| {
         let mut pair = [connect(), bare()];

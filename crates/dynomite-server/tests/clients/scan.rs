@@ -1,10 +1,10 @@
-//! A scan finds every key, or says that it cannot.
+//! A scan finds every key, or returns an error.
 
 use dynomite_rig::{Connection, eventually, stores, strings};
 
 use crate::clients::grid::Grid;
 
-/// Retries while the ring's stores are away.
+/// Fills the ring with keys. Retries while the ring's stores are down.
 fn fill(client: &mut Connection, tags: &[String]) {
     for tag in tags {
         let pairs: Vec<String> = (0..600).map(|it| format!("{tag}:{it} v")).collect();

@@ -1,4 +1,5 @@
-//! Scripts and functions must not take one node for the ring, or reach the engine's databases.
+//! Scripts and functions must not treat one node's keys as those of the whole ring, and must not
+//! access the engine's databases.
 
 use dynomite_rig::{Connection, Ring, Shape, stores};
 
@@ -115,7 +116,8 @@ const WAYS_TO_SET_REPL: &[&str] = &[
     "load(('return~_G.redis'):gmatch('.'))().set_repl",
 ];
 
-/// Increments `n` after each way to `set_repl`. Returns how often.
+/// For each expression that reaches `set_repl`, calls it and then increments `n`. Returns the
+/// number of increments.
 fn write_after_set_repl(client: &mut Connection, is_spread: bool) -> usize {
     let has_functions = client.ask_text("FUNCTION LIST") == "*[]";
     let mut count = 0;

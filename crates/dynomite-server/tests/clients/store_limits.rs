@@ -96,7 +96,8 @@ fn a_store_evicts_no_connection_of_the_engine() {
             }
             let answer = client.ask_text(&format!("MGET{}", " k".repeat(400)));
             assert_eq!(strings(&answer).len(), 400, "{answer:.200}");
-            // Until then, a store would evict the connection that compares it with the others.
+            // Wait until the engine has lifted the limit. Until then, a store would evict the
+            // test's connection that compares the stores.
             for mut client in grid.all().filter(|_| evicts).map(|it| grid.client(it)) {
                 eventually("the store evicts no more", || {
                     setting(&mut client, "maxmemory-clients") == "0"

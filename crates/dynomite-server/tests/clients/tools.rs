@@ -134,7 +134,8 @@ fn every_rack_shows_the_same_replication_and_monitors_and_kills_clients_of_other
                 .contains(&replication)
         });
 
-        // A node answers the list only after it has learned of the monitor, however long it stalls.
+        // A node answers `CLIENT LIST` only after it has learned of the monitor, so this works even
+        // if the node stalls.
         eventually("the monitor begins", || {
             monitor.ask_text("MONITOR") == "+OK"
         });

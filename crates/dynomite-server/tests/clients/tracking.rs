@@ -1,4 +1,4 @@
-//! Client-side caching: no cached value outlives a write through any node.
+//! Client-side caching: a write through any node invalidates the cached value.
 
 use dynomite_rig::{Connection, eventually, strings};
 
@@ -38,7 +38,8 @@ fn a_cache_at_any_node_follows_writes_through_any_node() {
                 };
                 let mut cached = read(&mut cache, &request);
                 writer.expect(&format!("SET {key} {number}"), "+OK");
-                // A follower may answer with the old value. Its own report must come after that.
+                // A follower may still answer with the old value. It must then send an invalidation
+                // after that answer.
                 while strings(&cached) != [number.to_string()] {
                     let message = cache.answer();
                     assert!(message.starts_with(">[\"invalidate\""), "{message}");

@@ -1,4 +1,4 @@
-//! A ring and a store on its own have the same users: they must give the same answers.
+//! A ring and a standalone store with the same ACL users must give the same answers.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -13,8 +13,8 @@ const USERS: &str = "user default on >pw ~* &* +@all\n\
     user open on nopass +ping\n\
     user gone off >pw ~* +@all";
 
-/// Calls `check` for each store from Redis 7 on, with a ring and a bare store that have these users.
-/// It also gets the bare store's address, and a client that is its default user.
+/// Calls `check` for each store from Redis 7 on, with a ring and a standalone store that have these
+/// users. `check` also gets the standalone store's address, and a client of its default user.
 pub fn with_same_users(users: &str, check: impl Fn(&Grid, SocketAddr, Connection)) {
     for program in stores::each() {
         let grid = Grid::start(&program, (1, 1));
@@ -48,7 +48,7 @@ const CONVERSATIONS: &[&str] = &[
     "AUTH pw; ACL GETUSER app; ACL GETUSER open; ACL GETUSER gone",
 ];
 
-/// An answer without the flags and fields of only some stores.
+/// An answer without the flags and fields that only some stores have.
 fn common(answer: &str) -> String {
     let answer = answer.replace(" \"sanitize-payload\"", "");
     answer.replace(" \"databases\" \"alldbs\"", "")
@@ -57,7 +57,7 @@ fn common(answer: &str) -> String {
 #[test]
 fn clients_get_the_answers_of_a_store_with_the_same_users() {
     with_same_users(USERS, |grid, bare, mut admin| {
-        // The ring has the words of Redis 7.2 and later.
+        // The ring uses the error texts of Redis 7.2 and later.
         let has_old_words = admin.ask_text("INFO server").contains("redis_version:7.0.");
         let compared = |answers: String| -> Vec<String> {
             let code = |it: &str| it.split([' ', '"']).next().unwrap().to_owned();
@@ -123,7 +123,7 @@ fn rights_by_database_are_those_of_valkey() {
     }
     let mut client = grid.client(0);
     client.expect("AUTH some pw", "+OK");
-    // Valkey 9.1 does not check the source.
+    // Valkey 9.1 does not check the permission for the source database.
     for request in ["MOVE a 1", "COPY a a DB 1"] {
         client.expect_error(request, "NOPERM");
     }

@@ -15,7 +15,8 @@ fn eval(client: &mut Connection, script: &str, arguments: &str) -> String {
 }
 
 /// Calls `check` with a client of the user `app`: for each store with one node, and for the first
-/// store also with two nodes, where scripts have a second guard. The key `{t}secret` must stay.
+/// store also with two nodes, where the engine adds a second check to scripts. The key `{t}secret`
+/// must stay unchanged.
 fn as_app(check: impl Fn(&mut Connection, bool)) {
     for (index, program) in stores::each().iter().enumerate() {
         for nodes in 1..=if index == 0 { 2 } else { 1 } {
@@ -128,7 +129,8 @@ fn in_a_ring_with_one_database_only_a_script_with_all_rights_leaves_it() {
     }
 }
 
-/// Expressions that would give the store's own `redis.call`, or that weaken the checks first.
+/// Expressions that try to get the store's unguarded `redis.call`, or to weaken the engine's
+/// checks.
 const WAYS_AROUND: &[&str] = &[
     "_G.redis.call",
     "getfenv(0).redis.call",

@@ -14,7 +14,8 @@ fn start(shape: Shape) -> Option<Ring> {
     Some(Ring::start(&engine(), &stores::first()?, shape))
 }
 
-/// Repeats the requests, because an election may drop a write, and a report may miss a timeout.
+/// Repeats the requests until their answers end with `end`. An election may drop a write, and a
+/// replica's report may arrive after the timeout.
 #[track_caller]
 fn reaches(client: &mut Connection, requests: &str, end: &str) {
     eventually(requests, || {
@@ -39,7 +40,7 @@ fn an_only_node_answers_as_a_store_without_replicas() {
         "MULTI; SET k w; WAIT 1 0; WAITAOF 0 0 0; WAIT x 0; EXEC",
     ] {
         let answers = bare.ask_text(requests);
-        // `WAITAOF` came with Redis 7.2.
+        // `WAITAOF` was added in Redis 7.2.
         if !answers.contains("unknown command") {
             client.expect(requests, &answers);
         }
@@ -129,7 +130,7 @@ fn only_stores_that_sync_count_as_disks() {
 
 #[test]
 fn a_write_is_counted_at_the_group_that_it_has_moved_to() {
-    // An election ends a move.
+    // Run alone, because load from other tests could cause an election, which aborts a move.
     let _alone = alone();
     let Some(program) = stores::first() else {
         return;

@@ -3,19 +3,22 @@
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-/// The requests of a case come in so many pipelines. Short lifetimes end between two pipelines.
+/// The requests of a case are sent in this many pipelines, called *beats*. Short TTLs expire
+/// between two beats.
 pub(crate) const BEATS: usize = 3;
 pub(super) const SHORT_LIFETIME: Duration = Duration::from_millis(30);
-/// Stands for the moment at which a short lifetime ends.
+/// A placeholder for the time at which a short TTL expires.
 pub(super) const SOON: &str = "<soon>";
-/// These words stand for the keys.
+/// Placeholders for the keys.
 pub(super) const KEYS: [&str; 3] = ["<a>", "<b>", "<c>"];
 
-/// Its arguments are requests, each after its number of words.
+/// A script that executes its arguments as requests. Each request is preceded by its number of
+/// arguments.
 const SCRIPT: &str = "local at = 1 while at < #ARGV do local last = at + ARGV[at] \
     redis.pcall(unpack(ARGV, at + 1, last)) at = last + 1 end";
 
-/// Neighbours with the same wrapping share one transaction or script. Only a script spans databases.
+/// How a request is sent. Consecutive requests with the same wrapping share one transaction or
+/// script. Only a script spans databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wrapping {
     Plain,
@@ -34,7 +37,7 @@ pub(super) struct Step {
 }
 
 impl Step {
-    /// In a transaction, no command waits.
+    /// Blocking commands are always wrapped in a transaction, where they do not block.
     fn wrapping(&self) -> Wrapping {
         let name = &self.words[0];
         let blocks = ["bl", "br", "bz"].iter().any(|it| name.starts_with(it))
@@ -60,14 +63,14 @@ fn select(selected: &mut u8, database: u8) -> Option<Vec<Vec<u8>>> {
 
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Case {
-    /// The name of the first key, if that key is named like an option.
+    /// The name of the first key, if that key is deliberately named like an option of a command.
     pub(super) name: Option<String>,
     pub(super) steps: Vec<Step>,
 }
 
 impl Case {
-    /// Reads requests with `; ` between them, and ` | ` between beats. A beat is one transaction, so that
-    /// nothing expires within it on a slow machine.
+    /// Parses requests with `; ` between them, and ` | ` between beats (pipelines). Each beat is
+    /// one transaction, so that nothing expires within it on a slow machine.
     pub(crate) fn parse(text: &str) -> Self {
         let steps = text.split(" | ").enumerate().flat_map(|(beat, requests)| {
             requests.split("; ").map(move |request| Step {
@@ -93,7 +96,7 @@ impl Case {
         }
     }
 
-    /// They begin and end in database 0.
+    /// The requests of one beat. They begin and end in database 0.
     pub(super) fn requests(&self, beat: usize, keys: &[String; 3]) -> Vec<Vec<Vec<u8>>> {
         let soon = SystemTime::UNIX_EPOCH.elapsed().unwrap() + SHORT_LIFETIME;
         let bind = |word: &String| match KEYS.iter().position(|it| word.starts_with(it)) {

@@ -1,4 +1,4 @@
-//! Traces symptoms to their cases, and shrinks those cases.
+//! Finds the case that caused a symptom, and shrinks that case.
 
 use std::fmt;
 
@@ -12,8 +12,8 @@ pub(super) struct Finding {
 }
 
 impl Finding {
-    /// A store only counts its rejections, so their case is found by halving. The error is a symptom that
-    /// neither half has shown again.
+    /// A store only counts the commands that it rejects, so the case behind a rejection is found by
+    /// bisection. Returns the symptom as the error if neither half reproduces it.
     pub(super) fn trace(
         ground: &mut Ground,
         cases: &[Case],
@@ -46,7 +46,8 @@ impl Finding {
         Self::trace(ground, cases, symptom, disturbance).ok()
     }
 
-    /// All simpler cases share a round, unless they need the same key or cannot be told apart.
+    /// Shrinks the case. All simpler candidates run in one round, unless they need the same key or
+    /// the symptom does not identify its case.
     pub(super) fn shrink(mut self, ground: &mut Ground) -> Self {
         loop {
             let size = match (self.symptom.case, &self.case.name) {

@@ -1,4 +1,5 @@
-//! Random cases. Each has one type of key, few commands and few members, so that its requests meet.
+//! Random cases. Each has one type of key, few commands and few members, so that its requests
+//! interact.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +9,12 @@ use crate::clients::differential::commands::name_of;
 use crate::clients::differential::syntax::Grammar;
 use crate::clients::differential::words::{CONTENTS, POOLS};
 
-/// It makes a store leave its compact encodings.
+/// A value that is too long for a store's compact encodings.
 pub(super) const LONG: &str =
     "a-word-of-more-than-sixty-four-bytes-which-no-compact-encoding-takes";
 
-/// These pools replace those of the differential tests. A lifetime is short, or outlasts every round.
+/// These pools of arguments replace those of the differential tests. A TTL is either short, or
+/// longer than any round.
 #[rustfmt::skip]
 const OWN_POOLS: &[(&str, &[&str])] = &[
     ("ttl", &["1000000", "2000000", "4000000", "0"]),
@@ -47,7 +49,8 @@ fn type_of(syntax: &str) -> &'static str {
 pub(super) struct Generator<'a> {
     state: u64,
     repertoire: &'a Repertoire,
-    /// A write is listed more often than a read.
+    /// The syntaxes for each type of key. Writes are listed more often than reads, so they are
+    /// picked more often.
     by_type: BTreeMap<&'static str, Vec<&'a str>>,
     members: Vec<String>,
 }
@@ -108,7 +111,8 @@ impl<'a> Generator<'a> {
         }
     }
 
-    /// Few cases of a round can have the same name, so the others get usual keys.
+    /// Only four cases of a round can have the same option-like key name, so further cases get
+    /// ordinary keys.
     pub(super) fn cases(&mut self, count: usize, names_like_options: bool) -> Vec<Case> {
         let mut cases: Vec<Case> = Vec::new();
         for _ in 0..count {
@@ -179,7 +183,7 @@ impl<'a> Generator<'a> {
         Case { name, steps }
     }
 
-    /// Fills keys, and gives them and their fields lifetimes.
+    /// Fills keys, and sets TTLs on them and on their fields.
     fn opening(&mut self, kind: &str) -> Vec<Vec<String>> {
         let mut requests = self.fill(kind, KEYS[0]);
         if self.below(3) == 0 {

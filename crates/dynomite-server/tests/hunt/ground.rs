@@ -1,4 +1,5 @@
-//! A ring in which many cases share one disturbance.
+//! The test ring, which runs many cases at once under one disturbance, such as a restart or a
+//! failover.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,14 +15,15 @@ use crate::order::restarts::{resume_alone, wait_for_file};
 
 pub(super) const REJECTION: &str = "a rejected effect";
 const CRASH: &str = "the leader's store has crashed or hangs";
-/// The manual names these rejections.
+/// Known rejections of replicated commands, which the manual documents.
 const REPEATED_ID: &str = "IID already exists";
 const FULL_FILTER: &str = "non scaling filter is full";
 const EMPTY_SCORE: &str = "scores can't be converted";
-/// The requests of so many cases are sent at once.
+/// The requests of this many cases are sent at once.
 const PIPELINED: usize = 25;
 
-/// In every round, one follower gets the effects only after all short lifetimes have ended.
+/// What happens to the ring during a round. In every round, one follower also gets the writes only
+/// after all short TTLs have expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Disturbance {
     Lag,
@@ -29,7 +31,7 @@ pub(crate) enum Disturbance {
     Expiry,
     /// The other follower is killed, and loads its files.
     Restart,
-    /// The same, after a snapshot between two beats.
+    /// Like `Restart`, but after a snapshot between two pipelines of requests.
     Snapshot,
     /// A follower takes over, and the former leader loads its files.
     Takeover,
@@ -37,7 +39,7 @@ pub(crate) enum Disturbance {
 
 #[derive(Debug)]
 pub(crate) struct Symptom {
-    /// The index of the case, if the symptom tells it.
+    /// The index of the case, if the symptom identifies it.
     pub(super) case: Option<usize>,
     /// The read that differs, [`REJECTION`] or [`CRASH`].
     pub(super) kind: &'static str,
@@ -86,9 +88,10 @@ impl Ground {
         })
     }
 
-    /// Runs the cases in an emptied ring. At most four of them may have the same name.
+    /// Runs the cases in an emptied ring. At most four of them may have the same key name.
     ///
-    /// A ring that does not settle leaves nothing to compare, and fails the test with its logs.
+    /// If the replicas never get in sync, there is nothing to compare, and the test fails with the
+    /// ring's logs.
     pub(crate) fn run(&mut self, cases: &[Case], disturbance: Disturbance) -> Vec<Symptom> {
         let keys = keys_of(cases);
         let program = self.followers.as_ref().unwrap_or(&self.program).clone();
@@ -113,14 +116,14 @@ impl Ground {
             let ring = self.ring();
             let facts = || [0, 1, 2].map(|rack| ring.facts(rack));
             assert!(!symptoms.is_empty(), "{why}: {:#?}", facts());
-            // The symptom explains the end, and tracing it takes a new ring.
+            // The symptom explains why the round ended early. Tracing it needs a new ring.
             self.ring = None;
         }
         symptoms
     }
 }
 
-/// Cases with the same name spell it with different capitals.
+/// The keys of each case. Cases with the same key name get different capitalisations of it.
 fn keys_of(cases: &[Case]) -> Vec<[String; 3]> {
     let mut uses = BTreeMap::<String, usize>::new();
     let keys = |(index, case): (usize, &Case)| {
@@ -160,12 +163,13 @@ impl Round<'_> {
                 self.rewrite_files(followers[1]);
             }
         }
-        // The data must stand still while it is read.
+        // Turn off background expiry, so that the data does not change while it is read.
         self.set_expiry(false);
         self.ring.node(followers[0]).signal(Signal::CONT);
         let settled = self.settle();
         if self.rejections() != before {
-            // The repair of a deposed leader sends values, which are no effects of the cases.
+            // After an election, a deposed leader is repaired with whole values. A rejection may
+            // then come from that repair and not from a case.
             if term(self.ring) != first_term {
                 return Err("a rejection came with an unplanned election".to_owned());
             }
@@ -179,7 +183,7 @@ impl Round<'_> {
                 .lines()
                 .filter(|it| it.contains("error to its"))
                 .max_by_key(|it| it.split_once(' ').map(|it| it.1));
-            // The repair of a known rejection must still leave equal stores.
+            // A known rejection is no symptom. Its repair must still leave equal stores.
             if !line.is_some_and(|it| self.known_rejections.iter().any(|known| it.contains(known)))
             {
                 self.symptoms.push(Symptom {
@@ -216,7 +220,7 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// Returns the leader.
+    /// Empties the ring, and returns the leader.
     fn empty(&self, disturbance: Disturbance) -> Result<usize, String> {
         let flushed = self.ring.client(self.settle()?).ask(&["FLUSHALL"]);
         if flushed != Reply::of("OK") {
@@ -224,7 +228,7 @@ impl Round<'_> {
         }
         for rack in self.ring.racks() {
             let mut store = self.ring.store(rack);
-            // Trimming with `~` drops whole nodes.
+            // Use small stream nodes, because trimming with `~` drops only whole nodes.
             store.ask(&["CONFIG", "SET", "stream-node-max-entries", "2"]);
             if store
                 .info("aof_current_size")
@@ -238,7 +242,8 @@ impl Round<'_> {
         self.settle()
     }
 
-    /// Without expiry in the background, requests meet expired data however slow the machine is.
+    /// With background expiry off, requests find expired keys still in the store, however slow the
+    /// machine is.
     fn set_expiry(&self, is_on: bool) {
         self.ring
             .ask_stores(&["DEBUG", "SET-ACTIVE-EXPIRE", if is_on { "1" } else { "0" }]);
@@ -264,7 +269,8 @@ impl Round<'_> {
             client.send_words(&requests).unwrap();
             for request in &requests {
                 let answer = client.next_answer().unwrap().unwrap();
-                // Replicas would be equal, because the ring refuses all that follows.
+                // After a refused `SELECT`, the ring refuses all later requests, and the replicas
+                // would be equal without anything being tested.
                 assert!(
                     request[0] != b"SELECT" || answer.error().is_none(),
                     "{answer}"
@@ -301,7 +307,8 @@ impl Round<'_> {
             return Err("a node needs a copy".to_owned());
         }
         let leader = self.ring.leader();
-        // A node answers a write after its store has executed all earlier effects.
+        // A node answers a write only after its store has executed all earlier entries, so this
+        // waits for each store.
         for rack in self.ring.racks() {
             self.ring.client(rack).ask(&["DEL", "-"]);
         }
@@ -321,7 +328,7 @@ impl Round<'_> {
         });
     }
 
-    /// Returns the next leader.
+    /// Restarts a rack, and returns the leader afterwards.
     fn restart(&mut self, rack: usize, leads: bool) -> Result<usize, String> {
         if !self.ring.store(rack).info("valkey_version").is_empty() {
             wait_for_file(self.ring, rack);
@@ -332,7 +339,8 @@ impl Round<'_> {
         if leads {
             self.ring.node(rack).get("/state/standby").unwrap();
             self.ring.leader_among(&self.ring.racks_without(rack));
-            // An engine that ends on a starved machine would not wait for its store to follow.
+            // Wait until the store is a replica. On an overloaded machine, the engine could exit
+            // before that.
             eventually("the store follows", || {
                 stores::is_kvrocks(self.program)
                     || self.ring.store(rack).info("master_link_status") == "up"
@@ -347,7 +355,8 @@ impl Round<'_> {
         }
         self.ring.restart(rack, self.program, |_| ());
         self.set_expiry(false);
-        // A command that has failed in the files would cost a copy, and leave nothing to compare.
+        // Reset the error counters. A command that failed while the files were loaded would trigger
+        // a full copy, and leave nothing to compare.
         self.ring.store(rack).ask(&["CONFIG", "RESETSTAT"]);
         resume_alone(self.ring, rack)?;
         self.settle()
@@ -372,7 +381,8 @@ impl Round<'_> {
     }
 }
 
-/// Whether an append-only file has an `HSETEX` for which the engine must have it rewritten.
+/// Whether an append-only file has an `HSETEX` that the store logged without its key. The engine
+/// must have such a file rewritten.
 fn has_lost_key(volume: &Path) -> bool {
     let mut files = fs::read_dir(volume.join("appendonlydir"))
         .unwrap()

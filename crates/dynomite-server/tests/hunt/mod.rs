@@ -1,5 +1,5 @@
-//! A seeded hunt for differences between the replicas of a real ring. `docs/internals/stores.md` says how
-//! to run it for longer.
+//! A seeded fuzz test (a *hunt*) for differences between the replicas of a real ring.
+//! `docs/internals/stores.md` says how to run it for longer.
 //!
 //! - `repertoire`: a store's write commands and options
 //! - `generator`, `case`: random sequences of them
@@ -54,7 +54,7 @@ pub(crate) fn stores_since(vendor: Vendor, series: (u16, u16)) -> Vec<PathBuf> {
     found
 }
 
-/// The seed alone decides a round, so a failed round can be run again by itself.
+/// A round depends only on its seed, so a failed round can be run again by itself.
 fn cases_of(seed: u64, repertoire: &Repertoire, only_database: Option<u8>) -> Vec<Case> {
     let mut generator = Generator::new(seed, repertoire);
     let mut cases = generator.cases(CASES, seed.is_multiple_of(2));
@@ -72,7 +72,7 @@ fn hunt(mut ground: Ground, disturbances: &[Disturbance], rounds: u64) {
     for (compared, seed) in (1..).zip(test_tier::seeds(0..rounds)) {
         let cases = cases_of(seed, &repertoire, repertoire.is_kvrocks.then_some(0));
         let disturbance = disturbances[usize::try_from(seed).unwrap() % disturbances.len()];
-        // A round that fails prints its ring's logs, but does not know its seed.
+        // Print the seed now, because a failing round prints only its ring's logs.
         println!("seed {seed}, {disturbance:?}");
         let mut symptoms = ground.run(&cases, disturbance);
         let count = symptoms.len();
@@ -86,7 +86,7 @@ fn hunt(mut ground: Ground, disturbances: &[Disturbance], rounds: u64) {
             }
         }
         if count > 0 {
-            // The logs of a running ring would bury the findings.
+            // Stop the ring before the panic, or its logs would bury the findings.
             drop(ground);
             panic!("replicas differ; repeat this round with DYNOMITE_TEST_SEED={seed}");
         }
@@ -130,13 +130,14 @@ fn followers_of_a_newer_release_stay_equal_to_their_leader() {
     }
 }
 
-/// Hunts with an empty table of faults, until a case with this symptom shrinks to a short input with `command`.
+/// Fuzzes with the engine's workarounds for store bugs turned off, until a case with this symptom
+/// shrinks to a short input with `command`.
 fn rediscover(program: &Path, database: u8, kind: &str, command: &str) {
     let mut ground = Ground::new(engine().without_corrections(), program);
     let repertoire = Repertoire::of(&mut ground.ring().store(0));
     for seed in 0..100 {
         let mut cases = cases_of(seed, &repertoire, Some(database));
-        // Cases are independent, so the others would only cost time.
+        // Cases are independent, so those without the command would only cost time.
         cases.retain(|it| it.has(command));
         for symptom in ground.run(&cases, Lag) {
             if symptom.kind == kind

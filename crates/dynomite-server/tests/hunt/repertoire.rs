@@ -1,4 +1,4 @@
-//! The write commands of a store, by its own account, in the notation of the differential tests.
+//! The write commands that a store lists, in the syntax notation of the differential tests.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use super::generator::LONG;
 use crate::clients::differential::commands::{self, name_of};
 use crate::clients::differential::kvrocks;
 
-/// Writes that get no syntax, and the reason.
+/// Writes that are not fuzzed, and the reason.
 const NOT_HUNTED: &[(&str, &str)] = &[
     ("flushall", "each round begins with a flush"),
     ("flushdb move", "`databases.rs` adds them to finished cases"),
@@ -35,7 +35,8 @@ const FURTHER: &[&str] = &[
     "xtrim $stream (maxlen ~ $count|minid ~ $id) [limit $count]",
 ];
 
-/// The writes of modules, and reads that could change a value. The modules describe too little of their arguments.
+/// The writes of modules, and reads that could change a value. They are listed by hand, because the
+/// modules describe too little of their arguments.
 #[rustfmt::skip]
 const OF_MODULES: &[&str] = &[
     "json.set $json $path $document [nx|xx]", "json.mset {$json $path $document}", "json.merge $json $path $document",
@@ -61,11 +62,11 @@ const OF_MODULES: &[&str] = &[
 ];
 
 pub(super) struct Repertoire {
-    /// The names of the writes that must be hunted.
+    /// The names of the writes that must be fuzzed.
     pub(super) writes: BTreeSet<String>,
-    /// Reads are among them, because a read may delete what has expired.
+    /// These include reads, because a read may delete expired data.
     pub(super) syntaxes: Vec<String>,
-    /// The syntaxes that come from `COMMAND DOCS`. Redis 6.2 and Kvrocks lack that command.
+    /// The syntaxes that come from `COMMAND DOCS`. Redis 6.2 and Kvrocks do not have that command.
     pub(super) described: Vec<String>,
     pub(super) is_kvrocks: bool,
     version: String,
@@ -118,7 +119,8 @@ impl Repertoire {
         }
     }
 
-    /// Whether a case may meet a crash that the manual names, and that later releases have fixed.
+    /// Whether a case may trigger a store crash that the manual documents, and that later releases
+    /// have fixed.
     pub(super) fn may_crash(&self, case: &Case) -> bool {
         let mut requests = case.steps.iter().map(|it| &it.words);
         match self.version.as_str() {
@@ -142,7 +144,7 @@ fn with_short_lifetimes(syntax: &str) -> String {
     }
 }
 
-/// The fixed words of a syntax, after its name.
+/// The literal arguments of a syntax, after the command's name.
 pub(super) fn options_of(syntax: &str) -> Vec<&str> {
     let words = syntax.split(|it| " ()[]{}|".contains(it)).skip(1);
     let is_option = |word: &&str| word.len() > 1 && word.starts_with(char::is_alphabetic);

@@ -1,4 +1,5 @@
-//! All that a client can read in a store, except the bookkeeping that the manual names.
+//! Everything that a client can read in a store, except the bookkeeping that the manual allows to
+//! differ between replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -103,7 +104,7 @@ impl View {
             let (_, own) =
                 found.unwrap_or_else(|| panic!("add reads for {kind:?} to hunt/view.rs"));
             reads.push((key, if is_exact { LIFETIME } else { "pttl @" }));
-            // The fields of Redis 6.2 and Kvrocks have no lifetimes.
+            // Redis 6.2 and Kvrocks have no TTLs on hash fields.
             let own = own
                 .iter()
                 .filter(|it| is_exact && !is_kvrocks || !it.starts_with("eval"));
@@ -157,13 +158,15 @@ fn comparable(read: &str, reply: &Reply) -> String {
         pairs.map(show_all).collect::<Vec<_>>()
     };
     let mut parts: Vec<String> = match (read.split(" @").next().unwrap(), reply) {
-        // Redis 6.2 reports lifetimes, not moments. Two long lifetimes differ by a factor of 2.
+        // Redis 6.2 reports only the remaining TTL, not the expiry time. Compare its logarithm,
+        // because the long TTLs of the cases differ by a factor of 2.
         ("pttl", Reply::Number(left @ 1..)) => return format!("2^{}", left.ilog2()),
         ("hgetall", Reply::List(all)) => all.chunks(2).map(show_all).collect(),
         ("smembers" | "eval_ro FIELDS 1" | "eval_ro VECTORS 1", Reply::List(all)) => {
             all.iter().map(show).collect()
         }
-        // The idle time and the count of deliveries follow the id and the consumer.
+        // Keep the id and the consumer. Drop the idle time and the delivery count, which follow
+        // them.
         ("xpending", Reply::List(all)) => all.iter().map(|it| show_all(&it.list()[..2])).collect(),
         ("xinfo groups", Reply::List(all)) => all
             .iter()
@@ -183,7 +186,7 @@ fn show(reply: &Reply) -> String {
         Reply::Number(number) => number.to_string(),
         Reply::Text(text) => format!("{text:?}"),
         Reply::Error(text) => {
-            // `TS.RANGE` takes a key such as `count` for its option.
+            // `TS.RANGE` mistakes a key such as `count` for its option.
             assert!(
                 ["NOGROUP", "NotFound", "no such key", "TSDB: Couldn't parse"]
                     .iter()

@@ -10,7 +10,7 @@ pub const STORED: &str = "STORED\r\n";
 pub struct Client(pub Connection);
 
 impl Client {
-    /// Adds the last line end.
+    /// Sends the request, followed by a line end.
     pub fn send(&mut self, request: &str) {
         self.0.write(format!("{request}\r\n")).unwrap();
     }

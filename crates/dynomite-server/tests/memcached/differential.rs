@@ -1,4 +1,4 @@
-//! A ring answers as a bare memcached does.
+//! A ring answers as a standalone memcached does.
 
 use dynomite_rig::stores;
 use proptest::prelude::*;
@@ -10,8 +10,8 @@ use super::{QUORUM, client_of, scaled, start};
 use crate::FLUSH;
 
 pub(super) fn requests() -> impl Strategy<Value = String> {
-    // Two bare stores may differ in how they pad a number that gets shorter, and in whether they accept
-    // a number above 2^63. So these numbers do neither.
+    // Two standalone stores may differ in how they pad a number that gets shorter, and in whether
+    // they accept a number above 2^63. So these numbers avoid both cases.
     let value = "[5-8][0-9]{2}|(END\r\n|-|é){0,3}";
     let line = "(set|set|add|replace|append|prepend) k[0-7] (0|7|4294967295) (0|0|9000|-1|2592001|2147483000)";
     let storage = (line, value, "( noreply)?");

@@ -1,4 +1,5 @@
-//! A decider fails, freezes, restarts or warms up.
+//! A key's decider, which is the replica that executes its writes first, fails, freezes, restarts
+//! or warms up.
 
 use dynomite_rig::{Node, Ring, eventually};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
@@ -88,7 +89,8 @@ fn freeze_decider(pid_in: impl Fn(&Ring) -> Pid) {
 
     let pid = pid_in(&ring);
     freeze(pid);
-    // A thawed engine reads first from the peer that has sent first, so the `delete` overtakes the `set`.
+    // When the frozen engine resumes, it reads first from the peer that sent first. So the `delete`
+    // overtakes the `set`.
     late.send("delete first");
     await_first_write(ring.node(2));
     let error = early.ask("incr n 1\r\nset k 0 0 3\r\nold");

@@ -1,5 +1,6 @@
-//! The hunt for differences: answers and items are those of a bare store, while a replica lags beyond
-//! short lifetimes and then becomes the decider.
+//! A fuzz test: answers and items must match those of a standalone store. Meanwhile a replica lags
+//! until short TTLs have expired, and then becomes the decider (the replica that executes writes
+//! first).
 
 use dynomite_rig::{PATIENCE, Ring, eventually, stores};
 use proptest::prelude::*;
@@ -12,10 +13,10 @@ use super::differential::{answers, requests};
 use super::{await_peers, client_of, shape, start_as, store_of};
 
 const CASES: usize = 100;
-/// Seconds. memcached's clock has no finer steps.
+/// A short TTL, in seconds. memcached's clock has a resolution of one second.
 const SHORT: u32 = 2;
 
-/// Requests for the keys `k0` and `k1`. Each comes before the takeover (0) or after it (1).
+/// Requests for the keys `k0` and `k1`. Each is sent before the takeover (0) or after it (1).
 type Case = Vec<(usize, String)>;
 
 fn cases_of(seed: u64) -> Vec<Case> {
@@ -35,7 +36,7 @@ fn cases_of(seed: u64) -> Vec<Case> {
     cases.new_tree(&mut runner).unwrap().current()
 }
 
-/// The first cases have a key that is named like a word of the protocol.
+/// The first cases have a key that is named like a keyword of the protocol.
 fn with_keys(request: &str, index: usize) -> String {
     let own = format!("a{index}");
     let first = ["0", "q", "T1", "END", "mn"]
@@ -47,7 +48,7 @@ fn with_keys(request: &str, index: usize) -> String {
         .replace(" k1", &format!(" b{index}"))
 }
 
-/// Values, flags, and whether each lifetime is endless, long or distant.
+/// Values, flags, and whether each TTL is unlimited, long or very long.
 fn items(store: &mut Client, index: usize) -> String {
     let lifetimes = ["mg k0 t", "mg k1 t"].map(|it| store.ask(&with_keys(it, index)).len());
     format!(
@@ -56,7 +57,7 @@ fn items(store: &mut Client, index: usize) -> String {
     )
 }
 
-/// Waits until all stores have had the earlier writes, and their short lifetimes have ended.
+/// Waits until all stores have received the earlier writes, and their short TTLs have expired.
 fn outlast(ring: &Ring, client: &mut Client, nodes: &[usize]) {
     for (request, is_there) in [
         ("set timer 0 0 0\r\n", true),
@@ -132,7 +133,8 @@ fn replicas_stay_equal_with_memcached() {
     for (round, seed) in test_tier::seeds(0..1).enumerate() {
         let cases = cases_of(seed);
         let mut found = run(&cases);
-        // On a stalled machine, a short lifetime can end within a pipeline. That does not repeat.
+        // On a stalled machine, a short TTL can expire within a pipeline. So only differences that
+        // occur twice count.
         if !found.is_empty() {
             let again = run(&cases);
             found.retain(|it| again.contains(it));

@@ -1,4 +1,4 @@
-//! What the comparison with a bare store cannot show of the meta commands.
+//! Behaviour of the meta commands that the comparison with a standalone store cannot check.
 
 use dynomite_rig::eventually;
 
@@ -32,7 +32,8 @@ fn cas_numbers_and_the_right_to_recache_hold_at_every_node() {
 
         let second = cas_of(&mut one, &format!("ms {key} 1 c C{first}\r\n2"));
         assert_eq!(one.ask(&format!("ms {key} 1 C{first} q\r\n9")), "EX\r\n");
-        // meta-memcache's `mark_stale_on_cas_mismatch`, and the hints for a proxy.
+        // The request of meta-memcache's option `mark_stale_on_cas_mismatch`, and then the flags
+        // `P` and `L`, which are hints for a proxy.
         assert_eq!(one.ask(&format!("ms {key} 1 C{first} I\r\n9")), "EX\r\n");
         assert_eq!(one.ask(&format!("mg {key} Ppath/ v Lx")), "VA 1\r\n2\r\n");
         assert_eq!(one.ask(&format!("md {key} C{first}")), "EX\r\n");

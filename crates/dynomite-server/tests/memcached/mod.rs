@@ -20,12 +20,13 @@ use crate::{engine, is_long};
 
 const QUORUM: &str = "  read_consistency: dc_safe_quorum\n  write_consistency: dc_quorum\n";
 
-/// How much a test does; ten times as much in long runs.
+/// The number of iterations for a test: `count`, or ten times as many in long runs.
 fn scaled(count: usize) -> usize {
     if is_long() { 10 * count } else { count }
 }
 
-/// The nodes are listed rack by rack, so the first nodes are the deciders.
+/// The nodes are listed rack by rack, so the first nodes are the deciders, which execute writes
+/// first.
 fn shape(racks: usize, tokens: usize) -> Shape {
     const TOKENS: [&[u32]; 2] = [&[u32::MAX], &[u32::MAX / 2, u32::MAX / 2 * 2]];
     Shape::new(racks, TOKENS[tokens - 1]).with_timeout(Duration::from_secs(5))
@@ -51,7 +52,7 @@ fn await_service(ring: &Ring) {
     }
 }
 
-/// Waits until a node counts so many serving peers.
+/// Waits until a node reports this many serving peers.
 fn await_peers(ring: &Ring, node: usize, count: usize) {
     eventually("the node knows which peers serve", || {
         let peers = ring.node(node).get("/peers");

@@ -1,4 +1,5 @@
-//! No client gets another client's answer, whatever it sends, and whichever answer is lost or doubled.
+//! No client gets another client's answer, whatever it sends, and even if a store's reply is lost
+//! or duplicated.
 
 use dynomite_rig::{Ring, eventually};
 
@@ -120,7 +121,8 @@ fn a_dropped_or_doubled_answer_gives_no_client_a_foreign_value() {
                 closed_connections(ring.node(0)) == closed
             });
             eventually("the node heals", || read_own_keys(&mut readers) == 0);
-            // No marker is open after this, so the next fault meets the next request.
+            // After this request, no marker (a request that checks the pairing of replies) is in
+            // flight. So the next injected fault hits the next request.
             assert_eq!(client.ask("get none"), MISS);
         }
     }

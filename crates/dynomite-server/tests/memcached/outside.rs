@@ -9,7 +9,8 @@ use super::client::hit;
 use super::{await_peers, await_service, client_of, start, store_of};
 use crate::FLUSH;
 
-/// Runs a program against a node that decides nothing. The options name its host and its port.
+/// Runs a program against a node that is not the decider of any key. `host` and `port` are the
+/// program's options for the address.
 fn output_of(command: &mut Command, [host, port]: [&str; 2]) -> Option<String> {
     let ring = start(3, 2, FLUSH)?;
     let address = ring.node(3).clients;
@@ -63,13 +64,14 @@ fn the_integration_tests_of_pymemcache_pass_in_long_runs() {
     );
     assert!(output.contains("would reach only one store"), "{output}");
 
-    // It touches an item with a lifetime of one second, which ends at the next tick of memcached's clock.
+    // `test_touch` touches an item with a TTL of one second, which expires at the next tick of
+    // memcached's clock. So it may need a retry.
     eventually("test_touch passes between two ticks", || {
         pytest("test_touch").unwrap().contains("6 passed")
     });
 }
 
-/// Lets a new node take writes, as a sidecar does before it copies the items.
+/// Makes a new node accept writes, as a sidecar does before it copies the items.
 fn begin_warm_up(ring: &Ring, newcomer: usize, donor: usize) {
     let node = ring.node(newcomer);
     await_peers(ring, newcomer, 2);
@@ -91,7 +93,8 @@ fn await_writes(ring: &Ring, coordinator: usize, stores: &[usize], mark: &str) {
     });
 }
 
-/// Each round checks the items of the round before, and writes all of them again, in place of a copy.
+/// Each round checks the items of the previous round. It then writes all of them again, which
+/// replaces the sidecar's copy.
 #[test]
 fn meta_memcache_keeps_its_items_through_a_roll_in_long_runs() {
     let Some(packages) = only_long().and_then(|()| path_in("DYNOMITE_PYMEMCACHE")) else {

@@ -1,4 +1,4 @@
-//! Nodes of either engine, each with a real store.
+//! Nodes that run our engine or Netflix's, each with a real store.
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
@@ -33,7 +33,7 @@ impl Place {
     }
 }
 
-/// The things that the nodes of a test share.
+/// The directory, store program and settings that the nodes of a test share.
 pub struct Site {
     dir: Dir,
     store: PathBuf,

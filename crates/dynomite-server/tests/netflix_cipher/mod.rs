@@ -14,7 +14,7 @@ use crate::run_engine;
 const CANARY: &str = "a-value-that-nobody-may-read";
 
 const HERE: Place = Place::new("dc1", "a", 0);
-/// Owns all keys of its rack.
+/// This node owns all keys of its rack.
 const SAME_RACK: Place = Place::new("dc1", "a", u32::MAX);
 const OTHER_RACK: Place = Place::new("dc1", "b", 0);
 const OTHER_DATACENTER: Place = Place::new("dc2", "a", 0);
@@ -23,7 +23,7 @@ fn netflix() -> Option<String> {
     Some(test_tier::path_in("DYNOMITE_C")?.display().to_string())
 }
 
-/// Starts two nodes. `near` reaches `far` through a tap.
+/// Starts two nodes. `near` reaches `far` through a relay that records the traffic.
 fn pair(site: &Site, programs: [&str; 2], far: Place, option: &str) -> (Member, Member, Relay) {
     let [near_at, far_at] = [Addresses::unused(), Addresses::unused()];
     let settings = |seed: String| format!("{}  dyn_seeds:\n  - {seed}\n", site.secure(option));
@@ -117,7 +117,8 @@ fn large_values_and_pipelines_reach_our_engine_with_netflix() {
     }
 }
 
-/// Starts two nodes with `all` that share no file: `near` with those of `ours`, `far` with `theirs`.
+/// Starts two nodes with `secure_server_option: all` that share no key file. `near` uses the files
+/// of `ours`, and `far` those of `theirs`.
 fn strangers(ours: &Site, theirs: &Site) -> (Member, Member, Relay) {
     let at = Addresses::unused();
     let far = theirs.start(OURS, SAME_RACK, at, &theirs.secure("all"));

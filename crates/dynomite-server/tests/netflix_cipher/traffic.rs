@@ -4,10 +4,10 @@ use dynomite_rig::Reply;
 
 use super::member::Member;
 
-/// Clear bytes of a full chunk, with the default `mbuf_size`.
+/// The plaintext size of a full chunk, with the default `mbuf_size`.
 const FULL_CHUNK: usize = 16_320;
 
-/// A text that does not repeat soon, with bytes that look like padding.
+/// A pseudo-random text that includes bytes which look like padding.
 fn value(seed: usize, length: usize) -> String {
     let mut state = seed as u64;
     let next = |_| {

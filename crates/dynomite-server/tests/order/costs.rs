@@ -1,4 +1,4 @@
-//! What a failover, far racks and idle clients cost.
+//! Measures the cost of a failover, of distant racks and of idle clients.
 
 use std::time::{Duration, Instant};
 

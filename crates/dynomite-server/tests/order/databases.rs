@@ -1,4 +1,5 @@
-//! Databases 1 to 15 in the order. `each_store`, `rejections`, `rescale` and `local_writes` have further cases.
+//! Databases 1 to 15 in a ring with one order. `each_store`, `rejections`, `rescale` and
+//! `local_writes` have further cases.
 
 use dynomite_protocol::order::{LEDGER_KEY, POSITION_KEY};
 use dynomite_rig::{Connection, Ring, Shape, eventually, stores};
@@ -6,7 +7,7 @@ use dynomite_rig::{Connection, Ring, Shape, eventually, stores};
 use crate::order::restarts::{resume, wait_for_file};
 use crate::order::start_ring_with;
 
-/// No request may fail.
+/// Sends the requests, and asserts that none fails.
 #[track_caller]
 pub fn write(mut connection: Connection, requests: &str) {
     for request in requests.split("; ") {
@@ -48,7 +49,8 @@ fn old_keys_move_in_and_all_databases_survive_a_restart() {
     }
 }
 
-/// Writes as a script of an earlier release did, and lets another rack lead.
+/// Writes directly to the leader's store, as a script could in an older release, and then lets
+/// another rack become leader.
 fn leave_strays(ring: &Ring, requests: &str) {
     let leader = ring.leader();
     write(ring.store(leader), &format!("MULTI; {requests}; EXEC"));

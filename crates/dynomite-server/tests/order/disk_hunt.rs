@@ -1,5 +1,5 @@
-//! A seeded hunt for faults of disks. Each seed gives a ring a few faults under a load, and then restarts all nodes
-//! from their files.
+//! A seeded fuzz test with disk faults. Each seed injects a few faults into a ring under load, and
+//! then restarts all nodes from their files.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ const SERVED_WITHIN: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
-    /// Another program takes all room, again and again.
+    /// Another program repeatedly fills all free space.
     Filler,
     Disk(DiskFault),
 }
@@ -107,7 +107,8 @@ fn suffer(trial: &mut Trial, random: &mut Random) {
     trial.wait_until_healthy();
 }
 
-/// The other two replicas work, so a client of this node must be served, unless the node has left the Services.
+/// The other two replicas work. So a client of this node must be served, unless the node has become
+/// unready, which removes it from the Services.
 fn serves_or_leaves(trial: &mut Trial, node: usize) {
     let (address, begun) = (trial.ring.node(node).site().clients(), Instant::now());
     trial.ring.wait_until("the node serves or leaves", |ring| {

@@ -17,7 +17,8 @@ const FOLLOWER: usize = 1;
 const RESTART: Duration = Duration::from_mins(1);
 const STALL: Duration = Duration::from_secs(3);
 
-/// The stores of a case, with Kvrocks if the case `is_for_kvrocks` in a short run too.
+/// The stores for a test. Kvrocks is included in long runs, and with `is_for_kvrocks` in short runs
+/// too.
 fn stores_of(is_for_kvrocks: bool) -> Vec<PathBuf> {
     let kvrocks = stores::kvrocks().filter(|_| is_for_kvrocks || is_long());
     stores::each().into_iter().chain(kvrocks).collect()
@@ -35,7 +36,8 @@ fn without_durability_a_power_cut_loses_acknowledged_writes() {
         let Some(mut trial) = Trial::under_load(&store, false) else {
             return;
         };
-        // Redis must not get to its next sync. Kvrocks leaves that sync to the sidecar, which these disks ignore.
+        // Stall Redis, so that it cannot reach its next periodic sync. Kvrocks needs no stall: it
+        // leaves that sync to the sidecar, whose syncs these simulated disks ignore.
         if !stores::is_kvrocks(&store) {
             trial.stall_stores(&ALL);
         }
@@ -45,7 +47,8 @@ fn without_durability_a_power_cut_loses_acknowledged_writes() {
     }
 }
 
-/// A ring that answered before a follower's sync would lose that write here.
+/// If the ring acknowledged a write before a follower had synced it, this test would lose that
+/// write.
 #[test]
 fn the_followers_have_every_write_if_the_leader_never_returns() {
     for mut trial in durable_trials(stores_of(true)) {
@@ -81,14 +84,16 @@ fn torn_files_repeat_no_write_after_a_second_power_cut() {
         trial.ring.switch(&ALL, false);
         trial.cut_power(&[followers[0]], Tail::Torn);
         trial.cut_power(&[followers[1], leader], Tail::Zeros);
-        // The leader would win, and its copy would replace the torn files.
+        // Recover without the leader, because it would win the election, and a copy of its data
+        // would replace the torn files.
         trial.recovers_with(&followers);
         trial.cut_power(&followers, Tail::Torn);
         trial.recovers_with(&ALL);
     }
 }
 
-/// The lagging follower gets its last entries from a backlog, which the kill of a process leaves whole.
+/// The lagging follower gets its last entries from a backlog, which stays intact when a process is
+/// killed.
 #[test]
 fn only_the_former_leader_copies_after_all_nodes_have_died() {
     for (store, lags) in stores_of(true)
@@ -167,7 +172,8 @@ fn a_copy_is_on_its_disk_once_it_counts() {
     }
 }
 
-/// The other replicas go on, and the replica returns with its disk. In a long run, a power cut then tries its files.
+/// The other replicas keep serving, and the affected replica returns when its disk works again. In
+/// a long run, a power cut then tests its files.
 fn costs_one_replica(fault: DiskFault) {
     for role in [LEADER, FOLLOWER] {
         let turn = fault as usize + role;

@@ -80,7 +80,7 @@ fn every_form_of_expiry_is_corrected_for_the_followers_clock() {
                 .unwrap();
             let request = form.replace('@', &(now + 300).to_string());
             write(&ring, 0, &[&["SET", "k", "1"], &["HSET", "h", "f", "v"]]);
-            // Most stores lack some of the forms.
+            // Most stores do not support some of these requests.
             if let Reply::Error(_) = ring.client(0).ask(&request.split(' ').collect::<Vec<_>>()) {
                 continue;
             }
@@ -141,7 +141,7 @@ fn assert_expires_within(ring: &Ring, key: &str, seconds: i64) {
         let left: i64 = left.text().parse().unwrap();
         assert!((seconds / 2..=seconds).contains(&left), "{key}: {left} s");
     }
-    // Redis 6.2 lacks this command; its stores all give the same error.
+    // Redis 6.2 does not have this command; its stores all give the same error.
     let moments = ring.ask_stores(&["PEXPIRETIME", key]);
     assert!(moments.iter().all(|it| *it == moments[0]), "{moments:?}");
 }
@@ -168,7 +168,7 @@ fn random_effects_and_evictions_are_decided_once(ring: &Ring) {
         ring.configure_stores("maxmemory-policy", policy);
         ring.configure_stores("maxmemory", bytes);
     };
-    // The backlog counts as used memory, so the limit leaves room for it.
+    // The backlog counts as used memory, so set the limit high enough for it.
     let used: usize = ring.store(leader).info("used_memory").parse().unwrap();
     configure(&(used + (6 << 20)).to_string(), "volatile-ttl");
     let value = "v".repeat(256 << 10);
@@ -192,8 +192,9 @@ fn write(ring: &Ring, rack: usize, requests: &[&[&str]]) {
     }
 }
 
-/// The steps of a sidecar's warm-up. Nobody writes during the copy, so the store needs no help to
-/// stop at the cut. The writes after the cut must come from the leader's log.
+/// Performs the steps of a sidecar's warm-up. Nobody writes during the copy, so the store stops at
+/// the cut (the end of the copy) without a sidecar's help. The writes after the cut must come from
+/// the leader's log.
 pub fn a_newcomer_copies_and_follows(ring: &Ring, newcomer: usize, donor: usize) {
     ring.copy(newcomer, ring, donor);
     ring.leader();

@@ -1,5 +1,5 @@
-//! A key that is read in a following datacenter counts as used at the home, which evicts.
-//! Only the home's stores have a policy here.
+//! A read in a following datacenter must count as an access at the home, because the home decides
+//! what to evict. Only the home's stores have an eviction policy here.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use dynomite_rig::{Reply, Ring, Shape, eventually, stores};
 use super::following::ask;
 use super::start_datacenters;
 
-/// What `OBJECT` says of a key, in each store that has the key.
+/// The result of an `OBJECT` subcommand for a key, from each store that has the key.
 fn figures(ring: &Ring, name: &str, key: &str) -> Vec<u64> {
     let replies = ring.ask_stores(&["OBJECT", name, key]);
     let numbers = replies.iter().filter_map(|it| match it {
@@ -52,7 +52,7 @@ fn a_full_home_keeps_the_keys_that_only_another_datacenter_reads() {
 
 #[test]
 fn local_reads_count_in_each_rack_and_at_each_token_of_the_home() {
-    /// The counter of a key that nobody has read.
+    /// The LFU counter of a key that nobody has read.
     const NEW: u64 = 5;
     let Some(store) = stores::first() else {
         return;
@@ -61,7 +61,7 @@ fn local_reads_count_in_each_rack_and_at_each_token_of_the_home() {
     let both = start_datacenters(&store, shape, Duration::ZERO);
     let home = &both.home;
     both.following.set_level("dc_quorum");
-    // With these settings a store counts every use.
+    // With these settings, the LFU counter counts every access.
     home.configure_stores("lfu-log-factor", "0");
     home.configure_stores("lfu-decay-time", "0");
     home.configure_stores("maxmemory", "64mb");

@@ -1,4 +1,5 @@
-//! Data that a quorum read has found expired stays gone, also at a new leader whose clock is behind.
+//! Once a quorum read has seen data as expired, it stays expired, even at a new leader whose clock
+//! is behind.
 
 use std::path::Path;
 
@@ -8,7 +9,8 @@ use dynomite_rig::{Reply, Ring, Shape, eventually, stores};
 use crate::hunt::stores_since;
 use crate::order::start_ring_with;
 
-/// Replicas correct no expiry time for so small a difference of their clocks.
+/// A ring whose leader's clock is 900 ms ahead. That skew is too small for replicas to correct
+/// expiry times.
 fn ring_with_early_leader(program: &Path) -> Ring {
     let shape = Shape::THREE_AT_QUORUM.with_first_clock_ahead(900);
     let ring = start_ring_with(program, shape);
@@ -48,7 +50,7 @@ fn an_expired_key_of_kvrocks_stays_gone_after_a_failover() {
         return;
     };
     let ring = ring_with_early_leader(&program);
-    // Kvrocks may round a lifetime to whole seconds.
+    // Kvrocks may round a TTL to whole seconds.
     ring.client(1).expect("SET k v EX 1", "+OK");
     expect_to_stay_gone(&ring, &["EXISTS", "k"], &Reply::Number(0));
 }

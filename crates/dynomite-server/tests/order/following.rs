@@ -1,4 +1,4 @@
-//! Commands in a datacenter that follows a home, where no store leads.
+//! Commands in a datacenter that follows a home, and so has no leaders.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Command, Stdio};
@@ -17,7 +17,7 @@ fn start(shape: Shape) -> Option<Datacenters> {
     Some(start_datacenters(&stores::first()?, shape, DELAY))
 }
 
-/// A reply as words, without its nesting.
+/// A reply flattened into space-separated text.
 fn flat(reply: &Reply) -> String {
     match reply {
         Reply::List(list) => list.iter().map(flat).collect::<Vec<_>>().join(" "),
@@ -180,7 +180,8 @@ fn tracking(both: &Datacenters, home: &mut Connection) {
     assert_eq!(next(listener), "message __redis__:invalidate cached");
 }
 
-/// A repeated message, or a message of the engines, would stand in the place of the next message.
+/// A duplicate message, or an internal message of the engines, would be noticed, because it would
+/// arrive instead of the next expected message.
 fn messages(both: &Datacenters, here: &mut Connection, home: &mut Connection) {
     let (mut all, mut shards) = (
         subscribers(both, "PSUBSCRIBE *"),
@@ -262,7 +263,8 @@ fn a_subscriber_gets_messages_from_another_rack_while_its_own_replica_is_on_stan
     };
     let mut all = subscribers(&both, "SUBSCRIBE news");
     both.following.node(1).get("/state/standby").unwrap();
-    // The confirmations of that node arrive behind the news of its state.
+    // Wait until the state change is known: that node confirms these subscriptions only after it
+    // has announced its new state.
     subscribers(&both, "SUBSCRIBE other");
     for count in 0..3 {
         ask(&mut both.home.client(0), &format!("PUBLISH news {count}"));

@@ -9,7 +9,7 @@ use crate::engine;
 use crate::order::restarts::{resume, wait_for_file};
 use crate::order::start_ring_with;
 
-/// The far ring has the engine that `DYNOMITE_FAR_ENGINE` names, if that is set.
+/// The far ring runs the engine binary in `DYNOMITE_FAR_ENGINE`, if that variable is set.
 fn rings(program: &Path, shape: Shape) -> (Ring, Ring) {
     let far_engine = std::env::var_os("DYNOMITE_FAR_ENGINE").map_or_else(engine, Engine::new);
     let mut near = start_ring_with(program, shape);
@@ -28,7 +28,7 @@ fn missed(ring: &Ring, rack: usize) -> u64 {
     count.unwrap_or(0)
 }
 
-/// Waits until the far ring has all that this rack will ever send of its earlier writes.
+/// Waits until the far ring has received all earlier writes that this rack will ever forward.
 fn wait_for_copies(near: &Ring, rack: usize, far: &Ring) {
     let count = near.client(rack).ask(&["INCR", "last"]).text();
     eventually("the last write has crossed", || {

@@ -1,4 +1,5 @@
-//! A heavy request harms at most its own client: beside it, a client at each node only counts.
+//! A heavy request harms at most its own client. To check that, another client at each node keeps
+//! incrementing a counter.
 
 use std::env;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,11 +16,12 @@ use crate::is_long;
 use crate::order::repertoire::{self, REPERTOIRES};
 use crate::order::{start_ring, start_ring_with};
 
-/// The pace of the counting clients, which must leave the processors to the heavy requests.
+/// The interval between increments of the counting clients, which must leave the CPUs to the heavy
+/// requests.
 const PACE: Duration = Duration::from_millis(5);
 
-/// Runs `work` while a client at each of these racks counts without an error.
-/// Returns the longest wait of those clients.
+/// Runs `work` while a client at each of these racks increments a counter, which must never fail.
+/// Returns the longest latency of those clients.
 pub fn beside_counters(ring: &Ring, racks: &[usize], work: impl FnOnce()) -> Duration {
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -52,12 +54,12 @@ pub fn beside_counters(ring: &Ring, racks: &[usize], work: impl FnOnce()) -> Dur
     })
 }
 
-/// After `work`, no replica needs a copy, and the stores are equal.
+/// Runs `work`, and asserts that afterwards no replica needs a full copy, and the stores are equal.
 fn harmlessly(ring: &Ring, what: &str, work: impl FnOnce()) {
     harmlessly_by(ring, what, digest::of_store, work);
 }
 
-/// The same, with another digest of a store.
+/// Like `harmlessly`, with another function for a store's digest.
 fn harmlessly_by(
     ring: &Ring,
     what: &str,
@@ -74,7 +76,8 @@ fn harmlessly_by(
     ring.wait_until_equal_by(&[], digest);
 }
 
-/// The digest of a large key costs more than most cases, and no case writes to `original`.
+/// A digest without the key `original`. Digesting that large key takes longer than most cases, and
+/// no case writes to it.
 fn without_original(store: &mut Connection) -> String {
     let mut keys = store.ask(&["KEYS", "*"]).texts();
     keys.retain(|it| it != "original");
@@ -82,8 +85,8 @@ fn without_original(store: &mut Connection) -> String {
     format!("{keys:?} {:?}", digest::of_keys(store, &keys))
 }
 
-/// How many stores have executed a slow command for an engine, and not as a replica, since the
-/// last call.
+/// How many stores have executed this slow command as a request of their engine, not by
+/// replication, since the last call.
 fn slow_executions(ring: &Ring, name: &str) -> usize {
     let logs = ring.ask_stores(&["SLOWLOG", "GET", "1000"]);
     ring.ask_stores(&["SLOWLOG", "RESET"]);
@@ -119,7 +122,7 @@ fn no_command_on_a_large_key_harms_the_ring() {
     let mut seen = 0;
     for repertoire in &REPERTOIRES {
         let size = 100_000 * if is_long() { 1 + below(10) } else { 1 };
-        // There is room for the keys of a case, and little more.
+        // Set `maxmemory` so that the keys of a case fit, and little more.
         ring.client(0).ask(&["DEL", "original"]).text();
         ring.configure_stores("maxmemory", &((16 << 20) + 400 * size).to_string());
         harmlessly_by(&ring, &format!("{size} elements"), without_original, || {
@@ -137,7 +140,8 @@ fn no_command_on_a_large_key_harms_the_ring() {
                     repertoire::play(&mut client, request, size);
                     let name = request.split(' ').next().unwrap();
                     let executions = slow_executions(&ring, name);
-                    // The counters send the first command too, and every store gets the second.
+                    // Exceptions: the counting clients send `INCR` too, and `SCRIPT` goes to every
+                    // store.
                     let is_shared = ["INCR", "SCRIPT"].contains(&name);
                     assert!(
                         executions <= 1 || is_shared,
@@ -147,19 +151,20 @@ fn no_command_on_a_large_key_harms_the_ring() {
                 }
             });
         }
-        // This compares `original`, once for all its cases.
+        // Compare `original` between the stores, once for all its cases.
         ring.client(0).ask(&["DEL", "a", "b"]).text();
         ring.wait_until_in_sync();
         ring.wait_until_equal();
     }
     assert!(seen > 0, "the slow logs show no request");
-    // The repertoire also serves rings of several nodes, where no key leaves database 0.
+    // The shared list of cases leaves out these commands, because it is also used for rings of
+    // several nodes, where no key leaves database 0.
     let missing = repertoire::missing_writes(&mut ring.client(0));
     assert_eq!(missing, ["flushall", "flushdb", "move"]);
     harmlessly(&ring, "MOVE", || {
         ring.client(1).expect("MOVE original 1", ":1");
     });
-    // A flush takes the counters too.
+    // A flush also deletes the counters, so it runs without the counting clients.
     for flush in ["flushall", "flushdb"] {
         REPERTOIRES[3].fill(&mut ring.client(1), 100_000);
         assert_eq!(ring.client(2).ask(&[flush]), Reply::of("OK"));
@@ -191,7 +196,7 @@ fn every_store_delivers_a_backlog_with_effects_above_its_buffer_for_replicas() {
             println!("peak of a store: {peak} MiB");
             assert!(peak < 75, "{}: {peak} MiB", program.display());
         }
-        // The digest leaves the groups out.
+        // The digest does not cover consumer groups, so compare them here.
         let pending = ring.ask_stores(&["XPENDING", "jobs", "g"]);
         assert_eq!(pending, vec![pending[0].clone(); 3]);
         assert_eq!(pending[0].list()[0], Reply::Number(120_000));
@@ -276,7 +281,7 @@ fn a_paused_replica_catches_up_after_answers_and_effects_above_the_size_of_the_l
     ring.wait_until_equal();
 }
 
-/// The times beside those of a bare store are only printed.
+/// The latencies are compared with those of a standalone store, but are only printed.
 #[test]
 fn a_large_answer_reaches_only_the_rack_that_asked_and_a_large_value_all_racks() {
     let _alone = alone();
@@ -343,7 +348,8 @@ fn a_copy_that_reads_nothing_is_still_ended_at_the_stores_limit() {
     eventually("the copy is ended", || has_replicas("1"));
     ring.wait_until_in_sync();
     ring.set_order(false);
-    // The leader's store is a primary all along, so it may still await its engine's last commands.
+    // Poll for the limit: the leader's store is a primary throughout, so its role does not show
+    // whether it has received its engine's last commands.
     eventually("every store has its usual limit again", || {
         let limits = ring.ask_stores(&["CONFIG", "GET", "client-output-buffer-limit"]);
         let usual = format!(" {REPLICA_BUFFER} 0 0");

@@ -129,7 +129,7 @@ fn a_leader_that_has_changed_an_index_alone_is_merged_and_then_copied() {
             let ring = start_ring_with(program, Shape::THREE_AT_ONE.relayed());
             ring.client(0).expect(CREATE, "+OK");
             ring.wait_until_in_sync();
-            // A leader that has noticed its isolation executes no change, so an attempt may come too late.
+            // Retry, because a leader that has already noticed its isolation executes no change.
             let deposed = (0..5).find_map(|_| change_alone(&ring, change, alone));
             let deposed = deposed.expect("a leader executes the change");
             ring.client(deposed).expect("INCR kept", ":1");
@@ -212,7 +212,7 @@ fn what_would_make_an_answer_wrong_is_refused() {
         assert!(answers.contains("not supported inside MULTI"), "{answers}");
         client.expect("FT._LIST", "*[]");
 
-        // Keys that a ring has had before the module came.
+        // Imitate keys that the ring had before the module was added.
         grid.store(grid.leader()).ask_text("SELECT 3; SET a 1");
         eventually("the leader knows of the other database", || {
             let answers = client.ask_text(&format!("{CREATE}; FT.DROPINDEX i"));

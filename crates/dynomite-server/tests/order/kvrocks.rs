@@ -40,7 +40,7 @@ fn settle(ring: &Ring) {
     ring.wait_until_equal();
 }
 
-/// The first round drops expired metadata, and the second drops the elements.
+/// Compacts twice: the first round drops expired metadata, and the second drops the elements.
 fn compact(store: &mut Connection) {
     for _ in 0..2 {
         run(store, "COMPACT");
@@ -61,7 +61,7 @@ fn wait_for_compactions(ring: &Ring, rack: usize, are_held: &str) {
     });
 }
 
-/// Waits until a key has less than so many milliseconds to live.
+/// Waits until a key's TTL is below `millis`.
 fn wait_for_lifetime(store: &mut Connection, key: &str, millis: i64) {
     eventually(
         "the key has aged",
@@ -110,7 +110,8 @@ fn a_deposed_leader_is_repaired_without_a_copy_unless_a_collection_is_large() {
     }
     ring.mend();
     settle(&ring);
-    // These writes reach the repaired keys only if those have the leader's versions.
+    // These writes reach the repaired keys only if those keys have the same internal Kvrocks
+    // version as at the leader.
     for prefix in ["both:", "minority:", "deleted:", "new:"] {
         write_each_type(&ring, leader, prefix, 4);
     }
@@ -224,7 +225,7 @@ fn a_hash_that_was_renewed_meanwhile_keeps_its_fields_or_costs_a_copy() {
             run(&mut store, "HLEN session; HEXISTS session a"),
             [1, i64::from(!compacts)].map(Reply::Number)
         );
-        // The damaged store must not pass as whole at a second try either.
+        // The corrupt store must not be accepted as intact on a second attempt either.
         assert_eq!(ring.facts(rack).resumable, !compacts);
     }
 }

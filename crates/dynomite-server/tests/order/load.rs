@@ -1,4 +1,5 @@
-//! No acknowledged write is lost to large values, a full store, or a change of the mode.
+//! No acknowledged write is lost because of large values, a full store, or a change of the
+//! replication mode.
 
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -73,7 +74,7 @@ fn many_reads_of_a_large_value_need_no_copy_and_bounded_memory() {
         Reply::of("OK")
     );
     let mut clients: Vec<Connection> = (0..CLIENTS).map(|it| ring.client(it % 3)).collect();
-    // The leader finds all requests at once.
+    // Suspend the leader, so that it receives all requests at once.
     ring.node(leader).signal(Signal::STOP);
     for client in &mut clients {
         client.send(&[&["GET", "large"]]).unwrap();
@@ -91,7 +92,8 @@ fn many_reads_of_a_large_value_need_no_copy_and_bounded_memory() {
     assert!(peak < CLIENTS / 2, "an engine had {peak} MiB");
 }
 
-/// The simulation judges the time; here it depends on the machine, and is only printed.
+/// The simulation tests check the catch-up time. Here it depends on the machine, and is only
+/// printed.
 #[test]
 fn a_follower_gets_a_minute_of_missed_writes_without_a_copy() {
     let _alone = alone();
@@ -188,7 +190,8 @@ fn a_full_store_refuses_a_write_for_all_racks_or_for_none() {
     }
 }
 
-/// Increments a key that no other client writes, which is exact in a classical ring too.
+/// Increments a key that no other client writes, so that the results are exact in a classical ring
+/// too.
 fn count_up(mut client: Connection, key: &str, count: &AtomicUsize, stop: &AtomicBool) {
     while !stop.load(Ordering::Relaxed) {
         for reply in client.pipeline(&[&["INCR", key][..]; 4]).unwrap() {

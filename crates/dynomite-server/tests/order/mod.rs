@@ -1,4 +1,4 @@
-//! One order for the writes of a token.
+//! Leader-based replication ("one order") of a token's writes.
 
 mod race;
 mod repertoire;
@@ -58,7 +58,8 @@ fn start_datacenters(store: &Path, shape: Shape, delay: Duration) -> Datacenters
     Datacenters::start(&engine(), store, shape.with_settings(FLUSH), delay)
 }
 
-/// How many connections to its store a node has closed as out of step.
+/// How many connections to its store a node has closed because the replies no longer matched the
+/// requests.
 pub fn closed_connections(node: &Node) -> u64 {
     node.metric("store_out_of_step_total ").unwrap_or(0)
 }

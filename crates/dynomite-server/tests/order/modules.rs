@@ -89,7 +89,7 @@ fn what_a_ring_cannot_keep_safe_is_refused() {
             client.expect_error(request, words);
         }
         client.expect("DBSIZE", ":0");
-        // The test's command counts the keys that it can see.
+        // In the test module, `TS.MGET` counts the keys that it can see.
         let count = "MSET a 1 b 2 c 3; TS.MGET FILTER a=b";
         client.expect(&format!("SELECT 1; {count}"), "+OK; +OK; :3");
         Grid::start(&program, (3, 1))
@@ -171,7 +171,8 @@ fn chance_and_the_clock_give_all_replicas_one_value() {
             assert!(!answers.contains('-'), "{answers}");
         }
         both.wait_until_equal();
-        // A store that reads its files again executes the commands at another time.
+        // Restart a follower: a store that reloads its files replays the commands at a later time,
+        // and must get the same data.
         let ring = &mut both.home;
         let rack = ring.racks_without(ring.leader())[0];
         eventually("the hard state is saved", || ring.facts(rack).resumable);

@@ -1,4 +1,4 @@
-//! A relay before Redis and Kvrocks drops or doubles one answer.
+//! A relay in front of Redis or Kvrocks drops or duplicates one reply.
 
 use dynomite_rig::{Connection, Reply, Ring, Shape, eventually, stores};
 
@@ -6,7 +6,8 @@ use crate::order::{closed_connections, start_ring_with};
 
 const CLIENTS: usize = 6;
 
-/// All clients send a request for their own key at the same time. Returns the answers that are no errors.
+/// All clients send a request for their own key at the same time. Returns the answers that are not
+/// errors.
 fn ask_all(clients: &mut [Connection], words: &[&str]) -> Vec<(usize, String)> {
     for (index, client) in clients.iter_mut().enumerate() {
         let key = format!("key{index}");
@@ -17,7 +18,7 @@ fn ask_all(clients: &mut [Connection], words: &[&str]) -> Vec<(usize, String)> {
     values.map(|(index, it)| (index, it.text())).collect()
 }
 
-/// The value of a client's key after so many increments.
+/// The value of a client's key after this many increments.
 fn value(client: usize, increments: usize) -> String {
     (7_000_000 + 1000 * client + increments).to_string()
 }
@@ -31,7 +32,8 @@ fn clients(ring: &Ring, rack: usize) -> Vec<Connection> {
     (0..CLIENTS).map(|_| ring.client(rack)).collect()
 }
 
-/// At `DC_ONE`, reads take the connection that all clients share. Only scripts carry markers there.
+/// At `DC_ONE`, reads use the store connection that all clients share. There, only scripts are
+/// followed by a marker, a request that checks the pairing of replies.
 fn spoil_reads(ring: &Ring, rack: usize, copies: usize) {
     let mut clients = clients(ring, rack);
     let script = ["EVAL_RO", "return redis.call('GET', KEYS[1])", "1"];
@@ -51,7 +53,7 @@ fn spoil_reads(ring: &Ring, rack: usize, copies: usize) {
     }
 }
 
-/// Every batch of the leader's store carries a marker.
+/// Every batch for the leader's store has a marker, a request that checks the pairing of replies.
 fn spoil_writes(ring: &Ring, leader: usize, copies: usize) {
     let (other, closed) = ((leader + 1) % 3, closed_connections(ring.node(leader)));
     let mut clients = clients(ring, other);
@@ -63,7 +65,7 @@ fn spoil_writes(ring: &Ring, leader: usize, copies: usize) {
         "{answers:?}"
     );
     assert_eq!(closed_connections(ring.node(leader)), closed + 1);
-    // The store has left the order, so its writes count only at the next leader.
+    // That replica has dropped out of the order, so the increments are checked at the next leader.
     assert_ne!(ring.leader_among(&ring.racks_without(leader)), leader);
     let answers = ask_all(&mut clients, &["INCR"]);
     assert!(

@@ -1,7 +1,9 @@
-//! Clients at different nodes race for locks, numbers and jobs. Then their answers are judged.
+//! Clients at different nodes race for locks, numbers and jobs. Their answers are then checked
+//! against what a single store could have given.
 //!
-//! A client draws a ticket and sends one request of each command. Neighbouring tickets compete for
-//! one lock. So clients race without a barrier, and a client at a stopped node holds up nobody.
+//! A client draws a ticket (a sequence number) and sends one request of each command. Consecutive
+//! tickets compete for one lock. So clients race without a barrier, and a client at a stopped node
+//! blocks nobody.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,7 +16,7 @@ const CHECK_AND_SET: &str = "local version = tonumber(redis.call('GET', KEYS[1])
     if version ~= tonumber(ARGV[1]) then return {0, version} end \
     redis.call('SET', KEYS[1], version + 1) return {1, version + 1}";
 
-/// The commands of a turn, in the order in which they are sent.
+/// The commands that a client sends for each ticket, in order.
 const COMMANDS: [&str; 9] = [
     "SET NX",
     "INCR",
@@ -32,7 +34,7 @@ pub type Step<'a> = &'a dyn Fn();
 
 pub struct Race<'a> {
     ring: &'a Ring,
-    /// Begins every key, so that one ring can have several races.
+    /// The prefix of every key, so that one ring can have several races.
     name: &'a str,
     /// The rack of each client.
     clients: Vec<usize>,
@@ -48,7 +50,8 @@ struct Turn {
 }
 
 pub struct Outcome {
-    /// By command, the number of answers that a single store could not have given. Has no zeros.
+    /// For each command, the number of answers that a single store could not have given. Commands
+    /// without such answers are left out.
     pub faults: BTreeMap<&'static str, usize>,
     /// The errors that clients got, each with the client's rack.
     pub errors: BTreeSet<(usize, String)>,
@@ -115,8 +118,8 @@ impl<'a> Race<'a> {
         self.ring.wait_until_equal();
     }
 
-    /// The steps divide the tickets into equal parts. Clients go on during a step, but they leave
-    /// tickets for the time after it.
+    /// The steps divide the tickets into equal parts. Clients keep sending during a step, but they
+    /// leave tickets for the time after it.
     fn play(&self, steps: &[Step]) -> Vec<Turn> {
         self.fill();
         let part = self.tickets / (steps.len() + 1);
@@ -237,7 +240,8 @@ impl<'a> Race<'a> {
         }
     }
 
-    /// Counts clients that hold a lock that is not theirs, and refusals of a lock that nobody holds.
+    /// Counts clients that were granted a lock that another client holds, and refusals of a lock
+    /// that nobody holds.
     fn lock_faults(&self, answers: &Answers) -> usize {
         let mut store = self.ring.store(self.ring.racks()[0]);
         let is_fault = |(ticket, reply): &&(usize, &Reply)| {
@@ -309,7 +313,7 @@ fn take_turns(
 }
 
 /// Counts the faults in `found`, which should have each of `wanted` exactly once. Requests with an
-/// unknown outcome excuse some missing values and some foreign values, but never a duplicate.
+/// unknown outcome excuse some missing values and some unexpected values, but never a duplicate.
 fn mismatches(wanted: &[String], found: &[String], may_miss: usize, may_add: usize) -> usize {
     let all = wanted.len() + found.len();
     let wanted: BTreeSet<&String> = wanted.iter().collect();

@@ -1,4 +1,4 @@
-//! Locks, numbers and queues are right across racks, with and without failures.
+//! Locks, counters and queues are correct across racks, with and without failures.
 
 use std::thread;
 
@@ -36,7 +36,7 @@ fn the_same_races_have_faults_in_a_classical_ring() {
     assert!(!outcome.faults.is_empty());
 }
 
-/// Shows that the judge blames nothing but the ring.
+/// Shows that the checks of a race have no false positives.
 #[test]
 fn the_same_races_have_no_fault_in_one_store() {
     let Some(ring) = start_ring(Shape::TWO_AT_ONE.classical()) else {

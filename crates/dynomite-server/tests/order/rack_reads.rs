@@ -1,4 +1,4 @@
-//! Quorum reads that a follower answers from its own store.
+//! Follower reads: quorum reads that a follower answers from its own store.
 
 use dynomite_rig::{Connection, Reply, Ring, Shape, eventually, stores};
 

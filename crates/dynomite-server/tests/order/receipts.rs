@@ -9,7 +9,8 @@ use crate::PROGRAM;
 use crate::order::restarts::{resume, wait_for_file};
 use crate::order::start_ring_with;
 
-/// After so many infallible writes, a follower confirms on receipt.
+/// Sends a run of writes that cannot fail. After that, a follower acknowledges entries on receipt,
+/// before its store has executed them.
 fn write_a_run(client: &mut Connection) {
     for _ in 0..24 {
         client.expect("SET k old", "+OK");
@@ -36,7 +37,7 @@ fn direct_reads_see_each_answered_write_and_no_store_rejects_a_listed_effect() {
             ("SETNX a 1; UNLINK a", "EXISTS a", ":0"),
             ("MSET a 1 b 2", "DBSIZE", ":3"),
         ] {
-            // The key has another type than at the leader.
+            // Give the key a different type at the follower than at the leader.
             ring.store(follower)
                 .ask_text("DEL a; RPUSH a x; EXPIRE a 500");
             write_a_run(&mut writer);
@@ -80,7 +81,7 @@ fn a_write_survives_the_store_that_never_executed_it() {
     let follower = ring.racks_without(ring.leader())[0];
     let (mut client, store) = (ring.client(follower), ring.store_pid(follower));
     eventually("the hard state is saved", || ring.facts(follower).resumable);
-    // Another rack would answer only after a second.
+    // The answer must be fast, because a failover to another rack would answer only after a second.
     eventually("the follower answers beside its frozen store", || {
         kill_process(store, Signal::CONT).unwrap();
         ring.wait_until_in_sync();

@@ -1,4 +1,4 @@
-//! Followers' stores that reject an effect of their leader's store.
+//! A follower's store rejects a command that its leader has replicated.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use crate::order::heavy::beside_counters;
 use crate::order::restarts::{resume, wait_for_file};
 use crate::order::{databases, start_datacenters, start_ring, start_ring_with};
 
-/// Makes `key` a string behind the order's back, so that these stores reject a push to it.
+/// Turns `key` into a string directly in these stores, bypassing replication, so that they reject a
+/// push to it.
 fn spoil(ring: &Ring, racks: &[usize], key: &str) {
     for rack in racks {
         let requests = format!("CONFIG SET replica-read-only no; SET {key} wrong");
@@ -21,8 +22,8 @@ fn rejections(ring: &Ring, rack: usize) -> Rejections {
     *ring.facts(rack).rejections.unwrap_or_default()
 }
 
-/// Asks at the store's port. While the store's relay is cut, the store still gets entries, but its engine
-/// does not learn of a rejection.
+/// Polls the store directly at its port. While the store's relay is cut, the store still gets
+/// entries, but its engine does not learn of a rejection.
 fn wait_for_rejection(ring: &Ring, rack: usize) {
     let mut store = Connection::to(ring.members()[rack].store.address()).unwrap();
     eventually("the store rejects the push", || {
@@ -44,7 +45,7 @@ fn a_rejected_effect_costs_only_its_keys() {
                     ring.client(rack).ask(&["RPUSH", &key, "x"]),
                     Reply::Number(1)
                 );
-                // No store confirms an entry before it has its value.
+                // No store acknowledges an entry before it has the entry's value.
                 assert_eq!(ring.store(rack).ask(&["LINDEX", &key, "0"]), Reply::of("x"));
             }
         });
@@ -65,7 +66,7 @@ fn a_rejected_effect_costs_only_its_keys() {
         assert!(found.repaired >= 10 && found.copied == 0, "{found:?}");
         assert!(found.commands.iter().any(|it| it == "RPUSH"), "{found:?}");
 
-        // A repaired store's files count again.
+        // After a repair, a store can resume from its files again.
         eventually("the hard state is saved", || ring.facts(rack).resumable);
         ring.client(rack).ask(&["INCR", "n"]);
         wait_for_file(&ring, rack);
@@ -85,7 +86,7 @@ fn an_effect_without_its_key_delays_a_large_ring_by_less_than_a_second() {
         &program,
         Shape::THREE_AT_QUORUM,
     );
-    // 1 GiB in each store, in pieces that keep it from seeming stuck.
+    // Put 1 GiB in each store, in small pieces, so that the store does not seem stuck.
     for piece in 0..128 {
         ring.ask_stores(&["DEBUG", "POPULATE", "2098", &format!("p{piece}"), "4000"]);
     }
@@ -130,7 +131,7 @@ fn followers_go_on_with_every_acknowledged_value_if_the_leader_dies_before_the_r
         ring.wait_until_in_sync();
         let leader = ring.leader();
         let followers = ring.racks_without(leader);
-        // Only the leader's store takes the push.
+        // Only the leader's store accepts the push.
         ring.store(leader).expect(
             "EVAL redis.set_repl(redis.REPL_NONE)~return~redis.call('DEL','text') 0",
             ":1",

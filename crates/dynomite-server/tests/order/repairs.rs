@@ -1,11 +1,13 @@
-//! A deposed leader gets the new leader's values of the keys that it alone has written. All clients wait for that.
+//! A deposed leader is repaired with the new leader's values for the keys of its unreplicated
+//! writes. All clients wait for that repair.
 
 use dynomite_rig::{Ring, Shape, eventually};
 
 use crate::clients::blocking::calls_at;
 use crate::order::start_ring;
 
-/// Makes a set of more than 16 MiB, which only a leader that is deposed then changes. Returns both leaders.
+/// Creates a set of more than 16 MiB, changes it only at the leader, and deposes that leader.
+/// Returns both leaders.
 fn diverge(ring: &Ring) -> (usize, usize) {
     const FILL: &str = "EVAL for~i=1,1000~do~redis.call('SADD',KEYS[1],ARGV[1]..i..string.rep('x',1000))~end 1 large";
     let deposed = ring.leader();

@@ -6,15 +6,17 @@ use dynomite_rig::{Connection, Reply};
 pub struct Repertoire {
     /// Lua that adds element `i` to `KEYS[1]`.
     add: &'static str,
-    /// Cases, with `;` between them and `,` between their requests. Each case finds a full key `a`,
-    /// its `original`, and no key `b`. `#` is most of the size, and `...` as many new numbers as fit.
+    /// Cases, with `;` between them and `,` between their requests. Each case starts with the key
+    /// `original`, a copy `a` of it, and no key `b`. `#` stands for 90% of the size, and `...` for
+    /// as many new numbers as fit.
     cases: &'static str,
 }
 
 pub const REPERTOIRES: [Repertoire; 9] = [
     Repertoire {
         add: "redis.call('APPEND', KEYS[1], 'twenty bytes of text')",
-        // With 32 keys, no follower begins the read, and then passes it on because its store is silent.
+        // `MGET` has 32 keys, so that it is too large for a follower read. A follower could
+        // otherwise start it, and then pass it on because its store is unresponsive.
         cases: "MGET a a a a a a a a b b b b b b b b b b b b b b b b b b b b b b b b; \
             APPEND a x; BITFIELD a INCRBY u8 # 1; BITOP XOR b a original; \
             DECR b; DECRBY b 2; GETDEL a; GETEX a EX 9000; GETSET a x; INCR b; INCRBY b 2; \
@@ -72,7 +74,7 @@ pub const REPERTOIRES: [Repertoire; 9] = [
             XADD a MAXLEN ~ 10 * f v; XDEL a 1 #; XSETID a 9000000000000; XTRIM a MINID #; \
             XRANGE a - +; XREAD STREAMS a 0; XINFO STREAM a FULL COUNT 0",
     },
-    // Words of Lua have tabs between them.
+    // Lua code uses tabs instead of spaces, so that it stays one argument.
     Repertoire {
         add: "redis.call('RPUSH', KEYS[1], i)",
         cases: "EVAL for\ti=1,#\tdo\tredis.call('SADD','b',redis.call('LPOP','a'))end 2 a b; \
@@ -88,7 +90,7 @@ impl Repertoire {
         self.cases.split("; ")
     }
 
-    /// Makes the key `original`, in one heavy request.
+    /// Creates the key `original`, in one heavy request.
     pub fn fill(&self, client: &mut Connection, size: usize) {
         client.ask(&["UNLINK", "original", "a", "b"]).text();
         let script = format!("for i = 1, {size} do {} end", self.add);
@@ -96,13 +98,13 @@ impl Repertoire {
     }
 }
 
-/// Gives a case its keys.
+/// Resets the keys `a` and `b` for a case.
 pub fn prepare(client: &mut Connection) {
     client.ask(&["DEL", "a", "b"]).text();
     assert_eq!(client.ask(&["COPY", "original", "a"]), Reply::Number(1));
 }
 
-/// Sends one request of a case. It may fail only if the leader's store lacks the command.
+/// Sends one request of a case. It may fail only if the leader's store does not have the command.
 pub fn play(client: &mut Connection, request: &str, size: usize) -> Reply {
     let most = (size * 9 / 10).to_string();
     let mut text = request
@@ -128,7 +130,7 @@ pub fn missing_writes(client: &mut Connection) -> Vec<String> {
             .flat_map(|it| it.cases.split([' ', '\'']));
         words.any(|word| word.eq_ignore_ascii_case(name))
     };
-    // Inside a transaction, the engine lists its own table.
+    // Inside a transaction, the engine answers `COMMAND` from its own table.
     let answers = client
         .pipeline(&[&["MULTI"], &["COMMAND"], &["EXEC"]])
         .unwrap();

@@ -1,4 +1,4 @@
-//! A follower resumes from the files of each real store, wherever they end.
+//! A follower resumes from the files of each real store, wherever those files are truncated.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use rustix::process::Signal;
 
 use crate::order::{start_ring, start_ring_with};
 
-/// Writes that show when they are repeated or missed, with transactions of their own.
+/// Writes whose result shows if any is applied twice or missed. Some are transactions.
 fn write(ring: &Ring, rack: usize, rounds: usize) {
     let mut client = ring.client(rack);
     let script = "redis.call('INCR', KEYS[1]) return redis.call('INCR', KEYS[1])";
@@ -40,7 +40,7 @@ pub fn resume(ring: &Ring, rack: usize) -> Result<(), String> {
     Ok(())
 }
 
-/// The same, without waiting for the other racks.
+/// Like `resume`, but without waiting for the other racks.
 pub fn resume_alone(ring: &Ring, rack: usize) -> Result<(), String> {
     eventually("the engine resumes", || {
         let resumption = ring.facts(rack).resumption;
@@ -101,7 +101,8 @@ fn a_follower_resumes_wherever_its_append_only_file_ends() {
                 "{} without {lost} bytes",
                 program.display()
             );
-            // Without a sidecar, the file still has the start of the torn transaction.
+            // Rewrite the file. There is no sidecar to truncate it, so it still has the start of
+            // the torn transaction.
             let mut store = ring.store(rack);
             store.ask(&["BGREWRITEAOF"]);
             eventually("the file is new", || {
@@ -133,7 +134,8 @@ fn a_long_absence_with_evictions_is_made_up_from_the_backlog() {
         ring.node(rack).get("/ping").is_none()
     });
     let leader = ring.leader();
-    // More than the log in memory holds, and the first value is too large for a transaction.
+    // Write more than the in-memory log holds. The first value is too large to be applied in a
+    // transaction.
     for key in 0..100 {
         let value = "v".repeat(if key == 0 { 6 << 20 } else { 1 << 20 });
         assert_eq!(
@@ -176,7 +178,8 @@ fn a_key_survives_whose_lifetime_was_extended_while_the_store_was_down() {
         for key in ["lease", "timer"] {
             ring.client(rack).ask(&["SET", key, "held", "PX", "3000"]);
         }
-        // The engine ends first, so that the extension need not wait for a slow disk.
+        // Kill the rack first, so that `PERSIST` is sent before the TTL expires, even if the disk
+        // is slow.
         ring.kill(rack);
         assert_eq!(client.ask(&["PERSIST", "lease"]), Reply::Number(1));
         wait_for_file(&ring, rack);

@@ -1,4 +1,5 @@
-//! Reads that a store runs in threads. The `VSIM` of the test module waits until it is released.
+//! Reads that a store runs in background threads. The `VSIM` of the test module blocks until the
+//! test releases it.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -14,7 +15,7 @@ fn with_searches(check: impl FnOnce(&Path)) {
     }
 }
 
-/// Sends these requests, and waits until the store of `node` has so many open searches.
+/// Sends these requests, and waits until the store of `node` has `open` running searches.
 fn begin(
     ring: &Ring,
     (coordinator, node): (usize, usize),
@@ -108,7 +109,8 @@ fn a_store_keeps_its_lead_while_its_main_thread_waits_for_a_search() {
     let _alone = alone();
     with_searches(|program| {
         let ring = start_ring_with(program, Shape::THREE_AT_QUORUM);
-        // A new leader keeps its lead for one timeout, whatever its store does.
+        // Shorten the request timeout, because a new leader stays leader for one timeout, even if
+        // its store is unresponsive.
         for rack in ring.racks() {
             ring.node(rack).get("/set_timeout/1000").unwrap();
         }

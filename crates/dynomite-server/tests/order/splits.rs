@@ -1,4 +1,4 @@
-//! A healed split at `DC_ONE` keeps every write that has no conflict.
+//! When a network partition at `DC_ONE` heals, every write without a conflict is kept.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use dynomite_rig::{Reply, Ring, Shape, TOKEN, eventually, stores};
 
 use crate::order::{start_ring, start_ring_with};
 
-/// Joins the racks, and waits until the merge has ended.
+/// Heals the partition, and waits until the logs are merged.
 fn heal(ring: &Ring) {
     ring.mend();
     ring.leader();
@@ -21,8 +21,9 @@ fn assert_no_loss_is_recorded(ring: &Ring) {
     }
 }
 
-/// The first request is held up on its way to the leader. The follower executes it alone, and the
-/// leader executes it after the split, with a higher id than all entries of the follower.
+/// The first request is delayed on its way to the leader. The follower executes it alone, and the
+/// leader executes it after the partition, with a higher stream id than all entries of the
+/// follower.
 #[test]
 fn a_stream_keeps_its_entries_when_the_leader_executes_the_first_request_late() {
     let Some(ring) = start_ring(Shape::THREE_AT_ONE.relayed()) else {
@@ -34,7 +35,8 @@ fn a_stream_keeps_its_entries_when_the_leader_executes_the_first_request_late() 
     client.expect("SET other 1", "+OK");
     ring.wait_until_in_sync();
 
-    // A mended relay delivers all bytes at once, and the leader then drops the request unexecuted.
+    // Delay the link instead of cutting it. A relay that is restored after a cut delivers all bytes
+    // at once, and the leader then drops the request without executing it.
     ring.delay(follower, Duration::from_millis(2500));
     let add = |number: u8| client.ask(&["XADD", "k", "*", "n", &number.to_string()]);
     let told: Vec<String> = (0..=20).map(add).map(|id| id.text()).collect();
@@ -81,7 +83,7 @@ fn a_list_keeps_the_elements_that_two_racks_of_a_minority_have_pushed_in_turn() 
     assert_no_loss_is_recorded(&ring);
 }
 
-/// Each of these requests has another effect each time.
+/// Requests that are not idempotent: each has a different effect each time.
 const UNREPEATABLE: [&[&str]; 4] = [
     &["XADD", "stream", "*", "n", "1"],
     &["SPOP", "set", "20"],

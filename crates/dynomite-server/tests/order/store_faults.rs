@@ -1,4 +1,4 @@
-//! The rows of the engine's table of faults, on each store that has the fault.
+//! Tests each workaround in the engine's table of store bugs, on each store that has the bug.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,8 +11,8 @@ use crate::engine;
 use crate::hunt::{Case, Disturbance, Ground, stores_since};
 use crate::order::start_ring_with;
 
-/// A follower gets the writes late, a follower takes over, and the former leader loads its files. All
-/// three stores must then be equal, and give these answers. Short lifetimes end at each ` | `.
+/// A follower gets the writes late, a follower takes over, and the former leader loads its files.
+/// All three stores must then be equal, and give these answers. Short TTLs expire at each ` | `.
 fn check(programs: &[PathBuf], writes: &str, reads: &str, answers: &str) {
     for program in programs {
         let mut ground = Ground::new(engine(), program);
@@ -152,7 +152,7 @@ fn a_range_of_names_is_the_same_in_all_replicas() {
 fn a_changed_vector_reaches_the_followers() {
     const CALL: &str = "return~redis.call('VADD',KEYS[1],'VALUES',1,ARGV[1],'e','NOQUANT')";
     for program in stores_since(Redis, (8, 0)) {
-        // With two tokens, scripts have the guard of their keys too.
+        // With two tokens, the engine also adds its check of keys to scripts.
         for shape in [Shape::TWO_AT_ONE, Shape::new(2, &[1, u32::MAX])] {
             let ring = start_ring_with(&program, shape);
             let mut client = ring.client(0);
@@ -388,7 +388,8 @@ fn corrected_writes_count_once_while_leaders_hand_over() {
     }
 }
 
-/// Nothing can follow the acknowledged entry here, so the correction must be part of it.
+/// The leader is killed right after the acknowledged entry, so the workaround must be part of that
+/// same entry.
 #[test]
 fn acknowledged_fields_and_deliveries_survive_a_killed_leader() {
     for program in [stores_since(Redis, (7, 4)), stores_since(Valkey, (9, 0))].concat() {

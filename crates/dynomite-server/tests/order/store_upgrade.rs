@@ -16,7 +16,8 @@ fn older_ring(shape: Shape) -> Option<Ring> {
     Some(start_ring_with(&older, shape))
 }
 
-/// No client writes during the copy, because no sidecar stops it at the cut.
+/// Upgrades a rack's store. No client writes during the copy, because there is no sidecar to stop
+/// the copy at the right write (the cut).
 fn upgrade(ring: &mut Ring, rack: usize) {
     ring.replace(rack, &stores::release(NEWER).unwrap());
     let donor = ring.leader_among(&ring.racks_without(rack));
@@ -104,7 +105,7 @@ fn an_older_store_leaves_the_order_only_for_a_value_that_it_cannot_hold() {
         ring.mend();
         reply
     };
-    // The effect is a command that the older store lacks.
+    // The leader replicates this as a command that the older store does not have.
     let sum = write_without_it(&["HINCRBYFLOAT", "h", "f", "2.5"]);
     assert_eq!(sum, Reply::of("2.5"));
     ring.wait_until_in_sync();

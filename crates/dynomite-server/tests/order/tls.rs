@@ -60,7 +60,7 @@ fn an_idle_tls_client_takes_little_memory() {
     let ca = Authority::new("ca");
     ring.secure(&file("optional", &ca, false));
     let node = ring.node(0);
-    // The first handshakes load code.
+    // Warm up first, because the first handshakes page in code, which would count as memory.
     idle_kibibytes(node.pid(), node.clients, &ca, 5);
     let each = idle_kibibytes(node.pid(), node.clients, &ca, 100);
     assert!(each <= 30.0, "{each} KiB for each client");

@@ -1,4 +1,5 @@
-//! A ring with real sidecars on disks that fail, under a load whose acknowledged writes are remembered.
+//! A test ring with real sidecars and simulated failing disks. It runs under load, and records the
+//! acknowledged writes.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -18,12 +19,12 @@ const WRITE_PAUSE: Duration = Duration::from_millis(50);
 
 type Acknowledged = Mutex<BTreeSet<String>>;
 
-/// A ring, and the items that it has promised to keep.
+/// A ring, and the items whose writes it has acknowledged.
 pub(super) struct Trial {
     acknowledged: Arc<Acknowledged>,
     pub(super) ring: SidecarRing,
     pub(super) is_durable: bool,
-    /// How often the load has begun.
+    /// How many times the load has been started.
     loads: u32,
 }
 
@@ -32,7 +33,7 @@ impl Trial {
         Self::on_volumes(store, is_durable, None)
     }
 
-    /// With a size, each node has a volume of its own.
+    /// With `mebibytes`, each node has its own volume of that size.
     pub(super) fn on_volumes(
         store: &Path,
         is_durable: bool,
@@ -42,7 +43,8 @@ impl Trial {
         let programs = SidecarRing::programs(PROGRAM, store.to_owned())?;
         let ring = SidecarRing::on_disks(programs, mebibytes, |it| {
             it.log.is_durable = is_durable;
-            // After a power cut, a ring waits this long until no old request can return.
+            // Use a short request timeout: after a power cut, a ring waits this long, so that no
+            // old request can still arrive.
             it.engine.timeout_ms = 1000;
             it.engine
                 .settings
@@ -75,7 +77,7 @@ impl Trial {
         self.wait_for_writes();
     }
 
-    /// Later acknowledgements are forgotten.
+    /// Stops the load. Later acknowledgements are not recorded.
     pub(super) fn end_load(&mut self) {
         let acknowledged = self.acknowledged.lock().unwrap().clone();
         self.acknowledged = Arc::new(Mutex::new(acknowledged));
@@ -86,7 +88,8 @@ impl Trial {
         Some(findings.find(|it| it.reason == reason)?.message.clone())
     }
 
-    /// Returns the message of the first node.
+    /// Waits until these nodes have a finding with this reason, and returns the first node's
+    /// message.
     pub(super) fn wait_for_finding(&mut self, nodes: &[usize], reason: &str) -> String {
         self.ring.wait_until(reason, |ring| {
             nodes
@@ -96,8 +99,8 @@ impl Trial {
         Self::finding(&self.ring, nodes[0], reason).unwrap()
     }
 
-    /// Waits until all nodes count, and none has had a problem with its volume or its files for so long that a
-    /// sidecar would have noticed.
+    /// Waits until all nodes count for a quorum, and no node has reported a problem with its volume
+    /// or its files for long enough that a sidecar would have noticed one.
     pub(super) fn wait_until_healthy(&mut self) {
         let mut calm_rounds = 0;
         self.by_role();
@@ -134,7 +137,7 @@ impl Trial {
         });
     }
 
-    /// Ends all processes of these nodes. Their disks keep what was not synced.
+    /// Kills all processes of these nodes. Unlike in a power cut, their disks keep unsynced data.
     pub(super) fn kill(&mut self, nodes: &[usize]) {
         self.ring.switch(nodes, false);
         for node in nodes {
@@ -142,7 +145,7 @@ impl Trial {
         }
     }
 
-    /// Ends the load and all nodes, in a way in which the ring promises to lose nothing.
+    /// Stops the load and all nodes, in a way in which the ring promises to lose nothing.
     pub(super) fn stop(&mut self) {
         if self.is_durable {
             self.cut_power(&ALL, Tail::Zeros);
@@ -164,14 +167,15 @@ impl Trial {
         self.wait_until_stored(&ALL);
     }
 
-    /// Whether a node has started a store on files that were not whole.
+    /// Whether a node has found corrupt or incomplete files when it started its store.
     pub(super) fn has_found_flaw(&self, node: usize) -> bool {
         let dir = self.ring.node(node).path();
         let log = std::fs::read_to_string(dir.join(NodeProcess::Sidecar.log())).unwrap();
         log.contains("removed holes") || dir.join("data/set-aside").exists()
     }
 
-    /// The first rewrite gives a store a file that it does not open for appending.
+    /// Starts a rewrite of the stores' files. After the first rewrite, a store writes to a file
+    /// that it has not opened in append mode.
     pub(super) fn begin_rewrites(&self, nodes: &[usize]) {
         for mut store in nodes.iter().filter_map(|it| self.ring.try_store(*it)) {
             // Kvrocks has only the second command.
@@ -180,8 +184,8 @@ impl Trial {
         }
     }
 
-    /// Waits until all nodes count, and returns them with the leader first. If the leader then changes, a test
-    /// only tries another case.
+    /// Waits until all nodes count for a quorum, and returns them with the leader first. A later
+    /// change of leader is harmless: the test then merely covers a different case.
     pub(super) fn by_role(&mut self) -> [usize; 3] {
         self.ring.wait_until("all nodes count", |ring| {
             let counts = |node| {
@@ -199,7 +203,8 @@ impl Trial {
         Disk::of(self.ring.node(node))
     }
 
-    /// Some of these writes begin after the call, because each client has only one write under way.
+    /// Waits until more writes are acknowledged. Some of them start after this call, because each
+    /// client has only one write in flight.
     pub(super) fn wait_for_writes(&mut self) {
         let count = || self.acknowledged.lock().unwrap().len();
         let enough = count() + 2 * ALL.len();
@@ -249,7 +254,8 @@ impl Trial {
         acknowledged.difference(&items).cloned().collect()
     }
 
-    /// These nodes take writes again, and each of their stores has each acknowledged item once.
+    /// Asserts that these nodes accept writes again, and that each of their stores has each
+    /// acknowledged item exactly once.
     pub(super) fn recovers_with(&mut self, nodes: &[usize]) {
         assert_eq!(
             self.lost_with(nodes),
@@ -301,7 +307,7 @@ fn distinct(list: &Reply) -> BTreeSet<String> {
     items
 }
 
-/// Sends no item twice.
+/// Writes unique items. A failed write is not retried, so no item is sent twice.
 fn write_items(address: SocketAddr, load: u32, acknowledged: &Weak<Acknowledged>) {
     let (mut client, mut number) = (None, 0);
     while acknowledged.strong_count() > 0 {

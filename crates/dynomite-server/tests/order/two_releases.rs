@@ -1,4 +1,4 @@
-//! Keys travel from a newer store to an older store, in moves and in repairs.
+//! Keys are transferred from a newer store to an older store, in moves and in repairs.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use crate::{engine, is_long};
 
 const NEWER_AND_OLDER: [[&str; 2]; 3] = [["9.1", "8.1"], ["8.8", "7.2"], ["8.8", "6.2"]];
 
-/// Makes keys of all types and encodings, without lifetimes of fields. Returns all keys.
+/// Creates keys of all types and encodings, without TTLs on hash fields. Returns all keys.
 pub fn fill_all(client: &mut Connection, sizes: &[usize]) -> Vec<String> {
     for size in sizes {
         fill(client, &format!("{size}-"), *size);
@@ -23,7 +23,7 @@ pub fn fill_all(client: &mut Connection, sizes: &[usize]) -> Vec<String> {
         HSET pairs a -1 007 4096; ZADD scores 0.1 a -inf b 1e300 c 3 4; PFADD visitors a b; \
         RPUSH mixed -4096 8388607 -9223372036854775808; RPUSH long a ~ b; \
         XGROUP CREATE unused g 5-5 MKSTREAM";
-    // With its head, this element is at the boundary between two forms of its length.
+    // With its listpack header, this element has a length that releases encode differently.
     ask(client, &packed.replace('~', &"x".repeat(16_378)));
     keys(client)
 }

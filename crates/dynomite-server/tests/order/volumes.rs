@@ -10,7 +10,7 @@ use dynomite_rig::{Connection, DiskFault, NodeProcess, Reply, SmallVolume, store
 use super::trial::{ALL, Random, Trial, try_ask};
 
 const VOLUME_MIB: u64 = 48;
-/// The write-ahead log of Kvrocks alone takes more than the smaller size.
+/// Kvrocks needs a larger volume, because its write-ahead log alone exceeds `VOLUME_MIB`.
 const KVROCKS_VOLUME_MIB: u64 = 400;
 
 fn on_small_volumes(with_kvrocks: bool) -> impl Iterator<Item = (Trial, u64)> {
@@ -54,7 +54,7 @@ fn last_file(trial: &Trial, node: usize) -> PathBuf {
     last.unwrap_or(store.join("appendonly.aof"))
 }
 
-/// Puts zeros before a push in the middle of the file, or in its place.
+/// Writes zeros into the middle of the file: before an `RPUSH`, or in place of it.
 fn make_hole(trial: &Trial, node: usize, replaces_write: bool) {
     let mut bytes = fs::read(last_file(trial, node)).unwrap();
     let is_at = |at: &usize, start: &[u8]| bytes[*at..].starts_with(start);
@@ -116,7 +116,8 @@ fn holes_in_all_files_wait_for_room_and_cost_no_write_as_root() {
             make_hole(&trial, node, false);
         }
         for volume in trial.ring.volumes() {
-            // The ballast would make room. A node that has run only briefly has none.
+            // Remove the ballast file, which the node would delete to free space. A node that has
+            // run only briefly has no ballast yet.
             let ballast = volume.path().join(".dynomite/ballast");
             if ballast.exists() {
                 fs::remove_file(ballast).unwrap();
@@ -161,7 +162,8 @@ fn a_ring_stops_growing_before_its_volumes_are_full_as_root() {
         trial.ask(leader, &["RPUSH", "queue", "job"]);
         let mut client = trial.ring.client(follower);
         let mut keys = 0;
-        // A rewrite or a compaction may take the reserve for a moment.
+        // Wait for a lasting refusal, because a rewrite or a compaction may use up the free space
+        // for a moment.
         trial
             .ring
             .wait_until("writes are refused for good", |ring| {
@@ -313,7 +315,8 @@ fn a_store_that_refuses_large_writes_says_so() {
     let mut client = trial.ring.client(leader);
     let refusal = (0..400).find_map(|key| set_large(&mut client, key, 100));
     assert!(refusal.is_some_and(|it| it.starts_with("OOM")));
-    // Without these keys, nothing but the refusal shows the trouble.
+    // Delete some keys, so that the memory usage looks normal, and only the refused write can cause
+    // the finding.
     trial.ask(leader, &["DEL", "0", "1", "2", "3", "4", "5", "6", "7"]);
     let finding = trial.wait_for_finding(&[leader], "MemoryNearlyFull");
     assert!(finding.contains("has refused writes"), "{finding}");

@@ -1,4 +1,4 @@
-//! The driver tells a silent store that works from a silent store that does nothing.
+//! The driver distinguishes an unresponsive store that is busy from one that is frozen.
 
 use dynomite_rig::{Reply, Shape, alone, eventually};
 use rustix::process::{Signal, kill_process};
@@ -11,7 +11,8 @@ fn a_store_keeps_its_lead_while_it_computes_and_loses_it_when_it_is_stopped() {
     let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
         return;
     };
-    // A new leader keeps its lead for one timeout, whatever its store does.
+    // Shorten the request timeout, because a new leader stays leader for one timeout, even if its
+    // store is unresponsive.
     for rack in ring.racks() {
         ring.node(rack).get("/set_timeout/1000").unwrap();
     }
@@ -41,7 +42,8 @@ fn a_leader_that_the_majority_needs_keeps_its_lead_while_its_store_stalls_on_a_l
     let Some(ring) = start_ring(Shape::THREE_AT_QUORUM) else {
         return;
     };
-    // A new leader's store may still be changing its role, and would then never get the large write.
+    // Wait for a first write. A new leader's store may still be changing its role, and would then
+    // never get the large write.
     ring.client(0).expect("SET n 0", "+OK");
     let leader = ring.leader();
     ring.kill(ring.racks_without(leader)[0]);
@@ -50,7 +52,8 @@ fn a_leader_that_the_majority_needs_keeps_its_lead_while_its_store_stalls_on_a_l
     let (before, mut client) = (term(), ring.client(leader));
 
     kill_process(ring.store_pid(leader), Signal::STOP).unwrap();
-    // Each request ends with its timeout, so the two outlast every other patience.
+    // Each request waits for its full timeout, so the two together take longer than any other
+    // timeout of the leader.
     for value in ["x".repeat(9 << 20), "y".to_owned()] {
         assert!(matches!(client.ask(&["SET", "k", &value]), Reply::Error(_)));
     }

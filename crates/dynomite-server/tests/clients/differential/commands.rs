@@ -1,6 +1,7 @@
-//! The syntax of each command, and how alike the answers of ring and store must be.
+//! The syntax of each command, and how similar the answers of a ring and a standalone store must
+//! be.
 //!
-//! `syntax.rs` explains the notation. The first word names the command that a syntax is for.
+//! `syntax.rs` explains the notation. The first word of a syntax is the command that it tests.
 
 use self::Likeness::{AnyOrder, Equal, Outline, OwnWording, Shape};
 
@@ -9,7 +10,8 @@ pub(super) enum Likeness {
     Equal,
     /// Equal, except for the order of the elements.
     AnyOrder,
-    /// Equal, except for the texts of errors. The engine writes them, and the stores' texts differ.
+    /// Equal, except for the texts of errors. The engine writes these errors itself, and the texts
+    /// also differ between stores.
     OwnWording,
     /// The same types and lengths, for answers that are random or depend on time.
     Shape,
@@ -25,7 +27,7 @@ pub(crate) struct Group {
     pub(super) same_data: bool,
     /// Whether the commands change their connection, or cannot be queued in a transaction.
     pub(crate) own_connection: bool,
-    /// Whether the commands use other databases than the selected database.
+    /// Whether the commands use databases other than the selected database.
     pub(super) crosses_databases: bool,
     pub(super) may_be_damaged: bool,
     pub(super) protocols: &'static [u8],
@@ -187,14 +189,16 @@ pub(crate) const GROUPS: &[Group] = &[
     ]),
     data(Shape, &["xpending $stream $group - + $count [$consumer]", "xinfo stream $stream full [count $count]", "xinfo consumers $stream $group"]),
     random_write(Shape, &["xadd $stream [maxlen $count] * {f $value}"]),
-    // Blocking. The last key has data, because a timeout takes a store up to 100 ms.
+    // Blocking commands. The last key always has data, because a store needs up to 100 ms to time
+    // out.
     data(Equal, &[
         "blpop [$list] $list! $timeout", "brpop [$missing] $list! $timeout", "bzpopmin [$zset] $zset! $timeout",
         "bzpopmax [$missing] $zset! $timeout", "blmove $list! $list $side $side $timeout",
         "brpoplpush $list! $list $timeout", "blmpop $timeout (1|2 $list) $list! $side [count $count]",
         "bzmpop $timeout (1|2 $zset) $zset! (min|max) [count $count]",
     ]),
-    // Scripts. An error names the digest of the script, which includes the engine's check of keys.
+    // Scripts. Error texts differ: they contain the script's digest, and the engine has added its
+    // check of keys to the script.
     data(OwnWording, &["eval ($reading_script|$writing_script) 1 $key [$value]", "eval_ro ($reading_script|$writing_script) 1 $key [$value]"]),
     session(OwnWording, &[
         "script load $known_script; script exists {$digest}; script kill; script flush [sync|async]; script flush",
@@ -205,12 +209,12 @@ pub(crate) const GROUPS: &[Group] = &[
         "fcall none 0; function load replace $library; fcall f 1 $key [$value]",
         "fcall_ro none 0; function load replace $library; fcall_ro f 1 $key [$value]",
     ]),
-    // The bare store repeats a wrong option of `FUNCTION LIST` with its line ends, which is not valid
-    // RESP. `line_ends.rs` tests the ring with such options.
+    // The standalone store echoes a wrong option of `FUNCTION LIST` with its line ends, which is
+    // not valid RESP. `line_ends.rs` tests the ring with such options.
     undamaged(session(OwnWording, &["function flush; function load $library; function list [withcode]"])),
     // The engine forgets its scripts even if the store refuses the flush.
     undamaged(session(Equal, &["script load $known_script; script flush; script exists $digest"])),
-    // The whole ring, and scans. Small values fit on one page.
+    // Commands for the whole ring, and scans. Small values fit on one page.
     session(AnyOrder, &["keys $key_pattern; exists {$anywhere} {$anywhere}", "dbsize; exists {$anywhere} {$anywhere}"]),
     session(Shape, &["randomkey; exists [{$anywhere}] $key"]),
     session(Outline, &["scan 0 [match $key_pattern] [count $count] [type list]; exists {$anywhere}"]),
@@ -233,7 +237,8 @@ pub(crate) const GROUPS: &[Group] = &[
         "ssubscribe $channel; [ping;] sunsubscribe $channel",
         "unsubscribe [$channel]", "punsubscribe [$pattern]", "sunsubscribe [$channel]",
     ]),
-    // Channels of their own: the end of another case's subscription reaches the other nodes a moment later.
+    // These use channels that nobody subscribes to, because other nodes learn only after a moment
+    // that an earlier case has unsubscribed.
     session(OwnWording, &[
         "publish unheard $value", "spublish unheard $value",
         "pubsub (channels un*|numsub [{unheard}]|shardchannels un*|shardnumsub [unheard])",
@@ -244,17 +249,19 @@ pub(crate) const GROUPS: &[Group] = &[
         "ping [$value]", "echo $value", "select (0|x)", "quit", "reset; get $missing", "acl whoami",
         "auth [default|nobody] secret", "client setname $name; client getname", "client (no-evict|no-touch) (on|off)",
         "client setinfo (lib-name|lib-ver) $name", "config get (appendonly|maxmemory|none)",
-        // A store that sends no replies ignores `QUIT`, so one `reply on` must escape the damage.
+        // A store with replies off ignores `QUIT`. `reply on` is sent twice, so that one copy
+        // survives when the test corrupts a request.
         "client reply (off|skip); ping; client reply on; client reply on",
         "latency (latest|history command|reset|doctor)",
     ]),
-    // With fewer words, these requests list all commands, and a ring has other commands than its store.
+    // Never corrupted: with fewer arguments, these requests list all commands, and a ring's list
+    // differs from its store's.
     undamaged(session(Equal, &[
         "command (info|docs) (get|set|xadd|zrange|none)",
         "command (getkeys|getkeysandflags) (get k|mset a 1 b 2|zunion 2 a b|eval s 1 k|ping)",
     ])),
     undamaged(session(Shape, &["command count"])),
-    // The engine ignores words after `CLIENT TRACKING OFF`.
+    // The engine ignores arguments after `CLIENT TRACKING OFF`.
     undamaged(session(Equal, &[
         "client tracking on [optin|optout|bcast [prefix p]] [noloop]; client trackinginfo; client getredir; client tracking off",
     ])),

@@ -5,20 +5,21 @@ use super::commands::{Group, data, session, undamaged};
 
 pub(super) const DATABASES: [u8; 4] = [0, 1, 2, 3];
 
-/// A part of a ring's life. Each case runs in one stage.
+/// A configuration of the ring under test. Each case runs in one of these stages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// Kvrocks has one database, and so one stage.
+    /// Kvrocks has only one database, so it needs only this stage.
     OneDatabase,
-    /// A rack of several nodes begins without an order, and takes half of the cases in database 0.
+    /// A rack of several nodes, with classical replication. It runs half of the cases in database
+    /// 0.
     Classical,
-    /// The same rack with one order takes the other half.
+    /// The same rack after switching to one order. It runs the other half.
     SeveralNodes,
     OneNode,
 }
 
 impl Stage {
-    /// How many different lots a case can draw.
+    /// The range of the random number (`lot`) that assigns a case to a stage and a database.
     pub(super) const LOTS: usize = 2 * DATABASES.len();
 
     /// The databases between which transactions, scripts, `MOVE` and `COPY` may cross.

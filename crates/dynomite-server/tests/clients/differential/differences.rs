@@ -1,17 +1,17 @@
-//! All intended differences between a ring and a bare Redis or Valkey.
+//! All intended differences between a ring and a standalone Redis or Valkey.
 
 use dynomite_rig::Answer;
 
 use self::Difference::{Events, NotCompared, Refusal, StoreFault};
 
 enum Difference {
-    /// These commands have no syntax.
+    /// These commands are not tested here, so they have no syntax.
     NotCompared(&'static str),
-    /// A damaged request in database 0 may get an error with these words.
+    /// A deliberately malformed request in database 0 may get an error that contains this text.
     Refusal(&'static str),
-    /// The case does not count if the bare store answers with these words.
+    /// The case is skipped if the standalone store's answer contains this text.
     StoreFault(&'static str),
-    /// Trims with one of these words cause other keyspace events.
+    /// Trims with one of these arguments cause different keyspace events.
     Events(&'static str),
 }
 

@@ -1,4 +1,5 @@
-//! The commands that only Kvrocks has, and the cases in which a ring differs from a bare Kvrocks.
+//! The commands that only Kvrocks has, and the cases in which a ring differs from a standalone
+//! Kvrocks.
 
 use super::commands::Likeness::{Equal, Shape};
 use super::commands::{self, Group, all, data, name_of, session, undamaged};
@@ -39,8 +40,9 @@ const ONLY_RESP2: &str = "bzmpop georadius georadius_ro georadiusbymember georad
     geosearch kmetadata srandmember tdigest.info xread xreadgroup zdiff zinter zmpop zpopmax zpopmin zscan \
     eval eval_ro geodist hrandfield zrandmember zunion";
 
-/// A damaged request meets one of the faults above, or ends the bare store. And in a
-/// transaction that stays open, Kvrocks queues the `QUIT` that ends the case. It counts a repeated integer twice.
+/// Commands that are never sent malformed. A malformed request hits one of the bugs above, or
+/// crashes the standalone store. In a transaction that stays open, Kvrocks queues the `QUIT` that
+/// ends the case. And `SIADD` and `SIREM` count a repeated integer twice.
 const UNDAMAGED: &str = "blmove blmpop blpop brpop bzmpop bzpopmax bzpopmin xpending xrevrange xread \
     xreadgroup siadd sirem multi exec discard watch unwatch";
 

@@ -1,14 +1,15 @@
-//! Every command of the table with random arguments, through a ring and to a store on its own.
+//! Differential tests: sends every command of the engine's table with random arguments through a
+//! ring and to a standalone (*bare*) store, and compares the results.
 //!
 //! `DYNOMITE_TEST_LONG=1` runs more rounds, and each kind of ring with each store.
 //!
 //! - `commands`: the syntax of each command, and how alike its answers must be
 //! - `newest`, `kvrocks`: the same for the newest stores, and for Kvrocks
-//! - `differences`: what is meant to differ
+//! - `differences`: the intended differences
 //! - `databases`: the database of each case, and the commands that cross databases
 //! - `syntax`, `words`: random requests from a syntax
 //! - `pair`: sends one case to both servers, and compares answers, events and data
-//! - `wake_ups`: whether a request ends the same waits
+//! - `wake_ups`: whether a request unblocks the same clients
 //! - `rules`: whether users may send the same requests
 
 pub(crate) mod commands;
@@ -34,7 +35,8 @@ use self::syntax::Generator;
 use crate::clients::grid::{BOTH_KINDS, Grid};
 use crate::is_long;
 
-/// A round is one case for each syntax and protocol. The cases of every third round are damaged.
+/// A round is one case for each syntax and protocol. In every third round, the requests are
+/// deliberately malformed ("damaged").
 #[derive(Clone, Copy)]
 struct Rounds {
     first_ring: usize,
@@ -106,7 +108,8 @@ fn the_newest_stores_have_the_same_types_and_events_in_a_ring() {
     }
 }
 
-/// The commands that the ring does not refuse. Inside a transaction, the engine lists them itself.
+/// The commands that the ring does not refuse. Inside a transaction, the engine answers `COMMAND
+/// LIST` from its own table.
 fn table(grid: &Grid) -> Vec<String> {
     let names = strings(&grid.client(0).ask_text("MULTI; COMMAND LIST; EXEC"));
     assert!(names.len() > 200, "{names:?}");
@@ -172,12 +175,14 @@ fn compare_with(programs: &[PathBuf], rounds: Rounds, syntaxes: &[(Group, &'stat
                     for round in (0..rounds).filter(|_| table.iter().any(|it| it == name)) {
                         let is_damaged = round % 3 == 2 && group.may_be_damaged;
                         let database = stage.database_of(group, syntax, generator.lot(Stage::LOTS));
-                        // Each stage makes all cases, so that the stages draw the same lots.
+                        // Each stage generates all cases, even those that it skips, so that all
+                        // stages draw the same random numbers.
                         let case = generator.case(database.unwrap_or(0), is_damaged);
                         let Some(Err(why)) = database.map(|_| pair.compare(group, &case)) else {
                             continue;
                         };
-                        // A leader deletes the empty hash that this error leaves in Redis 6.2.
+                        // In Redis 6.2, this error leaves an empty hash behind. A ring's leader
+                        // deletes that hash, so the data differs.
                         if name == "hincrbyfloat"
                             && why.contains("both answer [-ERR increment would")
                             && stores::is_redis_6(program)

@@ -29,7 +29,7 @@ pub(super) const GROUPS: &[Group] = &[
         "xtrim $stream (maxlen $count|minid $id) (keepref|delref|acked)",
     ]),
     data(Shape, &["xreadgroup group $group $consumer [block 1] claim 0 streams $stream! >"]),
-    // Vector sets. Each store builds its own graph.
+    // Vector sets. Each store builds its own search graph, so the data is not compared.
     random_write(Equal, &[
         "vadd $vectors values 2 $member $member $member [setattr $object]", "vcard $vectors", "vdim $vectors",
         "vemb $vectors $member [raw]", "vgetattr $vectors $member", "vismember $vectors $member",

@@ -1,4 +1,4 @@
-//! A ring and a bare store that get the same cases.
+//! A ring and a standalone store that get the same cases.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use super::syntax::Case;
 use super::words::GARBAGE;
 use crate::clients::grid::Grid;
 
-/// Redis before 7.2 takes an empty or negative cursor.
+/// Redis before 7.2 accepts an empty or negative cursor.
 const INVALID_CURSOR: &str = "invalid cursor";
 
 /// One of the two servers.
@@ -22,9 +22,9 @@ struct Side {
     wire: Connection,
     /// The stores that execute the writes, beginning with that of the first group.
     stores: Vec<Connection>,
-    /// The stores' number for a database.
+    /// Maps a client's database number to the number in the stores.
     number_in_store: fn(u32) -> u32,
-    /// The database of the connections to the stores.
+    /// The database that the connections in `stores` have selected.
     inspected: u8,
     /// A subscriber of all keyspace events, if they are compared.
     subscriber: Option<Connection>,
@@ -38,7 +38,7 @@ pub(super) struct Pair<'a> {
 }
 
 impl<'a> Pair<'a> {
-    /// Each protocol contacts another node of the ring.
+    /// Each RESP version connects to a different node of the ring.
     pub(super) fn new(
         grid: &'a Grid,
         (racks, _): (usize, usize),
@@ -68,7 +68,7 @@ impl<'a> Pair<'a> {
         }
     }
 
-    /// Compares the keyspace events too. Only a ring with one token has them in one order.
+    /// Compares the keyspace events too. Their order is defined only in a ring with one token.
     pub(super) fn with_events(mut self) -> Self {
         self.grid.configure_stores("notify-keyspace-events", "KA");
         self.bare
@@ -101,7 +101,7 @@ impl<'a> Pair<'a> {
             return Ok(());
         }
         let bare = self.bare.run(group, case, self.protocol);
-        // The engine serves some commands and subcommands that an old store lacks.
+        // The engine serves some commands and subcommands that an old store does not have.
         let is_unknown = |it: &Answer| says(it, "unknown command") || says(it, "nknown subcommand");
         let mut subcommands = case.requests.iter().filter_map(|request| request.get(1));
         let is_garbage = subcommands.any(|word| GARBAGE.contains(&word.as_str()));
@@ -115,7 +115,7 @@ impl<'a> Pair<'a> {
         // Where the store refuses to queue a command, a ring gives that error to `EXEC`.
         let is_aborted = !group.own_connection && bare.iter().any(|it| says(it, "EXECABORT"));
         let skipped = if is_aborted { bare.len() - 1 } else { 0 };
-        // The engine has its own words for a request that it cannot route.
+        // The engine has its own error text for a request that it cannot route.
         let is_unsupported = |it: &Answer| is_unknown(it) || says(it, "wrong number of arguments");
         let own_wording = case.is_damaged
             || group.own_connection
@@ -151,7 +151,8 @@ impl<'a> Pair<'a> {
         {
             return true;
         }
-        // A digest includes an expired key until a read removes it. And the leader may have changed.
+        // Read the keys first, because a digest includes an expired key until a read removes it.
+        // Then wait until the replicas are equal, because the leader may have changed.
         for side in [&mut self.ring, &mut self.bare] {
             side.ask_in(database, &[[&["exists".to_owned()], keys].concat()]);
         }
@@ -182,14 +183,16 @@ impl Side {
         if group.own_connection {
             self.ask_in(case.database, &case.setup);
             let mut wire = open(self.address, protocol);
-            // Redis leaves out the error of an `AUTH` behind another request of its pipeline.
+            // Send `SELECT` separately: Redis drops the error of an `AUTH` that follows another
+            // request in a pipeline.
             if case.database > 0 {
                 wire.expect(&format!("select {}", case.database), "+OK");
             }
             return ask_and_quit(wire, &case.requests);
         }
         let mut requests = case.requests.clone();
-        // `EXEC` nests the answer, and only the outermost elements are sorted.
+        // No transaction for unordered answers: `EXEC` nests the answer, and the comparison sorts
+        // only the outermost elements.
         if case.is_queued && group.likeness != Likeness::AnyOrder {
             requests.insert(0, vec!["multi".to_owned()]);
             requests.push(vec!["exec".to_owned()]);
@@ -210,7 +213,7 @@ impl Side {
             .collect()
     }
 
-    /// The connection is in database 0 before and afterwards.
+    /// Sends the requests in `database`. The connection is in database 0 before and afterwards.
     fn ask_in(&mut self, database: u8, requests: &[Vec<String>]) -> Vec<Answer> {
         if database == 0 {
             return ask_all(&mut self.wire, requests);
@@ -234,7 +237,7 @@ impl Side {
         }
         let mut digests = vec![String::new(); keys.len()];
         for store in &mut self.stores {
-            // The key's own store has the highest digest.
+            // Take the highest digest, which is that of the store that has the key.
             for (digest, found) in digests.iter_mut().zip(digest::of_keys(store, keys)) {
                 *digest = found.max(std::mem::take(digest));
             }
@@ -264,7 +267,7 @@ pub(super) fn open(address: SocketAddr, protocol: u8) -> Connection {
     wire
 }
 
-/// Sends requests in one write. Each character is one byte, so that words can be binary.
+/// Sends requests in one write. Each character is one byte, so that arguments can be binary.
 fn send_all(wire: &mut Connection, requests: &[Vec<String>]) {
     let binary = |word: &String| word.chars().map(|it| u8::try_from(it).unwrap()).collect();
     let words = |request: &Vec<String>| request.iter().map(binary).collect();

@@ -1,4 +1,4 @@
-//! A ring and a store on its own have the same users: they must allow the same requests.
+//! A ring and a standalone store with the same ACL users must allow the same requests.
 
 use dynomite_rig::Connection;
 
@@ -16,7 +16,8 @@ const USERS: &[&str] = &[
     "split (%R~* +@read) (%W~* +@write -@list) (~* +lmove +eval)",
 ];
 
-/// The answer without the name of the key: with several forbidden keys, any may be named.
+/// The answer of `ACL DRYRUN` without the key's name, because with several forbidden keys, any of
+/// them may be reported.
 fn verdict(client: &mut Connection, user: &str, request: &[String]) -> String {
     let head = ["ACL", "DRYRUN", user].map(str::as_bytes);
     let words = head.into_iter().chain(request.iter().map(String::as_bytes));
@@ -40,7 +41,8 @@ fn users_may_send_what_a_store_lets_them_send() {
                     let theirs = verdict(&mut bare, user, &request);
                     let ours = verdict(&mut client, user, &request);
                     denials += usize::from(theirs != "+OK");
-                    // Some stores overlook the key of these commands, or that it changes.
+                    // Some stores do not check the key of these commands, or do not treat it as
+                    // written.
                     let name = request[0].to_ascii_lowercase();
                     let is_lax =
                         theirs == "+OK" && ["sort_ro", "pfmerge", "hgetex"].contains(&&*name);

@@ -1,4 +1,4 @@
-//! Makes random requests from a syntax such as `set $string $value [nx|xx] [ex $ttl]`.
+//! Generates random requests from a syntax such as `set $string $value [nx|xx] [ex $ttl]`.
 //!
 //! | syntax | meaning |
 //! |---|---|
@@ -11,22 +11,22 @@
 //! | `$anywhere` | a key on any node; all other keys of a case are on one node |
 //! | `$same` | the first key of the case |
 //! | `$database` | a database that the case can reach from its own |
-//! | `$value`, `$index`, ... | a word of this pool in `words.rs` |
+//! | `$value`, `$index`, ... | an argument from this pool in `words.rs` |
 
 use std::fmt;
 
 use super::words::{CONTENTS, GARBAGE, POOLS, TIMELESS_TYPES};
 
-/// Requests, and the data that they find.
+/// A test case: its requests, and the data that exists before them.
 pub(super) struct Case {
     /// The setup and the requests begin in this database.
     pub(super) database: u8,
     /// Requests that fill the keys.
     pub(super) setup: Vec<Vec<String>>,
     pub(super) requests: Vec<Vec<String>>,
-    /// Every word that the requests may take for a key.
+    /// Every argument that a server may interpret as a key.
     pub(super) keys: Vec<String>,
-    /// Whether a request has a wrong, missing or surplus word.
+    /// Whether a request is deliberately malformed, with a wrong, missing or extra argument.
     pub(super) is_damaged: bool,
     /// Whether the case runs in a transaction, if its commands can.
     pub(super) is_queued: bool,
@@ -48,12 +48,13 @@ impl fmt::Display for Case {
     }
 }
 
-/// Expands a syntax, with the words of its implementer.
+/// Expands a syntax into requests. The implementer supplies the values for the `$name`
+/// placeholders.
 pub(crate) trait Grammar {
-    /// The state of the random numbers.
+    /// The state of the random number generator.
     fn state(&mut self) -> &mut u64;
 
-    /// A word for `$name`.
+    /// A value for the placeholder `$name`.
     fn word(&mut self, name: &str) -> String;
 
     /// A number below `end`, by the `SplitMix64` algorithm.
@@ -118,7 +119,8 @@ pub(super) struct Generator {
 }
 
 impl Generator {
-    /// Each syntax has random numbers of its own, so that a new syntax changes no other case.
+    /// Each syntax has its own stream of random numbers, so that adding a syntax changes no other
+    /// case.
     pub(super) fn new(
         seed: u64,
         syntax: &'static str,
@@ -136,7 +138,8 @@ impl Generator {
         }
     }
 
-    /// A number below `end` that takes no random number from the next case.
+    /// A random number below `end`. It does not advance the generator, so the next case is
+    /// unaffected.
     pub(super) fn lot(&mut self, end: usize) -> usize {
         let state = self.state;
         self.state = !state;
@@ -163,7 +166,7 @@ impl Generator {
             keys.push(key);
         }
         if self.syntax.contains("$database") {
-            // Another database has keys of the same names.
+            // Create keys with the same names in another database.
             let twins: Vec<_> = keys
                 .iter()
                 .map(|key| vec!["setnx".into(), key.clone(), "twin".into()])

@@ -1,4 +1,5 @@
-//! Each request that ends a wait at a bare store must end it in a ring, before the engine's own retry.
+//! Each request that unblocks a client at a standalone store must also unblock it in a ring, before
+//! the engine's periodic retry would.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -12,7 +13,7 @@ use super::{commands_of, newest_stores, newest_syntaxes};
 use crate::clients::blocking::{WAKE_UP, calls};
 use crate::clients::grid::Grid;
 
-/// Each kind of wait for the key `@`, and the keeper's question about that key.
+/// Each blocking command for the key `@`, and the command with which the engine checks that key.
 const WAITS: &[(&str, &str)] = &[
     ("blpop @ 0", "llen"),
     ("bzpopmin @ 0", "zcard"),
@@ -24,7 +25,7 @@ const WAITS: &[(&str, &str)] = &[
     ),
 ];
 
-/// The other syntaxes seldom give these commands a stream.
+/// Extra syntaxes, because the usual syntaxes seldom apply these commands to a stream.
 const FOR_STREAMS: &[&str] = &[
     "del $stream!",
     "set $stream! x",
@@ -42,7 +43,8 @@ struct Trial {
     wait: String,
 }
 
-/// Every wait for every key, as the case fills it and as a missing key.
+/// Combines every blocking command with every key: once with the key as the case fills it, and once
+/// with the key missing.
 fn trials(case: &Case) -> impl Iterator<Item = (usize, Trial)> {
     let variants = case.keys.iter().flat_map(|key| [(key, true), (key, false)]);
     variants.flat_map(move |(key, is_filled)| {
@@ -83,10 +85,11 @@ impl Bare {
         }
     }
 
-    /// The answer of a client that has waited, and that the case has woken.
+    /// If the case wakes the blocked client: that client's answer.
     fn wakes(&mut self, case: &Case, trial: &Trial) -> Option<Answer> {
         ask_all(&mut self.client, &trial.setup);
-        // The store executes both requests before it sends the first answer.
+        // The store executes both requests before it sends the first answer, so the client is
+        // blocked once `PING` is answered.
         self.waiter.send_text(&format!("ping; {}", trial.wait));
         self.waiter.answer();
         let line = self
@@ -115,7 +118,8 @@ fn answer_in_ring(
     eventually("the client stands in line", || {
         calls(grid, question) > asked
     });
-    // A client that has joined a line at a stream tries once more, and that attempt goes before these writes.
+    // After joining a stream's wait queue, a client tries once more. These writes are queued after
+    // that attempt, so they wait until it is done.
     client.ask_text("del none");
     client.ask_text("del none");
     ask_all(&mut client, &case.requests);
@@ -137,7 +141,7 @@ fn a_request_ends_the_same_waits_as_at_a_bare_store() {
         let syntaxes = on_data.map(|(_, it)| it).chain(FOR_STREAMS.iter().copied());
         let (mut woken, mut differences) = (BTreeSet::new(), Vec::new());
         for syntax in syntaxes.filter(|it| names.iter().any(|name| name == name_of(it))) {
-            // A blocking command would itself wait for a key that a trial leaves out.
+            // Skip blocking commands: they would block on a key that a trial leaves missing.
             let flags = client.ask_text(&format!("command info {}", name_of(syntax)));
             if flags.contains("+readonly") || flags.contains("+blocking") {
                 continue;
@@ -150,7 +154,7 @@ fn a_request_ends_the_same_waits_as_at_a_bare_store() {
                         continue;
                     };
                     woken.insert((syntax, kind));
-                    // Ids, idle times and the words of errors differ.
+                    // Compare only the shape, because ids, idle times and error texts differ.
                     let got =
                         answer_in_ring(&grid, &case, &trial, WAITS[kind].1).map(Answer::shape);
                     if got != Ok(expected.clone().shape()) {

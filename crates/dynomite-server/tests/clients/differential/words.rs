@@ -1,4 +1,4 @@
-//! The words and keys of random requests.
+//! The arguments and keys of random requests.
 
 /// For each type, the syntax that fills `KEY`. Small sets of numbers have the same order in every store.
 #[rustfmt::skip]
@@ -25,8 +25,9 @@ pub(crate) const CONTENTS: &[(&str, &str)] = &[
 /// The types without a time in their content.
 pub(super) const TIMELESS_TYPES: &[&str] = &["missing", "string", "list", "set", "hash", "zset"];
 
-/// Wrong words. A number of 0 or above could be a timeout that blocks, or an expiry that races.
-/// The word `store` is missing, because the engine refuses a destination with that name.
+/// Invalid arguments. No number is 0 or above, because that could be a timeout that blocks, or an
+/// expiry that races with the test. `store` is left out, because the engine refuses a destination
+/// with that name.
 pub(super) const GARBAGE: &[&str] = &[
     "",
     "x",

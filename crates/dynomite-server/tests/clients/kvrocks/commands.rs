@@ -1,4 +1,4 @@
-//! Commands for which the engine makes up for a gap in Kvrocks.
+//! Commands for which the engine works around a limitation of Kvrocks.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -11,7 +11,7 @@ use crate::clients::grid::Grid;
 
 pub(super) const CALL: &str = "EVAL return~redis.call(unpack(ARGV)) 1 {t}app:k";
 
-/// All elements of a scan. Each page is asked of another node.
+/// All elements of a scan. Each page is requested from a different node.
 fn scan(grid: &Grid, command: &str) -> Vec<String> {
     let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
     for page in 0..100 {
@@ -98,7 +98,8 @@ pub(super) fn every_command_of_the_store_is_routed_or_refused(grid: &Grid) {
     client.expect_error("CLIENT TRACKING on", "does not report changed keys");
 }
 
-/// Each of these can end a bare Kvrocks, block its connection, or upset its answers.
+/// Each of these requests can crash a standalone Kvrocks, block its connection, or desynchronise
+/// its replies.
 pub(super) fn mistakes_harm_only_their_request(grid: &Grid) {
     let mut client = grid.client(1);
     client.ask_text("SET {t}text v; PFADD {t}hll a; XADD {t}x 1-1 f v; JSON.SET {t}j $ {}");
@@ -138,7 +139,8 @@ pub(super) fn watches_notice_destinations(grid: &Grid) {
     }
 }
 
-/// The timeouts are shorter than the engine's own retry, so only a keeper can serve the clients.
+/// The timeouts are shorter than the engine's periodic retry, so the clients are served only if a
+/// write wakes them.
 pub(super) fn writes_wake_blocked_clients(grid: &Grid) {
     grid.client(0)
         .expect("XGROUP CREATE {t}g g $ MKSTREAM", "+OK");
@@ -166,7 +168,8 @@ pub(super) fn writes_wake_blocked_clients(grid: &Grid) {
         let answer = client.answer();
         assert!(answer.contains("\"job\""), "{wait}: {answer}");
     }
-    // An attempt stores the time of its consumer. That write must not cause the next attempt.
+    // Each `XREADGROUP` attempt updates its consumer's last-seen time. That write must not trigger
+    // another attempt.
     let (before, start) = (calls(grid, "xreadgroup"), Instant::now());
     grid.client(0)
         .expect("XREADGROUP GROUP g c BLOCK 200 STREAMS {t}g >", "*-1");

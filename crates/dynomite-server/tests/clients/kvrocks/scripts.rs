@@ -1,4 +1,5 @@
-//! Scripts run in an enclosure, because Kvrocks lets them change its Lua state and call any command.
+//! The engine wraps scripts in a sandbox, because Kvrocks lets them change its Lua state and call
+//! any command.
 
 use dynomite_rig::strings;
 
@@ -74,7 +75,8 @@ pub(super) fn messages_reach_subscribers(grid: &Grid) {
     }
 }
 
-/// Calls with the key `@` in each kind of place. Kvrocks' own `COMMAND GETKEYS` overlooks some of them.
+/// Calls with the key `@` in each kind of argument position. Kvrocks' own `COMMAND GETKEYS` misses
+/// some of them.
 const CALLS: &[&str] = &[
     "GET @",
     "MSET {t}app:a 1 @ 1",

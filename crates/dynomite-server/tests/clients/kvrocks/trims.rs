@@ -39,7 +39,7 @@ const TRIMS: &[(&str, &str, usize)] = &[
     ("XTRIM s MAXLEN 1 LIMIT 3", "ERR", 40),
 ];
 
-/// Unlike [`Connection::ask_text`], this takes `~` literally.
+/// Unlike [`Connection::ask_text`], this sends `~` literally.
 fn ask(client: &mut Connection, requests: &str) -> String {
     let requests = requests.split("; ").map(|it| it.split(' ').collect());
     let requests: Vec<Vec<&str>> = requests.collect();

@@ -20,7 +20,7 @@ const VALUES: [&str; 7] = [
     "ZADD @ 5 a 6 z",
 ];
 
-/// Expiry times differ by 1000 s or more.
+/// Their expiry times differ by 1000 s or more, so that a rounded TTL distinguishes them.
 const CASES: &[&str] = &[
     "SET @ a; GET @; STRLEN @",
     "set @ a keepttl",
@@ -78,7 +78,7 @@ fn answers(client: &mut Connection, requests: &str) -> Vec<Reply> {
         .unwrap()
 }
 
-/// The key's time to live, rounded to 1000 s.
+/// The key's TTL, rounded to 1000 s.
 fn lifetime(client: &mut Connection, key: &str) -> i64 {
     let seconds: i64 = client.ask(&["TTL", key]).text().parse().unwrap();
     if seconds < 0 {
@@ -120,7 +120,8 @@ fn compare(both: &Datacenters, bare: &mut Connection, is_cut: bool) {
             answers(bare, case),
             "{value}; {case}"
         );
-        // The next rack must build its own overlay.
+        // Switch to the next rack, which must build its own overlay (its view of the pending local
+        // writes).
         racks.rotate_left(1);
         assert_eq!(
             lifetime(&mut racks[0], key),

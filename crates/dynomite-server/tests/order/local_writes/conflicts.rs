@@ -7,10 +7,11 @@ use dynomite_rig::{Connection, Shape, eventually};
 use super::{clients, settle, start_with, stores, wait_for_all};
 use crate::order::following::ask;
 
-/// The state of the key `@` before the partition, the earlier write, the later write, a question, and its answer.
+/// The state of the key `@` before the partition, the earlier write, the later write, a read, and
+/// its expected answer.
 type Conflict = [&'static str; 5];
 
-/// These end alike, whichever side writes first.
+/// These conflicts have the same result, whichever side writes first.
 #[rustfmt::skip]
 const SYMMETRIC: &[Conflict] = &[
     ["SET @ 1", "INCRBY @ 10", "DECRBY @ 3", "GET @", "8"],
@@ -27,13 +28,13 @@ const SYMMETRIC: &[Conflict] = &[
     ["SET @ 1", "INCR @", "SET @ 7", "GET @", "7"],
     ["HSET @ a 1", "HSET @ b 2", "DEL @", "EXISTS @", "0"],
     ["SET @ 1", "MSET @ early @2 early", "SET @ late", "MGET @ @2", "late early"],
-    // A logout against a touch, and a write against a touch.
+    // A session is deleted, or written, while the other side extends its TTL.
     ["SET @ 1 EX 900", "DEL @", "EXPIRE @ 2000", "EXISTS @", "0"],
     ["SET @ 1 EX 900", "EXPIRE @ 2000", "DEL @", "EXISTS @", "0"],
     ["SET @ 1 EX 900", "SET @ new EX 900", "EXPIRE @ 2000", "GET @", "new"],
     ["SET @ 1 EX 900", "EXPIREAT @ 4000000001", "EXPIREAT @ 4000000002", "EXPIRETIME @", "4000000002"],
     ["SET @ 1 EX 900", "EXPIREAT @ 4000000002", "EXPIREAT @ 4000000001", "EXPIRETIME @", "4000000002"],
-    // The time `BRIEF` passes during the partition.
+    // The TTL `BRIEF` expires during the partition.
     ["SET @ 1 PX BRIEF", "EXPIRE @ 900", "GET @", "GET @", "1"],
     ["SET @ 1 PX BRIEF", "PERSIST @", "GET @", "TTL @", "-1"],
     ["HSET @ a 1; PEXPIRE @ BRIEF", "HINCRBY @ a 1; EXPIRE @ 900", "HLEN @", "HGET @ a", "2"],
@@ -70,10 +71,10 @@ const HOME_IS_EARLIER: &[Conflict] = &[
     ["SET @ 1 PX BRIEF", "PERSIST @", "SET @ 7 KEEPTTL", "TTL @", "-1"],
 ];
 
-/// Milliseconds, in which a busy machine sends all writes.
+/// A TTL in milliseconds that is long enough for a busy machine to send all writes.
 const BRIEF: &str = "4000";
 
-/// Writes are compared by the millisecond.
+/// A delay that makes a write count as later. The times of writes are compared in milliseconds.
 const LATER: Duration = Duration::from_millis(3);
 
 pub(super) fn ask_later(client: &mut Connection, requests: &str) -> String {
@@ -107,7 +108,7 @@ fn conflicts() -> Vec<(usize, [String; 5])> {
 
 #[test]
 fn each_conflict_ends_as_the_manual_says() {
-    // All writes must be done before `BRIEF` has passed, so they go in a few pipelines.
+    // All writes must be done before the TTL `BRIEF` expires, so they are sent in a few pipelines.
     let _alone = dynomite_rig::alone();
     let conflicts = conflicts();
     for program in stores() {

@@ -1,4 +1,5 @@
-//! No acknowledged write is lost or repeated, at the limits and through restarts.
+//! No acknowledged local write is lost or applied twice, even at the journal's limits and across
+//! restarts.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -118,7 +119,7 @@ fn restart_all_and_deliver(both: &mut Datacenters, signal: Signal, harm: impl Fn
     (0..3).for_each(|rack| ring.end(rack, signal));
     (0..3).for_each(|rack| ring.wait_for_exit(rack));
     (0..3).for_each(|rack| ring.restart(rack, &program, |volume| harm(rack, volume)));
-    // Each rack first waits some seconds for the home.
+    // Start all racks' resumptions at once, because each first waits some seconds for the home.
     (0..3).for_each(|rack| drop(ring.node(rack).post("/resume", "")));
     (0..3).for_each(|rack| resume_alone(ring, rack).unwrap());
     ring.set_level("dc_quorum");
@@ -174,7 +175,7 @@ fn an_unreadable_journal_file_is_reported_and_kept_in_long_runs() {
         return;
     };
     write_into_partition(&mut both);
-    // Not even root can read through this link.
+    // Make a journal file unreadable with a dangling symlink, which stops even root.
     let link = |volume: &Path| volume.join(format!("log/backlog/{JOURNAL_PREFIX}0000000000"));
     restart_all_and_deliver(&mut both, Signal::TERM, |_, volume| {
         std::os::unix::fs::symlink("missing", link(volume)).unwrap();

@@ -33,16 +33,16 @@ const ENDS: &[&str] = &[
 /// A value, the home's requests, the local writes, and the key's expiry time in the end.
 #[rustfmt::skip]
 const FURTHER: &[[&str; 4]] = &[
-    // Each datacenter removes a half.
+    // Each datacenter removes half of the elements.
     ["HSET @ a 1 b 1", "HDEL @ a", "HDEL @ b; HSET @ c 1", SEEN],
     ["SADD @ a b", "SREM @ a", "SREM @ b; SADD @ c", SEEN],
     ["ZADD @ 1 a 2 b", "ZREM @ a", "ZREM @ b; ZADD @ 3 c", SEEN],
-    // The client has seen another time, or none.
+    // The client has seen a different expiry time, or no expiry time.
     ["SET @ 5", "DEL @", "INCR @; EXPIREAT @ 4000000009", "4000000009"],
     ["SET @ 5", "DEL @", "INCR @; PERSIST @", "-1"],
     ["SADD @ a", "DEL @", "SREM @ a; SADD @ b", "-1"],
     ["DEL @", "RPUSH @ a; EXPIRE @ 900; LPOP @", "RPUSH @ b", "-1"],
-    // The home has a key, which keeps its time.
+    // The home has the key, which keeps its own expiry time.
     ["SET @ 5", "PERSIST @", "INCR @", "-1"],
     ["SET @ 5", "DEL @; INCR @", "INCR @", "-1"],
     ["SET @ 5", "SET @ 1 EXAT 3999999999", "INCR @", "3999999999"],

@@ -19,7 +19,7 @@ use crate::order::start_datacenters;
 
 const JOURNAL_BYTES: u64 = 64 << 20;
 
-/// Redis 6 cannot write locally.
+/// The stores that support local writes, which Redis 6 does not.
 fn stores() -> impl Iterator<Item = PathBuf> {
     let each = stores::each().into_iter();
     each.filter(|it| !stores::is_redis_6(it))

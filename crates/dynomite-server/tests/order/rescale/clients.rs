@@ -1,4 +1,5 @@
-//! What clients notice of a move. The tests run alone, because an election ends a move.
+//! What clients notice when keys move between groups. The tests run alone, because load from other
+//! tests could cause an election, which aborts a move.
 
 use dynomite_rig::{Connection, Groups, NEW, OLD, Reply, alone, eventually, stores, tag_of};
 

@@ -1,8 +1,8 @@
-//! What a store has under a key, in a form that two stores can compare.
+//! The content of a key, in a form that can be compared between two stores.
 
 use dynomite_rig::{Connection, Reply};
 
-/// Leaves out what depends on the moment of the question, or on the layout in memory.
+/// Leaves out everything that depends on the current time, or on the layout in memory.
 pub fn content(store: &mut Connection, key: &str) -> Vec<Reply> {
     let mut found = vec![
         store.ask(&["DEBUG", "DIGEST-VALUE", key]),
@@ -32,7 +32,7 @@ pub fn field_expiries(store: &mut Connection, key: &str) -> Reply {
 
 /// A stream's description without its entries, its layout and its times.
 fn lasting(reply: &Reply) -> Reply {
-    // The effects of Redis 7.2 do not count the entries that a group has read.
+    // The commands that Redis 7.2 replicates do not update a group's count of read entries.
     const OMITTED: [&str; 7] = [
         "entries-read",
         "lag",
@@ -60,7 +60,7 @@ pub fn keys(store: &mut Connection) -> Vec<String> {
     keys
 }
 
-/// Compares all keys but the move's own.
+/// Compares all keys except the move's internal keys.
 #[track_caller]
 pub fn assert_same(expected: &mut Connection, found: &mut Connection) {
     let [names, found_names] = [&mut *expected, &mut *found].map(|store| {

@@ -1,4 +1,5 @@
-//! Moves under a load. The tests run alone, because an election ends a move.
+//! Moves of keys under load. The tests run alone, because load from other tests could cause an
+//! election, which aborts a move.
 
 use std::thread;
 use std::time::Duration;

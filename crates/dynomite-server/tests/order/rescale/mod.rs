@@ -1,4 +1,4 @@
-//! Moves of a range between two groups. The test takes the operator's part.
+//! Moves of a key range between two groups. The test acts as the operator.
 
 pub(super) mod content;
 
@@ -26,7 +26,7 @@ fn ask_all(client: &mut Connection, requests: &str) -> Vec<Reply> {
     client.pipeline(&requests).unwrap()
 }
 
-/// Returns the last reply. A request may fail only if the store lacks its command.
+/// Returns the last reply. A request may fail only if the store does not have its command.
 #[track_caller]
 pub(super) fn ask(client: &mut Connection, requests: &str) -> Reply {
     let mut replies = ask_all(client, requests);

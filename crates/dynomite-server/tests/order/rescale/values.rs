@@ -11,7 +11,7 @@ use super::{ask, ask_all, dice, repeat, start_groups};
 use crate::is_long;
 use crate::order::repertoire::{REPERTOIRES, play, prepare};
 
-/// So many elements with [`padding`] make a key that moves in pieces.
+/// With this many elements and [`padding`], a key is large enough to be moved in pieces.
 pub const LARGE: usize = 3000;
 pub const LATER: &str = "9000000000000";
 pub const LIBRARY: &str = "FUNCTION LOAD REPLACE #!lua\tname=l\n\
@@ -21,13 +21,13 @@ fn padding() -> String {
     "-".repeat(500)
 }
 
-/// Makes a key of each type, with this prefix and so many elements.
+/// Creates a key of each type, with this prefix and `count` elements.
 pub fn fill(client: &mut Connection, prefix: &str, count: usize) {
     let adds = "APPEND @string #~; RPUSH @list #~; RPUSH @queue #~; HSET @hash # ~; SADD @set #~; \
         ZADD @ranks #.1 #~; XADD @stream 1-# field ~";
     let adds = adds.replace('@', prefix).replace('~', &padding());
     repeat(client, count, &adds);
-    // Some pending entries are trimmed or deleted, and a consumer has none.
+    // Some pending entries are trimmed or deleted, and one consumer has no pending entries.
     let rest = format!(
         "XGROUP CREATE @stream first 0; XGROUP CREATE @stream second 0; \
          XGROUP CREATE @stream idle $; XGROUP CREATECONSUMER @stream idle nobody; \
@@ -97,7 +97,8 @@ fn a_library_from_the_time_of_one_node_gets_its_guard() {
     for program in stores::each() {
         let mut groups = start_groups(&program, 1);
         assert_eq!(ask(&mut groups.client(OLD), "INCR other"), Reply::Number(1));
-        // Straight at the store, because these engines have two nodes already, and would add the guard.
+        // Load the library directly into the store. The engines already know two nodes, and would
+        // add their check of keys to it.
         if ask(&mut groups.store(OLD), LIBRARY) != Reply::of("l") {
             continue;
         }
@@ -255,7 +256,7 @@ fn a_move_keeps_to_its_rate() {
     groups.begin(&[NEW]);
     let progress = groups.wait_until_copied().progress.unwrap();
     assert_eq!((progress.total_keys, progress.keys), (8000, 8000));
-    // The first window is free.
+    // Allow 1 MiB extra, because the first window of data is sent before the rate limit applies.
     let most = progress.elapsed_ms * RATE / 1000 + (1 << 20);
     assert!((3_000_000..most).contains(&progress.bytes), "{progress:?}");
 }
