@@ -1,4 +1,4 @@
-//! The commands for nodes that run under another `dynomite-local`.
+//! The commands that inspect and control nodes which another `dynomite-local` process runs.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -12,13 +12,14 @@ use dynomite_api::contract::{Grant, NodeReport};
 use crate::foreground::say;
 
 const PAUSE: Duration = Duration::from_millis(50);
-/// How long a supervisor may take to follow a request, and nodes to answer after their start.
+/// How long to wait for a supervisor to carry out a request, or for nodes to respond after they
+/// start.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// How long a supervisor that was started just before may take to begin.
+/// How long to wait for a supervisor that was launched a moment ago to start running.
 const STARTS_WITHIN: Duration = Duration::from_secs(3);
 
-/// Whether the condition came to hold within the time.
+/// Polls the condition until it is true or `limit` has passed. Returns whether it became true.
 fn holds_within(limit: Duration, mut holds: impl FnMut() -> bool) -> bool {
     let begun = Instant::now();
     while !holds() {
@@ -55,7 +56,8 @@ pub(crate) fn status(dir: &Path, wait_seconds: u32) -> Result<()> {
     let all_serve = |nodes: &[(NodeDir, Option<NodeReport>)]| {
         let whole = nodes[0].0.desired().peers.len() < nodes.len();
         let serves = |it: &Option<NodeReport>| it.as_ref().is_some_and(report::serves);
-        // A ring that is just being written may lack nodes. A plain machine has only its own.
+        // While a new ring's directories are being written, some nodes may be missing. In a ring on
+        // several machines, each machine has only its own node.
         (whole || nodes.len() == 1) && nodes.iter().all(|(_, it)| serves(it))
     };
     let mut nodes = look();
@@ -113,7 +115,8 @@ fn chosen(dir: &Path, name: &str) -> Result<Vec<NodeDir>> {
     Ok(nodes)
 }
 
-/// Changes a request to the chosen nodes, and waits until each shows its effect.
+/// Sets or withdraws a supervisor request for each node, and waits until `is_done` is true for all
+/// nodes.
 fn ask(
     nodes: &[NodeDir],
     (request, is_asked): (Request, bool),
@@ -143,7 +146,8 @@ pub(crate) fn kill_store(dir: &Path, rack: &str) -> Result<()> {
     let nodes = chosen(dir, rack)?;
     let run = |node: &NodeDir| Some(report::of(node).filter(|it| it.ready)?.proof.since);
     let before: Vec<_> = nodes.iter().map(run).collect();
-    // Afterwards `status` must not show the proof of the killed store.
+    // Wait until the sidecar has noticed the kill, so that a later `status` does not show the node
+    // as still ready.
     let has_noticed = |node: &NodeDir| {
         let now = run(node);
         !node.is_asked(Request::KillStore) && (now.is_none() || !before.contains(&now))
@@ -173,7 +177,7 @@ pub(crate) fn serve(node: &NodeDir, accepts_loss: bool) -> Result<()> {
     let mut replicas = Replicas::of(node);
     let has_all = |it: &Replicas| !matches!(it.verdict(node, false), Verdict::Missing(_));
     if !has_all(&replicas) {
-        // Even an accepted loss waits, because the replicas may have been started just now.
+        // Wait even with `--accept-loss`, because the replicas may still be starting.
         eprintln!("Waiting up to {} s for all replicas.", PATIENCE.as_secs());
         holds_within(PATIENCE, || {
             replicas = Replicas::of(node);

@@ -12,12 +12,13 @@ use anyhow::{Result, bail};
 use dynomite_api::contract::StoreKind;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
-/// The pauses between two looks at the nodes: while any of them does not serve, and otherwise.
+/// The intervals for polling the nodes: short while any node does not serve, and longer otherwise.
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
 const CALM_PAUSE: Duration = Duration::from_millis(250);
-/// A usual start takes less, and its steps are of no interest.
+/// State changes are not printed for this long after the start. A normal start is faster, and its
+/// steps are of no interest.
 const QUIET_START: Duration = Duration::from_secs(5);
-/// A wait that lasts so long is explained.
+/// A problem is printed once it has lasted this long.
 const EXPLAINED_AFTER: Duration = Duration::from_secs(5);
 
 pub(crate) fn run(start: impl FnOnce() -> Result<Supervisor>) -> Result<()> {
@@ -34,7 +35,8 @@ pub(crate) fn run(start: impl FnOnce() -> Result<Supervisor>) -> Result<()> {
     let stopping = Instant::now();
     while !supervisor.has_ended() {
         sleep(BUSY_PAUSE);
-        // A closing terminal or `timeout` may send its signal twice.
+        // Ignore a second signal within the first second: a closing terminal or the `timeout`
+        // command may send its signal twice.
         if is_signalled() && stopping.elapsed() > Duration::from_secs(1) {
             bail!("a second signal has killed the nodes: they recover at their next start");
         }
@@ -89,7 +91,7 @@ fn watch(
     Ok(())
 }
 
-/// Most troubles pass within seconds, so only a lasting trouble is printed.
+/// Tracks how long a problem has lasted. Most problems pass within seconds and are not printed.
 struct Trouble {
     words: Vec<String>,
     since: Instant,
@@ -138,7 +140,8 @@ fn welcome(supervisor: &Supervisor, took: Duration) -> String {
     )
 }
 
-/// A closed terminal or pipe must not end the nodes without their shutdown.
+/// Prints a line and ignores errors. `println!` would panic on a closed terminal or pipe, and the
+/// nodes would be killed without a graceful shutdown.
 pub(crate) fn say(text: &str) {
     let _ = writeln!(std::io::stdout(), "{text}");
 }

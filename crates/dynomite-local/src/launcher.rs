@@ -1,4 +1,5 @@
-//! One `dynomite-sidecar launch` in a process, as PID 1 of a container is in a pod.
+//! A `dynomite-sidecar launch` process, which starts and restarts one program. In a pod, this
+//! launcher is PID 1 of a container.
 
 use std::fs;
 use std::io;
@@ -10,7 +11,8 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 /// The launcher and its program are killed when this is dropped.
 pub struct Launcher {
     child: Child,
-    /// The program at the last [`Self::status`]. It would outlive a launcher that somebody kills.
+    /// The PID of the launcher's program at the last [`Self::status`]. It is remembered because the
+    /// program would keep running if the launcher were killed.
     program: Option<Pid>,
 }
 
@@ -36,7 +38,7 @@ impl Launcher {
         Pid::from_raw(children.split_whitespace().next()?.parse().ok()?)
     }
 
-    /// Sends a signal, unless the launcher has ended.
+    /// Sends a signal, unless the launcher has exited.
     pub fn signal(&mut self, signal: Signal) {
         if self.status().is_none() {
             let _ = kill_process(Pid::from_child(&self.child), signal);
@@ -65,7 +67,7 @@ impl Launcher {
 
 impl Drop for Launcher {
     fn drop(&mut self) {
-        // A stopped launcher starts no further program.
+        // Send SIGSTOP first, so that the launcher cannot restart the program that is killed next.
         self.signal(Signal::STOP);
         if self.status().is_none() {
             self.kill_program();

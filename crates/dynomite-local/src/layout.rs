@@ -19,9 +19,11 @@ use crate::{NodeDir, Ports};
 const FEWEST_RACKS: usize = 3;
 /// Racks are named by letters.
 const MOST_RACKS: usize = 26;
-/// The writes that a node keeps, so that a replica that was away needs no copy.
+/// The size of each node's backlog of recent writes. A replica that was down catches up from the
+/// backlog and needs no full copy.
 const BACKLOG_BYTES: u64 = 256 << 20;
-/// A cache must have a limit. Other stores get none, as on the command line.
+/// The memory limit for memcached, which requires a limit. Other stores get no limit, as when you
+/// start them by hand.
 const CACHE_BYTES: u64 = 256 << 20;
 
 /// A ring that does not exist yet.
@@ -77,7 +79,8 @@ impl Layout {
         Self::new(hosts.collect(), nodes_per_rack, kind, ports)
     }
 
-    /// Creates `dir` with a directory for each node. An interruption leaves no half of a ring.
+    /// Creates `dir` with a directory for each node. The files are written to a temporary directory
+    /// first, so that an interruption leaves no half-written ring.
     pub fn write(&self, dir: &Path) -> Result<Vec<NodeDir>> {
         let dir = &std::path::absolute(dir)?;
         let shown = dir.display();
@@ -107,8 +110,9 @@ impl Layout {
         NodeDir::all_in(dir)
     }
 
-    /// Writes the missing directories of a ring on loopback again, with the settings and certificates
-    /// of its first node. Such a node copies a replica. Returns all nodes.
+    /// Recreates the missing node directories of a ring on loopback, with the settings and
+    /// certificates of its first node. A recreated node gets its data from a replica. Returns all
+    /// nodes.
     pub fn complete(dir: &Path, nodes: Vec<NodeDir>) -> Result<Vec<NodeDir>> {
         let Some(first) = nodes
             .first()

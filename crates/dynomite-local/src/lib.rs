@@ -1,14 +1,15 @@
 //! Runs nodes without Kubernetes, for the program `dynomite-local` and for the test rig.
 //!
-//! A node's sidecar does the same work as in a pod, but follows a file. This crate takes the place
-//! of the kubelet, and of the little of the operator that a ring needs to serve.
+//! A node's sidecar does the same work as in a pod, but reads its configuration from a file. This
+//! crate replaces the kubelet, and the small part of the operator that a ring needs in order to
+//! serve.
 //!
 //! - `layout`: the racks and hosts of a new ring, and the files that describe its nodes
 //! - `node_dir`: those files, for one node; `site`: where the node listens
 //! - `programs`: finds sidecar, engine and store
 //! - `node`: the running processes of a node, each under a `launcher`
 //! - `supervisor`: keeps nodes running, and stops them
-//! - `report`: what a node says about itself; `recovery`: which replica serves after all were down
+//! - `report`: a node's status report; `recovery`: which replica serves after all were down
 //! - `risks`: why a node must not stop, and which writes are missing or lost
 //! - `program`, `foreground`, `control`: the command line
 

@@ -58,14 +58,16 @@ pub enum Output {
 pub(crate) struct RunningNode {
     /// In the order of [`NodeProcess::ALL`].
     launchers: Vec<Launcher>,
-    /// The lock on `run_dir`, which keeps `systemd-tmpfiles` from emptying it.
+    /// The lock on `run_dir`, which stops `systemd-tmpfiles` from emptying that directory.
     _in_use: File,
-    /// It is not in the node's directory, because the path of a socket has at most 107 bytes.
+    /// The directory for sockets. It is outside the node's directory, because the path of a socket
+    /// has at most 107 bytes.
     run_dir: TempDir,
 }
 
 impl RunningNode {
-    /// The launchers keep the node's `lock`, so it lasts until the last of them has ended.
+    /// Starts the processes. Each launcher inherits the node's `lock`, so the lock is held until
+    /// the last launcher has exited.
     pub(crate) fn start(
         dir: &NodeDir,
         lock: &File,
@@ -83,7 +85,7 @@ impl RunningNode {
         dir.link(Link::RunDir, run_dir.path());
         let start = |process: NodeProcess| -> Result<Launcher> {
             let mut command = command(process, dir, run_dir.path(), programs);
-            // Ctrl-C must reach only the supervisor, which stops the nodes in good order.
+            // Ctrl-C must reach only the supervisor, which shuts the nodes down gracefully.
             command.process_group(0).stdin(lock.try_clone()?);
             if output == Output::Files {
                 let log = dir.path().join(process.log());
@@ -111,14 +113,14 @@ impl RunningNode {
         self.launchers[process as usize].program()
     }
 
-    /// The processes whose launchers have ended.
+    /// The processes whose launchers have exited.
     pub(crate) fn ended(&mut self) -> Vec<NodeProcess> {
         let all = NodeProcess::ALL.into_iter().zip(&mut self.launchers);
         all.filter_map(|(process, launcher)| launcher.status().map(|_| process))
             .collect()
     }
 
-    /// Asks the node to leave the ring, save its data, and end.
+    /// Asks the node to leave the ring, save its data, and exit.
     pub(crate) fn terminate(&mut self) {
         for launcher in &mut self.launchers {
             launcher.signal(Signal::TERM);
@@ -126,7 +128,8 @@ impl RunningNode {
     }
 }
 
-/// A killed supervisor leaves its directory. A copy of a running node links to one that is in use.
+/// Removes the socket directory that a killed supervisor left behind. A locked directory stays: if
+/// the directory of a running node was copied, the copy links to sockets that are still in use.
 fn remove_left_run_dir(dir: &NodeDir) -> Option<()> {
     let left = dir.linked(Link::RunDir)?;
     let is_ours = left.file_name()?.to_str()?.starts_with(RUN_DIR_PREFIX);
@@ -148,7 +151,8 @@ fn command(process: NodeProcess, dir: &NodeDir, run_dir: &Path, programs: &Progr
         NodeProcess::Sidecar => {
             let options = [
                 ("node", dir.name().to_owned()),
-                // Each start is a new pod, so a grant of an earlier start has no effect.
+                // Each start gets a new pod UID, so a grant (permission to serve) from an earlier
+                // start has no effect.
                 ("pod-uid", Timestamp::now().as_microsecond().to_string()),
                 ("desired", DESIRED.to_owned()),
                 ("data-dir", "data".to_owned()),

@@ -31,10 +31,11 @@ const GRANT: &str = "grant:";
 const DISTRUST: &str = "distrust:";
 const SUPERVISOR_LOCK: &str = "supervisor.lock";
 const PROCESSES_LOCK: &str = "processes.lock";
-/// The processes of a killed supervisor have ended by then.
+/// How long to wait for the processes of a killed supervisor to exit.
 const STOPPED_WITHIN: Duration = Duration::from_secs(90);
 
-/// Something outside the directory that a node remembers from one start to the next.
+/// A symlink to a path outside the node's directory. The node uses it to remember that path from
+/// one start to the next.
 #[derive(Clone, Copy)]
 pub(crate) enum Link {
     Store,
@@ -42,14 +43,14 @@ pub(crate) enum Link {
     RunDir,
 }
 
-/// Keeps a second set of processes away from a node's data.
+/// File locks that stop a second set of processes from using a node's data.
 pub(crate) struct Locks {
     _supervisor: File,
-    /// It lasts until all copies of the file are closed.
+    /// This lock is held until every process that inherited the file has closed it.
     pub(crate) processes: File,
 }
 
-/// A fault that a person asks the supervisor for.
+/// A fault that the user asks the supervisor to inject.
 #[derive(Clone, Copy, Debug)]
 pub enum Request {
     /// Kills all processes of the node. They start again when the request is withdrawn.
@@ -67,7 +68,8 @@ pub struct NodeDir {
 
 impl NodeDir {
     pub(crate) fn create(path: &Path, desired: &NodeDesired) -> Result<()> {
-        // The supervisor replaces these two fields, so each must take one line.
+        // The supervisor later replaces `grant` and `distrust` line by line, so each field must be
+        // on one line.
         let mut rest = desired.clone();
         let (grant, distrust) = (rest.grant.take(), rest.distrust.take());
         let mut lines = vec![serde_yaml::to_string(&rest)?];
@@ -90,7 +92,8 @@ impl NodeDir {
         }
     }
 
-    /// The nodes of the ring in `dir`, by their names; none if there is no ring. `dir` may be a node itself.
+    /// The nodes of the ring in `dir`, sorted by name; empty if there is no ring. `dir` may also be
+    /// the directory of a single node.
     pub fn all_in(dir: &Path) -> Result<Vec<Self>> {
         if dir.join(DESIRED).exists() {
             return Ok(vec![Self::open(dir)?]);
@@ -144,14 +147,14 @@ impl NodeDir {
         Site::of(&self.desired)
     }
 
-    /// Edits the document, which loses the comments of its file.
+    /// Edits the desired document and rewrites its file. Comments in the file are lost.
     pub fn change(&mut self, change: impl FnOnce(&mut NodeDesired)) -> Result<()> {
         *self = Self::open(&self.path)?;
         change(&mut self.desired);
         Self::create(&self.path, &self.desired)
     }
 
-    /// Moves a node that does not run to other ports.
+    /// Changes the ports of a stopped node.
     pub fn use_ports(&mut self, ports: Ports) -> Result<()> {
         if self.site().ports == ports {
             return Ok(());
@@ -160,7 +163,8 @@ impl NodeDir {
         self.change(|desired| ports.apply(desired))
     }
 
-    /// Chooses whether a node that does not run confirms a write only when it has it on disk.
+    /// Sets whether the node confirms a write only after the write is on disk. The node must be
+    /// stopped.
     pub fn set_durable(&mut self, is_durable: bool) -> Result<()> {
         if self.desired.log.is_durable == is_durable {
             return Ok(());
@@ -169,8 +173,8 @@ impl NodeDir {
         self.change(|desired| desired.log.is_durable = is_durable)
     }
 
-    /// Gives databases 1 to 15 to a ring of an earlier release. `nodes` are all its nodes, by their
-    /// names, and are about to start with the same programs.
+    /// Enables databases 1 to 15 in a ring that an older release created. `nodes` are all nodes of
+    /// the ring, sorted by name, and are about to start with the same programs.
     pub fn add_databases(nodes: &mut [Self]) -> Result<()> {
         let named = nodes.iter().find_map(|it| it.desired.log.first_group);
         let group = named.or(nodes.first().map(|it| Token(it.desired.node.token.0)));
@@ -184,7 +188,8 @@ impl NodeDir {
         Ok(())
     }
 
-    /// Brings to the disk what the node needs to find its data again after a power cut.
+    /// Syncs to disk the files and directories that the node needs to find its data again after a
+    /// power cut.
     pub(crate) fn sync(&self) -> Result<()> {
         let sync = || -> io::Result<()> {
             fs::create_dir_all(self.path.join("data"))?;
@@ -193,14 +198,16 @@ impl NodeDir {
             for file in files.chain([self.path.join(DESIRED)]) {
                 File::open(file)?.sync_all()?;
             }
-            // The ring's directory may be new too. The user may lack the right to open its parent.
+            // Sync the parent directories too, because the ring's directory may be new. Skip those
+            // that the user has no permission to open.
             let mut folders = tls.ancestors().take(4).flat_map(File::open);
             folders.try_for_each(|it| it.sync_all())
         };
         sync().with_context(|| format!("cannot sync {}: check its disk", self.path.display()))
     }
 
-    /// The start of the node that the file has a grant for.
+    /// The pod UID in the file's grant, which identifies the start of the node that the grant
+    /// applies to.
     pub(crate) fn granted_pod(&self) -> Option<String> {
         let text = fs::read_to_string(self.path.join(DESIRED)).ok()?;
         let grant = text.lines().find_map(|line| line.strip_prefix(GRANT))?;
@@ -208,17 +215,17 @@ impl NodeDir {
         Some(grant.pod_uid().to_owned())
     }
 
-    /// Gives or withdraws the grant.
+    /// Sets or removes the grant, which permits the node to serve without copying a replica.
     pub(crate) fn set_grant(&self, grant: Option<&Grant>) -> Result<()> {
         self.set_line(GRANT, grant.map(serde_json::to_string).transpose()?)
     }
 
-    /// Gives or withdraws the order to copy a replica.
+    /// Sets or removes the instruction to distrust the node's data and copy a replica.
     pub(crate) fn set_distrust(&self, distrust: Option<&Distrust>) -> Result<()> {
         self.set_line(DISTRUST, distrust.map(serde_json::to_string).transpose()?)
     }
 
-    /// The field takes one line, and all other text stays as people wrote it.
+    /// Replaces or removes the line of one field. All other text stays as the user wrote it.
     fn set_line(&self, field: &str, value: Option<String>) -> Result<()> {
         let file = self.path.join(DESIRED);
         let text =
@@ -229,7 +236,8 @@ impl NodeDir {
         replace(&file, &(lines.join("\n") + "\n"))
     }
 
-    /// Fails if the node runs, and waits if its processes are only stopping.
+    /// Locks the node's directory. Fails if the node is running, and waits if its processes are
+    /// still shutting down.
     pub(crate) fn lock(&self) -> Result<Locks> {
         let shown = self.path.display();
         let take = |name: &str, patience: Duration| -> Result<File> {
@@ -261,7 +269,8 @@ impl NodeDir {
         lock.is_ok_and(|it| matches!(it.try_lock_shared(), Err(TryLockError::WouldBlock)))
     }
 
-    /// Fails if a file is missing without which the node could serve, but never be copied.
+    /// Fails if a certificate file is missing. Without it the node could serve, but no replica
+    /// could copy its data.
     pub(crate) fn check_certificates(&self) -> Result<()> {
         let tls = self.path.join("tls");
         ensure!(
@@ -278,7 +287,8 @@ impl NodeDir {
         fs::read_link(self.file_of_link(link)).ok()
     }
 
-    /// A file system without links remembers nothing, which is no reason to fail.
+    /// Creates or replaces the symlink. Errors are ignored: on a file system without symlinks, the
+    /// node just does not remember the path.
     pub(crate) fn link(&self, link: Link, target: &Path) {
         let file = self.file_of_link(link);
         let _ = fs::remove_file(&file);
@@ -327,7 +337,8 @@ fn mark(file: &Path, exists: bool) -> Result<()> {
     changed.with_context(|| format!("cannot write {}", file.display()))
 }
 
-/// The sidecar never sees half of the text, and a crash does not leave half of it.
+/// Replaces the file atomically, so that the sidecar never reads a partial file and a crash never
+/// leaves one.
 fn replace(file: &Path, text: &str) -> Result<()> {
     let next = file.with_extension(format!("{}.next", std::process::id()));
     let write = || -> io::Result<()> {

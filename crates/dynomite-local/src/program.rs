@@ -1,5 +1,5 @@
-//! The command line of `dynomite-local`. `foreground` runs nodes until Ctrl-C, and `control` has the
-//! commands for nodes that run.
+//! The command line of `dynomite-local`. `foreground` runs nodes until Ctrl-C, and `control` has
+//! the commands for nodes that are already running.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -27,27 +27,28 @@ struct Arguments {
 enum Command {
     /// Starts a ring of three racks on this machine, until Ctrl-C.
     Start(Start),
-    /// Shows the nodes of that ring. Fails unless all serve.
+    /// Shows the state of the ring's nodes. Fails unless all nodes serve.
     Status {
         #[command(flatten)]
         ring: Ring,
-        /// Waits up to so many seconds until all nodes serve.
+        /// Waits up to this many seconds for all nodes to serve.
         #[arg(long, value_name = "SECONDS", default_value_t = 0)]
         wait: u32,
     },
-    /// Succeeds if a node may stop now, because all its replicas count and have its writes.
+    /// Succeeds if it is safe to stop a node now: all its replicas count for a quorum and have its
+    /// writes.
     MayStop {
         /// The node's directory.
         dir: PathBuf,
-        /// Waits up to so many seconds for that.
+        /// Waits up to this many seconds until it is safe to stop the node.
         #[arg(long, value_name = "SECONDS", default_value_t = 0)]
         wait: u32,
     },
     /// Kills all processes of a rack, as if its zone lost power.
     Off(Rack),
-    /// Starts a rack again.
+    /// Starts a rack again after `off`.
     On(Rack),
-    /// Kills the stores of a rack. Their nodes heal by themselves.
+    /// Kills the stores of a rack. Their nodes recover automatically.
     KillStore(Rack),
     /// For several machines: writes a directory for each node.
     Write {
@@ -62,7 +63,8 @@ enum Command {
         /// The kind of store.
         #[arg(long, default_value = "redis", value_parser = StoreKind::ALL.map(StoreKind::name))]
         kind: String,
-        /// Where a majority has a write before the ring answers it.
+        /// Whether a majority must have a write in memory or on disk before the ring acknowledges
+        /// it.
         #[arg(long, default_value = "memory", ignore_case = true)]
         durability: Durability,
     },
@@ -70,17 +72,19 @@ enum Command {
     Node {
         /// The node's directory.
         dir: PathBuf,
-        /// The store's program, if the usual one is not on the PATH.
+        /// The store's executable, if the default executable is not on the PATH.
         #[arg(long, value_name = "PROGRAM")]
         store: Option<PathBuf>,
         #[command(flatten)]
         modules: Modules,
     },
-    /// Lets a running node serve while no replica does, if it has the freshest data.
+    /// Lets a running node serve when none of its replicas serves, provided that it has the
+    /// freshest data.
     Serve {
         /// The node's directory.
         dir: PathBuf,
-        /// Gives up replicas that stay missing. The writes that only they have are lost.
+        /// Continues without replicas that stay unreachable. The writes that only those replicas
+        /// have are lost.
         #[arg(long)]
         accept_loss: bool,
     },
@@ -95,8 +99,9 @@ struct Ring {
 
 #[derive(Args)]
 struct Modules {
-    /// Adds the module `JSON`, `Bloom`, `TimeSeries` or `Search` to the stores, which then keep it. Without a file,
-    /// it is taken from where the vendors' images have it. The option can be repeated.
+    /// Adds the module `JSON`, `Bloom`, `TimeSeries` or `Search` to the stores, which keep it on
+    /// later starts. Without a file, the module is loaded from its path in the vendors' container
+    /// images. The option can be repeated.
     #[arg(long, value_name = "NAME[=FILE]")]
     module: Vec<ModuleFile>,
 }
@@ -113,12 +118,12 @@ struct Rack {
 struct Start {
     #[command(flatten)]
     ring: Ring,
-    /// The port for clients; the ring takes the next three too. The default is the ring's last
-    /// port, or 8102.
+    /// The port for clients; the ring also uses the next three ports. The default is the port of
+    /// the ring's previous start, or 8102.
     #[arg(long, value_parser = value_parser!(u16).range(1024..=i64::from(Ports::HIGHEST)))]
     port: Option<u16>,
-    /// The store's program: a Valkey, Redis, Kvrocks or memcached. The default is the ring's last
-    /// store, or valkey-server or redis-server on the PATH.
+    /// The store's executable: Valkey, Redis, Kvrocks or memcached. The default is the store of the
+    /// ring's previous start, or valkey-server or redis-server on the PATH.
     #[arg(long, value_name = "PROGRAM")]
     store: Option<PathBuf>,
     #[command(flatten)]
@@ -126,22 +131,22 @@ struct Start {
     /// How many nodes share the keys of a rack in a new ring. The default is 1.
     #[arg(long, value_parser = value_parser!(u8).range(1..=MOST_NODES_PER_RACK))]
     nodes_per_rack: Option<u8>,
-    /// Where a majority has a write before the ring answers it. The default is the ring's last
-    /// choice, or memory.
+    /// Whether a majority must have a write in memory or on disk before the ring acknowledges it.
+    /// The default is the setting of the ring's previous start, or memory.
     #[arg(long, ignore_case = true)]
     durability: Option<Durability>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Durability {
-    /// A power cut of all racks loses the last second.
+    /// A power cut of all racks loses the last second of writes.
     Memory,
     /// A power cut loses no acknowledged write.
     Disk,
 }
 
 impl Durability {
-    /// Fails if this kind of store cannot sync.
+    /// Whether writes must be on disk. Fails if so and this kind of store cannot sync to disk.
     fn is_disk_for(self, kind: StoreKind) -> Result<bool> {
         ensure!(
             self == Self::Memory || !kind.sync_settings().is_empty(),
@@ -203,7 +208,7 @@ fn run(command: Command) -> Result<()> {
     }
 }
 
-/// Starts the ring in the directory, which it creates first if there is none.
+/// Starts the ring in the directory. Creates the ring first if it does not exist.
 fn start(arguments: &Start) -> Result<Supervisor> {
     let (dir, store) = (&arguments.ring.dir, arguments.store.as_deref());
     let ports = arguments.port.map(Ports::beginning_at);

@@ -58,7 +58,8 @@ impl Programs {
     }
 }
 
-/// A node keeps its modules, because its files may need them.
+/// The module files to load. A node keeps the modules of earlier starts, because its data files may
+/// need them.
 fn module_files(
     named: &[ModuleFile],
     store: &Path,
@@ -100,7 +101,9 @@ fn module_files(
     Ok(files)
 }
 
-/// A node never loses a module, so keys in its databases 1 to 15 would stay out of reach.
+/// Fails unless the node can get the module Search, which limits a ring to database 0. A module
+/// cannot be removed again, so an existing ring's keys in databases 1 to 15 would stay
+/// inaccessible.
 fn check_search(node: &NodeDir) -> Result<()> {
     let has_run = node.linked(Link::Store).is_some();
     ensure!(
@@ -118,7 +121,8 @@ pub(crate) fn check_size_for_search(nodes_per_rack: usize) -> Result<()> {
     Ok(())
 }
 
-/// Starts a store with the file, and returns its log. A second module, which cannot exist, ends that store.
+/// Starts a store with the module file, and returns the store's log. A second module with an
+/// impossible path makes the store exit at once.
 fn try_module(store: &Path, file: &Path) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let mut trial = Command::new(store);

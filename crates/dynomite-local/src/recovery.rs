@@ -1,7 +1,9 @@
-//! Which replica serves when none has proven data: in a new ring, and after all were down.
+//! Chooses the replica that serves when no replica has proven data: in a new ring, and after all
+//! replicas were down.
 //!
-//! The ranking is the operator's. Unlike the operator, nothing here gives up on a missing replica
-//! by itself, unless the other replicas of a durable ring have every acknowledged write.
+//! Replicas are ranked as the operator ranks them. Unlike the operator, this code never stops
+//! waiting for a missing replica by itself, unless the other replicas of a durable ring have every
+//! acknowledged write.
 
 use std::cmp::Reverse;
 
@@ -15,7 +17,8 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::{NodeDir, report};
 
-/// How many seconds a majority of whole volumes waits for the other replicas, which may save a copy.
+/// How many seconds to wait for the other replicas when a majority already has volumes with all
+/// confirmed writes. The wait may avoid a full copy.
 const GRACE_SECONDS: u32 = 10;
 
 /// The replicas of one token, each with its name and its report.
@@ -25,18 +28,19 @@ pub struct Replicas(Vec<(String, Option<NodeReport>)>);
 pub enum Verdict {
     /// This replica serves, or is about to. The others copy it.
     Settled(String),
-    /// These replicas may have the freshest data, and cannot say so yet.
+    /// These replicas may have the freshest data, but have not yet reported what they have.
     Missing(Vec<String>),
-    /// The ring has served, and no replica knows what its files hold. This one has most keys.
+    /// The ring has served before, but no replica knows how fresh its files are. The named replica
+    /// has the most keys.
     Unknown(String),
-    /// No replica has ever had data. This one is the first.
+    /// No replica has ever had data. The named replica should serve first.
     New(String),
     /// This replica should serve.
     Freshest(String),
 }
 
 impl Verdict {
-    /// What the replicas wait for, and what a person can do.
+    /// A message that explains what the replicas wait for, and what the user can do.
     pub fn wait(&self) -> Option<String> {
         let serve = "run `dynomite-local serve` with its directory, on its machine";
         Some(match self {
@@ -60,7 +64,7 @@ impl Verdict {
 }
 
 impl Replicas {
-    /// Asks the node and all its replicas.
+    /// Fetches the reports of the node and all its replicas.
     pub fn of(node: &NodeDir) -> Self {
         let port = node.site().ports.plain;
         let others = node.desired().donors.iter();
@@ -69,7 +73,8 @@ impl Replicas {
         Self(others.chain([own]).collect())
     }
 
-    /// Decides for the token of `node`. A person who `accepts_loss` waits for no replica.
+    /// Decides which replica of `node`'s token should serve. With `accepts_loss`, it does not wait
+    /// for missing replicas.
     pub fn verdict(&self, node: &NodeDir, accepts_loss: bool) -> Verdict {
         let is_persistent = node.desired().store.persistence != Persistence::None;
         let seconds = match node.desired().order {
@@ -135,7 +140,8 @@ impl Replicas {
             let unproven = report.unproven.as_ref();
             unproven.is_some_and(|it| report.at.duration_since(it.since) >= grace)
         };
-        // Large files take longer than the grace, and two followers may then elect without a copy.
+        // Keep waiting while a store loads large files, even beyond the grace period. Once it has
+        // loaded them, two followers may elect a leader without a full copy.
         let is_loading = |it: &NodeReport| it.store.as_ref().is_some_and(|it| it.loading);
         let is_patient = !heard().any(has_waited) || self.reports().any(is_loading);
         let has_all = missing.is_empty() || 2 * witnesses(&volumes) > self.0.len() && !is_patient;
@@ -151,7 +157,8 @@ impl Replicas {
     }
 }
 
-/// How many whole volumes show that the freshest volume has every write which they have confirmed.
+/// Counts the volumes that hold all writes which they confirmed, and that can be compared with the
+/// freshest volume. The freshest volume is then known to have those writes too.
 fn witnesses(volumes: &[Volume<'_>]) -> usize {
     let whole = || volumes.iter().filter(|it| it.has_all_confirmed());
     let best = freshest(volumes).and_then(|best| whole().find(|it| it.node == best.node));
@@ -172,7 +179,8 @@ fn may_serve(report: &NodeReport) -> bool {
         || report::permission(report) == Some(Permission::Open) && has_read_its_files(report)
 }
 
-/// A node that shuts down may still take writes, which only its next start reports.
+/// Whether the node's report shows all its data. A node that is shutting down may still accept
+/// writes, which it reports only after its next start.
 fn has_read_its_files(report: &NodeReport) -> bool {
     report.store.as_ref().is_some_and(|it| !it.loading)
         && report.phase != NodePhase::Draining
@@ -188,7 +196,7 @@ mod tests {
 
     const NOW: Timestamp = Timestamp::constant(1_000_000, 0);
 
-    /// A node with these keys, whose last write was so many seconds ago.
+    /// The report of a waiting node with `keys` keys, whose last write was `ago` seconds ago.
     fn waiting(keys: u64, ago: Option<i64>) -> NodeReport {
         let mut report = NodeReport::new("", "", "", NOW);
         report.store = Some(StoreFacts {

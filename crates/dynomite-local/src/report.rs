@@ -1,4 +1,4 @@
-//! What a node says about itself at its plain port.
+//! Fetches a node's status report from the sidecar's plain HTTP port, and interprets it.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -17,7 +17,7 @@ pub const NO_MAJORITY: &str = "quorum requests fail until the missing replicas a
     that has restarted meanwhile counts for a majority only after order.waitSeconds, which a durable \
     ring ignores. If the missing replica will never return, set that to 0 and remove log.isDurable in \
     every desired.yaml until the ring serves; the writes that only it has are then lost";
-/// A sidecar's advice is written for Kubernetes.
+/// Appended to a sidecar's advice, which is written for Kubernetes.
 const IN_OTHER_WORDS: &str = " (Without Kubernetes, the spec is desired.yaml, the store's image is \
     --store, and the volume is the node's directory `data`.)";
 
@@ -27,7 +27,8 @@ pub fn of(node: &NodeDir) -> Option<NodeReport> {
     fetch(node.name(), &site.reachable().to_string(), site.ports.plain)
 }
 
-/// Another program at that address counts as no answer.
+/// Fetches the report of the node `name`. Returns `None` if nothing answers at that address, or if
+/// another program does.
 pub(crate) fn fetch(name: &str, host: &str, port: u16) -> Option<NodeReport> {
     let mut addresses = (host, port).to_socket_addrs().ok()?;
     let mut stream = addresses.find_map(|it| TcpStream::connect_timeout(&it, TIMEOUT).ok())?;
@@ -49,7 +50,7 @@ pub(crate) fn order(report: &NodeReport) -> Option<&OrderFacts> {
         .filter(|it| it.wanted)
 }
 
-/// Whether the node takes quorum requests, and counts for their majority.
+/// Whether the node accepts quorum requests, and counts towards their majority.
 pub fn serves(report: &NodeReport) -> bool {
     report.ready && order(report).is_none_or(|it| it.majority && it.admitted)
 }
@@ -62,13 +63,14 @@ pub(crate) fn permission(report: &NodeReport) -> Option<Permission> {
     report.unproven.as_ref()?.permission
 }
 
-/// Whether the node holds only the document of an earlier start.
+/// Whether the sidecar still uses the desired document of an earlier start, because it has not
+/// accepted the current file.
 pub(crate) fn lacks_document(report: &NodeReport) -> bool {
     let held = report.desired.as_ref();
     held.is_some_and(|it| it.pod_uid != report.pod_uid)
 }
 
-/// The node's state for people, without the many short steps of a start.
+/// The node's state as shown to the user, without the many short steps of a start.
 pub fn state(node: &NodeDir, report: Option<&NodeReport>) -> &'static str {
     let Some(report) = report else {
         let is_off = node.is_asked(Request::Off);
@@ -84,8 +86,8 @@ pub fn state(node: &NodeDir, report: Option<&NodeReport>) -> &'static str {
     }
 }
 
-/// What keeps the node from serving, or troubles it: each as a word that stays the same while the
-/// trouble lasts, and in sentences.
+/// The node's problems. Each is a pair: an identifier that stays the same while the problem lasts,
+/// and a message.
 pub fn troubles(node: &NodeDir, report: Option<&NodeReport>) -> Vec<(String, String)> {
     let own = |word: &str, text: &str| vec![(word.to_owned(), text.to_owned())];
     let report = match report {
@@ -112,7 +114,8 @@ pub fn troubles(node: &NodeDir, report: Option<&NodeReport>) -> Vec<(String, Str
     let findings = report.findings.iter();
     all.extend(findings.map(|it| (it.reason.clone(), it.message.clone())));
     all.dedup_by(|one, other| one.0 == other.0);
-    // The recovery explains better why no donor serves.
+    // Drop the message that a donor does not serve, because the `recovery` module explains the
+    // cause better.
     all.retain(|(word, text)| !word.is_empty() && !text.contains("this node does not serve"));
     for (_, text) in &mut all {
         if ["spec.", "container", "resource"]

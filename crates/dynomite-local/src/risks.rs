@@ -1,5 +1,5 @@
-//! What a person must know of a token's writes, since no operator watches them: why a node must not stop, and
-//! which writes are missing or lost.
+//! Warnings about a token's writes: why a node must not stop, and which writes are missing or lost.
+//! The user must act on them, because there is no operator.
 
 use dynomite_api::contract::{NodeReport, OrderFacts, OrderRole, Received, explain_loss};
 use jiff::Timestamp;
@@ -7,14 +7,14 @@ use jiff::Timestamp;
 use crate::recovery::Replicas;
 use crate::{NodeDir, report};
 
-/// The numbered writes of a node that serves in a classical ring.
+/// The record of the writes that a node has received, if the node serves in a classical ring.
 fn classical_writes(report: &NodeReport) -> Option<&Received> {
     let received = report.engine.as_ref()?.received.as_ref();
     received.filter(|it| report.ready && it.position.is_none())
 }
 
 impl Replicas {
-    /// Why the replica of this name must not stop now, if it must not.
+    /// Why the replica named `own` must not stop now; `None` if it may stop.
     pub fn obstacle_to_stop(&self, own: &str) -> Option<String> {
         let of_replica = |(name, report): (&str, Option<&NodeReport>)| {
             let order = report.and_then(report::order);
@@ -43,7 +43,8 @@ impl Replicas {
         })
     }
 
-    /// The writes that this node lacks, and the losses that its engine has recorded, in sentences.
+    /// Messages about the writes that this node has missed, and about the lost writes that its
+    /// engine has recorded.
     pub fn writes_in_trouble(&self, node: &NodeDir) -> Vec<String> {
         let own = self.reports().find(|it| it.node == node.name());
         let losses = own.and_then(|it| report::order(it)?.losses.as_ref());
@@ -66,7 +67,8 @@ impl Replicas {
         let lacks = |it: &NodeReport| classical_writes(it).map_or(0, |it| own.lacks(it));
         let fullest = self.reports().max_by_key(|it| lacks(it));
         let fullest = fullest.filter(|it| lacks(it) > 0)?;
-        // A node does not trust the numbers of a replica that has crashed with data that only it has.
+        // A node does not trust the write counts of a replica that crashed while it had
+        // unreplicated data, so that replica is no donor.
         let is_donor = |it: &NodeReport| lacks(it) > 0 && !it.proof.is_approximate;
         let remedy = if self.covering(name).any(is_donor) {
             "Restart it, so that it copies a replica"
@@ -80,7 +82,8 @@ impl Replicas {
         ))
     }
 
-    /// The operator would let such a follower copy its leader.
+    /// Warns if a follower began the order from other data than its leader. On Kubernetes, the
+    /// operator would make that follower copy the leader.
     fn other_base_of(&self, own: &NodeReport) -> Option<String> {
         let base = |it: &NodeReport| Some(report::order(it)?.position?.base);
         let leads = |it: &OrderFacts| it.role == OrderRole::Leader && it.majority;
@@ -98,7 +101,7 @@ impl Replicas {
         classical_writes(self.reports().find(|it| it.node == name)?)
     }
 
-    /// The other replicas that have all writes of this one.
+    /// The other replicas that have all writes of the replica `name`.
     fn covering(&self, name: &str) -> impl Iterator<Item = &NodeReport> {
         let own = self.writes_of(name);
         self.reports().filter(move |it| {

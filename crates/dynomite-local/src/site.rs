@@ -9,7 +9,8 @@ use dynomite_api::contract::{
     PORT_SECURE, PORT_STORE_FEED,
 };
 
-/// The ports that others reach. All nodes of a ring have the same ports, on different hosts.
+/// The ports that clients and other nodes connect to. All nodes of a ring have the same ports, on
+/// different hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ports {
     pub client: u16,
@@ -47,7 +48,7 @@ impl Ports {
         in_a_row.unwrap_or(Self::STANDARD)
     }
 
-    /// Makes a document name these ports.
+    /// Writes these ports into a desired document.
     pub(crate) fn apply(self, desired: &mut NodeDesired) {
         for peer in &mut desired.peers {
             peer.port = self.peer;
@@ -75,7 +76,8 @@ impl Site {
         let listen = desired.node.host.parse().unwrap_or(any);
         let local = match listen {
             IpAddr::V4(host) if host.is_loopback() && ports == Ports::STANDARD => host,
-            // The ports on this address are fixed, so rings on one machine must differ in it.
+            // The node's internal ports are fixed, so each ring on a machine needs its own loopback
+            // addresses. Derive them from the client port.
             IpAddr::V4(host) if host.is_loopback() => {
                 let [high, low] = ports.client.to_be_bytes();
                 Ipv4Addr::new(127, high, low, host.octets()[3])
@@ -103,7 +105,8 @@ impl Site {
         }
     }
 
-    /// Fails if the node could not listen. Its processes would only restart again and again.
+    /// Fails if the node could not listen on its ports. Without this check, its processes would
+    /// restart in a loop.
     pub(crate) fn check_free(&self) -> Result<()> {
         let Ports {
             client,

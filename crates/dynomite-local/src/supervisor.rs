@@ -13,7 +13,8 @@ use crate::node_dir::{Link, Locks};
 use crate::recovery::{Replicas, Verdict};
 use crate::{NodeDir, NodeProcess, Output, Programs, Request, report};
 
-/// A launcher that ends sooner after its start would end again.
+/// A launcher that exits within this time after its start counts as unable to start, and is not
+/// restarted.
 const STARTED_AFTER: Duration = Duration::from_secs(1);
 
 /// All nodes are killed when this is dropped.
@@ -68,8 +69,9 @@ impl Supervisor {
         })
     }
 
-    /// Follows people's requests, replaces ended launchers, and lets the freshest replica serve.
-    /// Returns what the nodes wait for that only a person can give. Call it again and again.
+    /// Carries out the user's requests, restarts nodes whose launchers have exited, and lets the
+    /// freshest replica serve. Returns messages about what the nodes wait for, where only the user
+    /// can help. Call it in a loop.
     pub fn tend(&mut self) -> Result<Vec<String>> {
         for node in &mut self.nodes {
             node.tend(&self.programs, self.output)?;
@@ -116,7 +118,7 @@ impl Supervisor {
         Some(self.nodes[node].running.as_ref()?.0.run_dir())
     }
 
-    /// Asks all nodes to save their data and end.
+    /// Asks all nodes to save their data and exit.
     pub fn terminate(&mut self) {
         (0..self.nodes.len()).for_each(|node| self.terminate_node(node));
     }
@@ -165,7 +167,7 @@ impl Supervised {
         if self.dir.is_asked(Request::KillStore) {
             let running = self.running.as_ref();
             if let Some(store) = running.and_then(|(it, _)| it.pid(NodeProcess::Store)) {
-                // It may have ended meanwhile.
+                // The store may already have exited.
                 let _ = kill_process(store, Signal::KILL);
             }
             self.dir.set_asked(Request::KillStore, false)?;
@@ -173,7 +175,7 @@ impl Supervised {
         Ok(())
     }
 
-    /// Orders a serving node to copy a replica, if it cannot follow its leader otherwise.
+    /// Instructs a serving node to copy a replica, if it cannot follow its leader otherwise.
     fn renew(&mut self) -> Result<()> {
         let Some(report) = &self.report else {
             return Ok(());
@@ -209,7 +211,8 @@ impl Supervised {
         };
         if report.ready {
             self.dir.note_served()?;
-            // A store that could not serve this data is not remembered.
+            // Remember the store and its modules only once the node is ready. A store that cannot
+            // load this data must not become the default.
             let modules = programs
                 .modules
                 .iter()
@@ -229,8 +232,9 @@ impl Supervised {
     }
 }
 
-/// Gives the grant for one token, if all its replicas are `own`. Supervisors on several machines
-/// could each choose another replica, so there a person decides.
+/// Grants one replica of a token the permission to serve, if this supervisor runs all replicas
+/// (`own`). Supervisors on several machines could each choose a different replica, so there the
+/// user decides.
 fn recover(own: &[&Supervised]) -> Result<Option<String>> {
     let is_settled = |it: &&Supervised| {
         it.running.is_some() && it.dir.granted_pod().is_some()
@@ -244,7 +248,8 @@ fn recover(own: &[&Supervised]) -> Result<Option<String>> {
     let replicas = Replicas::of(&first.dir);
     let verdict = replicas.verdict(&first.dir, false);
     match &verdict {
-        // Kvrocks takes half a minute to give two replicas a copy of an empty store.
+        // Let all replicas start empty instead of copying the first: Kvrocks needs half a minute to
+        // copy an empty store to two replicas.
         Verdict::New(_) if has_all => {
             for node in own {
                 replicas.grant(&node.dir, |pod_uid| Grant::Bootstrap { pod_uid })?;

@@ -1,5 +1,5 @@
-//! A node of a classical ring restarts while each of its replicas lacks other quorum writes. The ring has
-//! real sidecars and no operator.
+//! A node of a classical ring restarts while each of its replicas has missed different quorum
+//! writes. The ring has real sidecars and no operator.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -21,7 +21,8 @@ struct Trial {
 }
 
 impl Trial {
-    /// The last node lacks the first 20 keys, and the first node lacks the other 20.
+    /// Creates a ring in which two network partitions made the last node miss the first 20 keys,
+    /// and the first node miss the other 20.
     fn after_two_cuts() -> Option<Self> {
         let programs = SidecarRing::programs(PROGRAM, stores::first()?)?;
         let relays = RefCell::new(Vec::new());
@@ -56,7 +57,8 @@ impl Trial {
         let rack = self.ring.node(node).desired().node.rack.clone();
         let links = self.relays.iter().filter(|it| it.0.contains(&rack));
         links.for_each(|(_, relay)| relay.cut());
-        // A relay would deliver the writes of a connection that outlives the cut.
+        // Wait until the connections have closed. Otherwise the relay would deliver their writes
+        // when the partition heals.
         self.wait_for_links(WHOLE, 1);
         self.write(WHOLE, prefix);
         self.relays.iter().for_each(|(_, relay)| relay.mend());
@@ -101,7 +103,7 @@ impl Trial {
     }
 }
 
-/// How many writes the node knows that it lacks.
+/// How many writes the node knows that it has missed.
 fn missed(report: &NodeReport) -> u64 {
     let received = report.engine.as_ref().and_then(|it| it.received.as_ref());
     let sources = received.into_iter().flat_map(Received::sources);
@@ -129,7 +131,7 @@ fn all_quorum_writes_stay_when_the_only_whole_replica_restarts() {
     trial.restart(WHOLE);
     assert_eq!(trial.keys(), [20, 40, 20]);
 
-    // The first donor of the last node is not the whole replica.
+    // The first donor that the last node tries is not the replica that has all writes.
     trial.restart(2);
     trial.restart(0);
     assert_eq!(trial.keys(), [40; 3]);

@@ -1,4 +1,4 @@
-//! The program as a person uses it, with real sidecars, engines and stores.
+//! Tests `dynomite-local` as a user runs it, with real sidecars, engines and stores.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_dynomite-local");
 
-/// A directory with a ring, which may run.
+/// A temporary directory with a ring, and the `dynomite-local` process while the ring runs.
 struct Laptop {
     running: Option<Child>,
     home: TempDir,
@@ -22,7 +22,8 @@ struct Laptop {
 
 impl Laptop {
     fn with(store: Option<PathBuf>) -> Option<Self> {
-        // The path is too long for a socket, and has what breaks a careless command line.
+        // The path is too long for a socket, and has spaces, quotes and a non-ASCII letter, which
+        // break a badly quoted command line.
         let name = format!("my 'ring' é{}", "-long".repeat(20));
         Some(Self {
             running: None,
@@ -52,7 +53,7 @@ impl Laptop {
         );
     }
 
-    /// Runs a command that must fail with these words.
+    /// Runs a command that must fail with an error that contains `expected`.
     fn refuse(&self, words: &str, expected: &str) {
         let output = self.command(words).output().unwrap();
         let error = String::from_utf8_lossy(&output.stderr);
@@ -86,7 +87,7 @@ impl Laptop {
         });
     }
 
-    /// Returns whether the program ended well.
+    /// Sends a signal, and returns whether the program then exited successfully.
     fn signal(&mut self, signal: Signal) -> bool {
         let mut running = self.running.take().unwrap();
         kill_process(Pid::from_child(&running), signal).unwrap();
@@ -151,7 +152,7 @@ fn a_ring_keeps_its_data_through_ctrl_c_a_kill_and_another_port() {
     laptop.refuse("status", "does not run");
     laptop.refuse("start --nodes-per-rack 1", "--nodes-per-rack 2");
 
-    // The documents of an earlier release name no first group.
+    // Imitate a ring of an older release, whose desired documents have no `firstGroup`.
     for mut node in laptop.nodes() {
         node.change(|it| it.log.first_group = None).unwrap();
     }
@@ -199,7 +200,8 @@ fn followers_copy_their_leader_if_a_rejected_write_cannot_be_repaired() {
             leader = Some(store);
         }
     }
-    // No repair carries the keys of the store's database 2, which no client of the ring can reach.
+    // Write a key to the store's database 2, which clients of the ring cannot select. A repair
+    // entry cannot replicate such a key.
     let script = "redis.call('RPUSH','list','x')~redis.call('COPY','list','copy','DB',2)";
     leader.unwrap().ask_text(&format!("EVAL {script} 1 list"));
     for node in laptop.nodes() {
@@ -251,7 +253,7 @@ fn a_damaged_or_deleted_node_copies_the_others_and_a_ring_without_data_asks() {
         return;
     };
     laptop.start(&any_port());
-    // Only the last node stays whole, so it must be among the nodes that have the write.
+    // Only the last node's files stay intact, so it must be among the nodes that have the write.
     laptop.client(2).expect("SET kept 1", "+OK");
     assert!(laptop.signal(Signal::TERM));
     let data: Vec<_> = laptop
@@ -276,7 +278,7 @@ fn a_damaged_or_deleted_node_copies_the_others_and_a_ring_without_data_asks() {
     laptop.client(2).expect("DBSIZE", ":0");
 }
 
-/// Overwrites the node's own records.
+/// Corrupts the files directly in `dir`, which are the node's own records.
 fn spoil(dir: &Path) {
     let files = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
     let files: Vec<_> = files.filter(|it| it.is_file()).collect();

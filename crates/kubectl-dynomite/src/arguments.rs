@@ -15,7 +15,7 @@ use crate::output::Format;
 pub(crate) const CLI_HINT: &str =
     "put -- before a Redis command, as in `kubectl dynomite cli -- GET greeting`";
 
-/// Show and steer Dynomite rings
+/// Inspect and manage Dynomite rings
 #[derive(Parser)]
 #[command(version, bin_name = "kubectl dynomite", args_override_self = true)]
 pub(crate) struct Arguments {
@@ -26,7 +26,7 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    /// Ends the program if the command line is wrong.
+    /// Parses the command line, and exits if it is invalid.
     pub(crate) fn read() -> Self {
         Self::try_parse()
             .and_then(Self::with_ring_of_restore)
@@ -41,7 +41,7 @@ impl Arguments {
             })
     }
 
-    /// With `--time`, the first name of `restore` is the ring.
+    /// With `--time`, the first positional argument of `restore` is the ring, not a backup.
     fn with_ring_of_restore(mut self) -> Result<Self, clap::Error> {
         if let Command::Restore(asked) = &mut self.command
             && asked.time.is_some()
@@ -70,7 +70,7 @@ pub(crate) struct Waiting {
     /// Return as soon as the request is made
     #[arg(long)]
     pub no_wait: bool,
-    /// Stop waiting after this time, such as 10m; the operator goes on
+    /// Stop waiting after this time, such as 10m; the operator still carries out the request
     #[arg(long, value_parser = duration, value_name = "TIME")]
     pub timeout: Option<Duration>,
 }
@@ -84,37 +84,37 @@ pub(crate) struct Consent {
 
 #[derive(Args, Clone)]
 pub(crate) struct OtherRing {
-    /// The ring whose data this ring is to have
+    /// The ring to link to, whose data this ring gets
     #[arg(long = "to", id = "to", value_parser = name, value_name = "RING")]
     pub name: String,
-    /// Its namespace [default: that of this ring]
+    /// The other ring's namespace [default: this ring's namespace]
     #[arg(long = "to-namespace", id = "to-namespace", value_parser = name, value_name = "NAMESPACE")]
     pub namespace: Option<String>,
-    /// Its context of the kubeconfig [default: that of this ring]
+    /// The other ring's kubeconfig context [default: this ring's context]
     #[arg(long = "to-context", id = "to-context", value_name = "CONTEXT")]
     pub context: Option<String>,
 }
 
 #[derive(Args)]
 pub(crate) struct HomeRing {
-    /// The ring that is the home
+    /// The ring of the home datacenter
     #[arg(long = "from", id = "from", value_parser = name, value_name = "RING")]
     pub name: String,
-    /// Its namespace [default: that of this ring]
+    /// The home ring's namespace [default: this ring's namespace]
     #[arg(long = "from-namespace", id = "from-namespace", value_parser = name, value_name = "NAMESPACE")]
     pub namespace: Option<String>,
-    /// Its context of the kubeconfig [default: that of this ring]
+    /// The home ring's kubeconfig context [default: this ring's context]
     #[arg(long = "from-context", id = "from-context", value_name = "CONTEXT")]
     pub context: Option<String>,
 }
 
 #[derive(Args)]
 pub(crate) struct WritesArguments {
-    /// A pattern as for KEYS, such as 'user:*'
+    /// A key pattern as for KEYS, such as 'user:*'
     pub pattern: String,
     #[command(flatten)]
     pub target: Target,
-    /// How far to look back, or a time such as 2026-11-20T17:00:00Z
+    /// The start of the search: a duration before now, or a time such as 2026-11-20T17:00:00Z
     #[arg(long, default_value = "1h", value_name = "TIME")]
     pub since: String,
     /// The end of the search [default: now]
@@ -139,18 +139,19 @@ pub(crate) struct WritesArguments {
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct RestoreArguments {
-    /// A name that `backups` lists; leave it out with --time
+    /// The name of a backup that `backups` lists; leave it out with --time
     #[arg(value_parser = name, required_unless_present = "time")]
     pub backup: Option<String>,
     #[command(flatten)]
     pub target: Target,
-    /// The data of this moment: 2026-11-20T17:03:12.345Z, "10 minutes ago" or latest
+    /// Restore the data of this point in time: 2026-11-20T17:03:12.345Z, "10 minutes ago" or latest
     #[arg(long)]
     pub time: Option<String>,
     /// With --time: let the operator search the bucket for a time that `backups` does not list
     #[arg(long, requires = "time")]
     pub unlisted: bool,
-    /// Only bring back the missing keys that match, such as 'user:*', while the ring serves
+    /// Restore only the missing keys that match this pattern, such as 'user:*'; the ring keeps
+    /// serving
     #[arg(long, value_name = "PATTERN")]
     pub keys: Option<String>,
     /// With --keys: only this database [default: all]
@@ -159,13 +160,14 @@ pub(crate) struct RestoreArguments {
     /// With --keys: also overwrite the keys that exist
     #[arg(long, requires = "keys")]
     pub replace: bool,
-    /// With --keys: only the keys that were written after --time, up to this time
+    /// With --keys: only the keys that were written between --time and this time
     #[arg(long, requires_all = ["keys", "time"], value_name = "TIME")]
     pub damaged_until: Option<String>,
-    /// Take back those writes: also overwrite and remove keys, but leave each key that has had another write
+    /// Undo the writes between --time and --damaged-until: also overwrite and remove keys, but skip
+    /// each key that has had another write
     #[arg(long, requires = "damaged_until")]
     pub undo: bool,
-    /// With --undo: only the writes with this command; can be repeated
+    /// With --undo: undo only the writes with this command; can be repeated
     #[arg(long, requires = "undo")]
     pub command: Vec<String>,
     /// With --keys: only show the values, and change nothing
@@ -191,7 +193,7 @@ pub(crate) enum Command {
         target: Target,
         #[command(flatten)]
         format: Format,
-        /// Keep the view live
+        /// Keep refreshing the view
         #[arg(short, long)]
         watch: bool,
     },
@@ -210,7 +212,7 @@ pub(crate) enum Command {
         /// The key
         #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
         name: String,
-        /// The name is written in hexadecimal, for keys that are not text
+        /// Read the key as hexadecimal, for keys that are not text
         #[arg(long)]
         hex: bool,
         /// The database, from 0 to 15
@@ -253,7 +255,7 @@ pub(crate) enum Command {
         target: Target,
         #[command(flatten)]
         other: OtherRing,
-        /// Let this ring answer plain writes itself, also while the home is unreachable
+        /// Let this ring answer plain writes locally, even while the home is unreachable
         #[arg(long)]
         local_writes: bool,
         #[command(flatten)]
@@ -261,7 +263,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         waiting: Waiting,
     },
-    /// Unlink a following ring from its home, so that the home can grow
+    /// Unlink a following ring from its home, so that the home can be scaled out
     #[command(
         after_help = "Example: kubectl dynomite detach far --context west --from near --from-context east"
     )]
@@ -282,10 +284,11 @@ pub(crate) enum Command {
         /// The backup's name [default: the ring's name and the time]
         #[arg(long, value_parser = name)]
         name: Option<String>,
-        /// A name in spec.backup.stores [default: the first store]
+        /// The backup store, by its name in spec.backup.stores [default: the first store]
         #[arg(long)]
         store: Option<String>,
-        /// Replay the archive up to this moment, or up to latest, and leave the ring alone
+        /// Build the backup from the archive, with the data of this point in time or `latest`; the
+        /// ring's data is not touched
         #[arg(long)]
         time: Option<String>,
         #[command(flatten)]
@@ -301,7 +304,7 @@ pub(crate) enum Command {
     /// List the archived writes to some keys, to find a mistake and its time
     #[command(after_help = "Example: kubectl dynomite writes 'user:*' --command DEL --since 30m")]
     Writes(WritesArguments),
-    /// Replace the ring's data with that of a backup or a time, or bring back some keys
+    /// Replace the ring's data with that of a backup or a point in time, or restore only some keys
     #[command(
         after_help = "Example: kubectl dynomite restore --time '10 minutes ago' --keys 'user:*'"
     )]
@@ -313,10 +316,11 @@ pub(crate) enum Command {
         nodes: u32,
         #[command(flatten)]
         target: Target,
-        /// Grow from one node, although transactions and scripts then need hash tags
+        /// Allow scaling out from one node per rack, although transactions and scripts then need
+        /// hash tags
         #[arg(long)]
         allow_separate_keys: bool,
-        /// A ring that follows this home and grows with it; repeat the flag for each
+        /// A ring that follows this home and is scaled with it; repeat the flag for each such ring
         #[arg(long, value_parser = address, value_name = "[NAMESPACE/]RING[@CONTEXT]", conflicts_with = "no_wait")]
         with: Vec<OtherRing>,
         #[command(flatten)]
@@ -324,7 +328,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         waiting: Waiting,
     },
-    /// Name the keys that hold up a change of size
+    /// List the keys that block a rescale
     Obstacles {
         #[command(flatten)]
         target: Target,
@@ -355,7 +359,7 @@ pub(crate) enum Command {
     Switchover {
         #[command(flatten)]
         target: Target,
-        /// The racks that are to have no leader, separated by commas
+        /// The racks to move the leaders out of, separated by commas
         #[arg(
             long,
             value_delimiter = ',',
@@ -373,7 +377,7 @@ pub(crate) enum Command {
     Promote {
         #[command(flatten)]
         target: Target,
-        /// Do not wait for the present home, and give up the writes that have not arrived
+        /// Do not wait for the current home; its writes that have not arrived here are lost
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -381,15 +385,15 @@ pub(crate) enum Command {
         #[command(flatten)]
         waiting: Waiting,
     },
-    /// Let pods roll now, outside the maintenance windows
+    /// Allow rolling updates now, outside the maintenance windows
     Maintenance {
         #[command(flatten)]
         target: Target,
-        /// For how long; 0s ends the exception
+        /// How long to allow them; 0s returns to the maintenance windows
         #[arg(long = "for", default_value = "1h", value_parser = duration, value_name = "TIME")]
         length: Duration,
     },
-    /// Keep the operator from changing or healing the ring
+    /// Stop the operator from changing or repairing the ring
     Pause {
         #[command(flatten)]
         target: Target,
@@ -403,7 +407,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         waiting: Waiting,
     },
-    /// End a pause or a hibernation
+    /// Resume a paused or hibernated ring
     Resume {
         #[command(flatten)]
         target: Target,
@@ -417,7 +421,7 @@ pub(crate) enum Command {
         /// Only this node
         #[arg(long, value_parser = name)]
         node: Option<String>,
-        /// How many lines of each container
+        /// How many recent lines of each container to print
         #[arg(long, default_value_t = 100)]
         tail: u32,
         /// Keep printing new lines
@@ -431,11 +435,11 @@ pub(crate) enum Command {
         /// The archive to create [default: RING-report-TIME.tar.gz]
         #[arg(long)]
         file: Option<PathBuf>,
-        /// Where the operator runs
+        /// The namespace in which the operator runs
         #[arg(long, default_value = "dynomite-system", value_parser = name)]
         operator_namespace: String,
     },
-    /// Show the versions of the plugin, the operator and the nodes, and what waits for an upgrade
+    /// Show the versions of the plugin, the operator and the nodes, and any pending upgrade
     Version {
         #[command(flatten)]
         target: Target,
@@ -443,7 +447,7 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// The node that the command names, which also tells the ring.
+    /// The node that the command refers to. It also identifies the ring, if no ring is given.
     pub(crate) fn node(&self) -> Option<&str> {
         match self {
             Self::Replace { node, .. } => Some(node),
@@ -485,7 +489,7 @@ impl Command {
     }
 }
 
-/// Names become parts of URLs and arguments of kubectl.
+/// Validates a name, because names become parts of URLs and arguments of kubectl.
 pub(crate) fn name(text: &str) -> Result<String, &'static str> {
     let is_letter = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let is_name =

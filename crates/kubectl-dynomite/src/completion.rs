@@ -1,5 +1,6 @@
-//! Completion in kubectl's own way, which serves every shell: kubectl runs a program named
-//! `kubectl_complete-dynomite` with the typed words, and reads one candidate from each line.
+//! Shell completion through kubectl's plugin mechanism, which works for every shell: kubectl runs a
+//! program named `kubectl_complete-dynomite` with the typed words, and reads one candidate from
+//! each line.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -20,7 +21,7 @@ const PROGRAM: &str = "kubectl_complete-dynomite";
 const NO_FILES: &str = ":4";
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The words to complete, if this program runs under the name for completion.
+/// The words to complete, if this program was started as `kubectl_complete-dynomite`.
 pub(crate) fn typed_words() -> Option<Vec<String>> {
     let mut words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
     let program = words.next()?;

@@ -19,7 +19,7 @@ const SWITCHES: &str =
 #[derive(Args, Clone)]
 #[command(next_help_heading = "Connection (`kubectl options` lists further flags)")]
 pub(crate) struct Connection {
-    /// The ring's namespace [default: that of the context]
+    /// The ring's namespace [default: the context's namespace]
     #[arg(short, long, global = true, value_parser = name)]
     pub namespace: Option<String>,
     /// The context of the kubeconfig
@@ -34,7 +34,7 @@ pub(crate) struct Connection {
     /// How long the API server or a store may take to answer; 0 is no limit [default: 30s]
     #[arg(long, global = true, value_parser = time_limit, value_name = "TIME")]
     pub request_timeout: Option<Duration>,
-    /// How long a node's metrics may take before they are shown as a gap
+    /// How long to wait for a node's metrics before they are shown as unknown
     #[arg(long, global = true, default_value = "2s", value_parser = duration, value_name = "TIME")]
     pub node_timeout: Duration,
     #[command(flatten)]
@@ -42,7 +42,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// The server and the credentials on the command line are not meant for another cluster.
+    /// The connection for another context. It drops the server and the credentials of the command
+    /// line, because they are not meant for another cluster.
     pub(crate) fn in_context(&self, context: &str) -> Self {
         let mut other = self.clone();
         other.context = Some(context.to_owned());
@@ -55,7 +56,7 @@ impl Connection {
         !self.further.0.is_empty()
     }
 
-    /// kubectl with this cluster and user.
+    /// A kubectl command with this cluster and user.
     pub(crate) fn kubectl(&self) -> Command {
         let mut command =
             Command::new(std::env::var_os("KUBECTL_PATH").unwrap_or_else(|| "kubectl".into()));

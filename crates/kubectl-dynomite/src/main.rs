@@ -1,5 +1,5 @@
-//! `kubectl dynomite`: shows and steers rings. It uses only the resources, annotations and routes
-//! that a person can use with kubectl. Its modules, in reading order:
+//! `kubectl dynomite`: inspects and manages rings. It uses only the resources, annotations and
+//! routes that an administrator can use with kubectl. Its modules, in reading order:
 //!
 //! - `arguments`, `connection`, `completion`, `moment`: the command line
 //! - `kubernetes/`, `ring`: requests to the API server, and their errors

@@ -1,4 +1,4 @@
-//! Times that a person types, and whether the archive can restore them.
+//! Parses the times that a user types, and checks whether the archive can restore them.
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use dynomite_api::crd::{RestoreWindow, TIME_LATEST};
@@ -7,19 +7,21 @@ use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp};
 use crate::ring::Ring;
 use crate::{output, text, view};
 
-/// The status rounds the ends of a window inwards. The operator knows the exact ends.
+/// The tolerance at the ends of a restorable window. The status rounds those ends inwards to whole
+/// seconds, and only the operator knows the exact ends.
 const ROUNDING: SignedDuration = SignedDuration::from_secs(1);
 const UNLISTED: &str =
     "The list of windows can be an hour old: if you have repaired the archive, add --unlisted";
 
-/// A time with its zone, or a distance from `now` into the past. The log counts whole milliseconds.
+/// Parses a time with its zone, or a duration before `now`. The result is truncated to
+/// milliseconds, which is the log's resolution.
 pub(crate) fn parse(text: &str, now: Timestamp) -> Result<Timestamp> {
     let relative = || {
         if text == "now" {
             return Some(now);
         }
 
-        // A time of day, such as 17:03:12, would pass for a distance.
+        // Reject a time of day, such as 17:03:12, which would otherwise be parsed as a duration.
         let is_distance = text.starts_with(|c: char| c.is_ascii_digit()) && !text.contains(':');
         let span = text.parse::<Span>().ok().filter(|_| is_distance)?;
         let distance = span.abs().to_duration(SpanRelativeTo::days_are_24_hours());
@@ -31,7 +33,7 @@ pub(crate) fn parse(text: &str, now: Timestamp) -> Result<Timestamp> {
     Ok(Timestamp::from_millisecond(time.as_millisecond())?)
 }
 
-/// The store of the ring's archive.
+/// The backup store that holds the ring's archive.
 pub(crate) fn log_store(ring: &Ring) -> Result<&str> {
     ring.spec().backup_log_store().with_context(|| {
         format!("ring {} does not archive its writes: restore a whole backup from `kubectl dynomite backups`, and set spec.backup.log for the future", ring.name())
@@ -66,7 +68,7 @@ pub(crate) fn restorable(ring: &Ring, text: &str, is_unlisted: bool) -> Result<O
     Ok(Some(time))
 }
 
-/// A result of [`restorable`] as resources take it.
+/// Formats a result of [`restorable`] for the spec of a backup or restore.
 pub(crate) fn for_spec(time: Option<Timestamp>) -> String {
     time.map_or_else(|| TIME_LATEST.to_owned(), |it| format!("{it:.3}"))
 }

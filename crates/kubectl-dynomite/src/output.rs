@@ -9,14 +9,14 @@ use serde::Serialize;
 
 use crate::text::{is_control, plain};
 
-/// The reader of a pipe has ended, as `head` does. That is no failure.
+/// The reader of a pipe has exited, as `head` does. That does not count as a failure.
 #[derive(Debug, thiserror::Error)]
 #[error("standard output is closed")]
 pub(crate) struct ReaderGone;
 
 #[derive(Args, Clone, Copy)]
 pub(crate) struct Format {
-    /// Print for programs
+    /// Print machine-readable output in this format
     #[arg(short, long)]
     output: Option<Notation>,
 }
@@ -45,7 +45,8 @@ impl Format {
     }
 }
 
-/// JSON demands escapes for only some of the characters that steer a terminal.
+/// Formats JSON with all terminal control characters escaped. JSON itself requires escapes for only
+/// some of them.
 fn json(value: &impl Serialize) -> Result<String> {
     let mut text = String::new();
     for c in serde_json::to_string_pretty(value)?.chars() {
@@ -58,7 +59,7 @@ fn json(value: &impl Serialize) -> Result<String> {
     Ok(text)
 }
 
-/// Prints text that is harmless already.
+/// Prints text whose control characters are already escaped.
 pub(crate) fn print(text: &str) -> Result<()> {
     match writeln!(io::stdout(), "{text}") {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(ReaderGone.into()),
@@ -74,7 +75,7 @@ pub(crate) fn note(text: &str) {
     eprintln!("{}", plain(text));
 }
 
-/// Says what is at stake, and fails unless the user agrees.
+/// Prints the consequences of an action, and fails unless the user confirms it.
 pub(crate) fn confirm(stake: &str, has_agreed: bool) -> Result<()> {
     note(stake);
     if has_agreed {

@@ -1,4 +1,5 @@
-//! Follows the operator's work: with a bar on a terminal, and with a line for each change or tenth elsewhere.
+//! Shows the operator's progress. A terminal gets a progress bar. Other output gets a line for each
+//! new message and for every 10%.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +20,7 @@ pub(crate) enum Progress {
         percent: u32,
         message: String,
     },
-    /// The sentence that ends the command.
+    /// The work is done. This message is the command's last output.
     Done(String),
 }
 
@@ -30,7 +31,7 @@ impl Progress {
     }
 }
 
-/// Never moves backwards, and vanishes when it is dropped.
+/// A progress bar that never moves backwards, and vanishes when it is dropped.
 pub(crate) struct Bar {
     drawing: ProgressBar,
     start: Instant,
@@ -68,7 +69,7 @@ impl Bar {
     }
 }
 
-/// Looks until the work is done. Leaving early, as by Ctrl-C, does not stop the operator.
+/// Polls until the work is done. Exiting early, as by Ctrl-C, does not stop the operator.
 pub(crate) async fn follow(
     work: &str,
     waiting: Waiting,
@@ -102,7 +103,8 @@ pub(crate) async fn follow(
     }
 }
 
-/// What the operator does or waits for. Fails if it needs a person, because waiting would not help.
+/// What the operator does or waits for. Fails if the operator needs the user to act, because
+/// waiting would not help.
 pub(crate) fn activity(ring: &Ring) -> Result<String> {
     let Some(status) = ring.current_status() else {
         return Ok("the operator has not seen the change yet".to_owned());

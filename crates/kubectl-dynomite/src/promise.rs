@@ -1,4 +1,5 @@
-//! The lines that say what the ring's acknowledged writes survive, and who can connect.
+//! The status lines that say which failures the ring's acknowledged writes survive, and who can
+//! connect.
 
 use dynomite_api::contract::{ConsistencyLevel, HomeRole, Persistence};
 use dynomite_api::crd::{
@@ -6,7 +7,7 @@ use dynomite_api::crd::{
     SharedPlace, StorageMedium, WriteOrder, condition,
 };
 
-/// The line continues the title "Writes".
+/// The text after the title "Writes", with which it forms a sentence.
 pub(crate) fn describe(spec: &DynomiteClusterSpec, status: &DynomiteClusterStatus) -> String {
     let says = |of, value| condition(&status.conditions, of).is_some_and(|it| it.status == value);
     if spec.store.kind.is_cache() {
@@ -72,7 +73,7 @@ pub(crate) fn describe(spec: &DynomiteClusterSpec, status: &DynomiteClusterStatu
     }
 }
 
-/// The line continues the title "Access".
+/// The text after the title "Access".
 pub(crate) fn access(status: &DynomiteClusterStatus) -> String {
     let Some(access) = &status.access else {
         return "anyone who reaches the pods can connect, and no traffic is encrypted".to_owned();

@@ -109,7 +109,7 @@ impl Ring {
         nodes(&self.resource)
     }
 
-    /// The ranges by ascending end. During a change of size, some nodes have no range.
+    /// The ranges by ascending end. During a rescale, some nodes have no range.
     pub(crate) fn ranges(&self) -> Vec<RangeStatus> {
         let mut ranges = self.status().map_or_default(|it| it.ranges.clone());
         if ranges.is_empty() {
@@ -152,7 +152,8 @@ impl Ring {
         Ok(())
     }
 
-    /// Fails if the operator would leave a request lying, and carry it out at a surprising time.
+    /// Fails if the ring is paused or hibernated. The operator would leave a request pending, and
+    /// carry it out at an unexpected time.
     pub(crate) fn ensure_active(&self) -> Result<()> {
         for (is_set, state) in [
             (self.spec().paused, "paused"),
@@ -167,7 +168,8 @@ impl Ring {
         Ok(())
     }
 
-    /// Changes this ring, and never a later ring of the same name.
+    /// Patches this ring. The UID is a precondition, so a recreated ring of the same name is never
+    /// changed.
     pub(crate) async fn patch(&self, mut patch: Value) -> Result<Value> {
         patch["metadata"]["uid"] = json!(self.resource.uid());
         self.api

@@ -72,7 +72,7 @@ impl Scrape {
         &self.page
     }
 
-    /// The value of a metric that has no labels and counts whole things.
+    /// The value of an integer metric without labels.
     pub(crate) fn gauge(&self, name: &str) -> Option<u64> {
         self.samples(name).next()?.1.parse().ok()
     }
@@ -92,7 +92,8 @@ impl Scrape {
         label(self.samples("dynomite_node_info").next()?.0, "version")
     }
 
-    /// The part of the node for which its engine counts it as slow.
+    /// If the node's engine considers the node slow: the bottleneck, which is `engine`, `store` or
+    /// `network`.
     pub(crate) fn slow_part(&self) -> Option<&str> {
         let mut parts = self.samples("dynomite_engine_order_slow");
         label(parts.find(|(_, value)| *value == "1")?.0, "cause")
@@ -203,7 +204,7 @@ pub(crate) async fn choose_node<'a>(
     if let Some(name) = name {
         return ring.node(name);
     }
-    // The status takes a while to show that a machine is down.
+    // Scrape the nodes too, because the status takes a while to show that a machine is down.
     let scrapes = all(ring).await;
     let is_silent = |node: &NodeStatus| scrapes.get(&node.name).is_none_or(Result::is_err);
     ring.nodes()

@@ -7,7 +7,7 @@ use crate::text::{self, GAP, columns, or_gap, plain};
 use crate::view::{Node, Usage, View};
 use dynomite_api::crd::Health;
 
-/// How many lines of one kind follow the grid.
+/// The most lines that each section below the grid may have.
 const LINES_MAX: usize = 6;
 const NEARLY_FULL_PERCENT: u64 = 80;
 
@@ -54,7 +54,7 @@ fn other_databases(view: &View) -> String {
     format!(" ({})", counts.collect::<Vec<_>>().join(", "))
 }
 
-/// Each state has its own mark, so that the screen needs no colour.
+/// Each state has its own symbol, so that the screen is readable without colour.
 fn look(health: Health) -> (char, Style) {
     match health {
         Health::Healthy => ('●', Style::new().green()),
@@ -64,7 +64,7 @@ fn look(health: Health) -> (char, Style) {
     }
 }
 
-/// As many racks side by side as the terminal has room for.
+/// Draws as many racks side by side as fit in the terminal.
 fn grids(view: &View) -> Vec<String> {
     let width = Term::stdout()
         .size_checked()
@@ -114,7 +114,8 @@ fn grid(view: &View, racks: &[String]) -> String {
                     .map(|node| cell(view, node)),
             )
         };
-        // After a change of size, a node's own token only identifies its group of replicas.
+        // After a rescale, a node's own token only identifies its group of replicas, so show the
+        // end of its range instead.
         let range = view.ranges.iter().find(|it| it.token == first.token);
         let token = range.map_or_else(|| "-".to_owned(), |it| it.end.to_string());
         rows.push(
@@ -143,7 +144,7 @@ fn cell(view: &View, node: &Node) -> String {
         Some(entries @ 1000..) => format!("{}k", entries / 1000),
         entries => or_gap(entries),
     };
-    // A figure that the kind never has is no gap.
+    // Show `-`, not `?`, for a metric that this kind of store never has.
     let with = |ability, figure| {
         if view.store.has(ability) {
             figure
@@ -172,7 +173,7 @@ fn share(usage: Option<Usage>) -> String {
     }
 }
 
-/// The part of the keys that each ordinal owns, while the size changes.
+/// The share of the keys that each pod ordinal owns, during a rescale.
 fn shares(view: &View) -> Option<String> {
     let rack = view.racks.first().filter(|_| !view.rescale.is_empty())?;
     let percent = |node: &Node| {
@@ -182,7 +183,7 @@ fn shares(view: &View) -> Option<String> {
             .iter()
             .zip(previous)
             .find(|(it, _)| it.token == node.token)?;
-        // One less, so that the only range of a ring does not wrap to the length 0.
+        // Subtract one, so that the only range of a ring does not wrap to the length 0.
         let hashes = range.end.0.wrapping_sub(previous.end.0).wrapping_sub(1);
         Some(f64::from(hashes) * 100.0 / f64::from(u32::MAX))
     };

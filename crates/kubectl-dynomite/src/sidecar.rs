@@ -53,7 +53,7 @@ impl SidecarSession {
         Ok(session)
     }
 
-    /// If kubectl has ended, [`Self::result`] says why.
+    /// Write errors are ignored: if kubectl has exited, [`Self::result`] reports why.
     pub(crate) async fn send(&mut self, line: &str) {
         let _ = self.requests.write_all(line.as_bytes()).await;
         let _ = self.requests.flush().await;

@@ -37,7 +37,7 @@ pub(crate) fn redis_cli(api: &Kubernetes, node: &str, flags: &[&str]) -> Command
 
 /// The arguments with which redis-cli reaches the engine of its pod.
 pub(crate) fn engine_address(ring: &Ring) -> Vec<String> {
-    // An open ring has no local socket, and its port asks for nothing.
+    // An open ring has no local socket, but its port needs neither a password nor TLS.
     match ring.status().and_then(|it| it.access.as_ref()) {
         Some(_) => vec!["-s".into(), format!("{DIR_RUN}/engine.sock")],
         None => ["-h", "localhost", "-p", &PORT_CLIENT.to_string()]
@@ -112,7 +112,7 @@ impl StoreSession {
     }
 }
 
-/// One argument for redis-cli, whatever quotes and line ends the text has.
+/// Quotes the text as one argument for redis-cli, whatever quotes and line ends it has.
 fn quoted(text: impl AsRef<[u8]>) -> String {
     format!("\"{}\"", text.as_ref().escape_ascii())
 }

@@ -1,4 +1,4 @@
-//! Text for a terminal: foreign text made harmless, amounts, and tables.
+//! Text for a terminal: escaping untrusted text, and formatting amounts and tables.
 
 use console::{Alignment, measure_text_width, pad_str, style};
 use indicatif::HumanBytes;
@@ -7,12 +7,12 @@ use jiff::Timestamp;
 /// Stands for a value that could not be read.
 pub(crate) const GAP: &str = "?";
 
-/// Whether a character can steer a terminal or reorder a line.
+/// Whether a character can control a terminal or reorder a line.
 pub(crate) fn is_control(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// The text on one line, with its control characters spelled out.
+/// The text on one line, with its control characters escaped.
 pub(crate) fn plain(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for c in text.chars() {
@@ -60,12 +60,12 @@ pub(crate) fn ago(time: Timestamp) -> String {
     }
 }
 
-/// The present time as part of a name.
+/// The current time, as a suffix for a name.
 pub(crate) fn time_suffix() -> String {
     Timestamp::now().strftime("%Y%m%d-%H%M%S").to_string()
 }
 
-/// A table of foreign text.
+/// A table whose cells are untrusted, and are escaped here.
 pub(crate) fn table<const N: usize>(
     head: [&str; N],
     rows: impl Iterator<Item = [String; N]>,
@@ -75,7 +75,7 @@ pub(crate) fn table<const N: usize>(
     columns(&std::iter::once(head).chain(rows).collect::<Vec<_>>())
 }
 
-/// Aligns cells that are harmless already, and may have colours.
+/// Aligns cells that are already escaped, and may have colours.
 pub(crate) fn columns(rows: &[Vec<String>]) -> String {
     let mut widths = Vec::new();
     for row in rows {

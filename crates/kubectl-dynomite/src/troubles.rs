@@ -1,5 +1,6 @@
-//! The problems of nodes and the operator's waits, with each cause said once. The status repeats a
-//! dead machine for each of its pods, in each finding, and in each step that waits.
+//! The problems of nodes and what the operator waits for, with each cause shown only once. The
+//! status mentions a dead machine for each of its pods, in each finding, and in each waiting step
+//! of the plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,8 +46,9 @@ impl Troubles {
     }
 }
 
-/// Leaves out consequences, which have the form `consequence: cause`, and problems that another one quotes without
-/// their last remark in brackets.
+/// Groups the nodes by problem. Leaves out a problem of the form `consequence: cause` if the node
+/// also has `cause`. Also leaves out a problem if another problem quotes it, ignoring a final
+/// remark in parentheses.
 fn causes(nodes: &[Node]) -> Causes<'_> {
     let mut causes = Causes::new();
     for node in nodes {
@@ -66,7 +68,8 @@ fn causes(nodes: &[Node]) -> Causes<'_> {
     causes
 }
 
-/// An entry of the plan without the nodes' problems, unless it only repeats a finding.
+/// An entry of the plan, with the nodes' problems replaced by "see above". `None` if it only
+/// repeats a finding.
 fn wait(ring: &Ring, entry: &PlanStatus, causes: &Causes<'_>) -> Option<String> {
     let mut findings = ring.nodes().flat_map(|node| &node.findings);
     if findings.any(|it| it.message == entry.message) {

@@ -22,9 +22,10 @@ use crate::text;
 use crate::troubles::Troubles;
 use dynomite_api::crd::{Headline, Health};
 
-/// A gap names this many nodes, and counts more.
+/// A message about missing metrics lists at most this many nodes by name. For more nodes, it gives
+/// only their number.
 const NAMED_MAX: usize = 3;
-/// The state of a node whose missing figures need no explanation.
+/// The state of a node whose missing metrics need no explanation.
 const DOWN: &str = "Down";
 
 #[derive(Serialize)]
@@ -39,11 +40,11 @@ pub(crate) struct View {
     pub last_failover: Option<String>,
     pub phase: Option<ClusterPhase>,
     pub consistency: String,
-    /// What acknowledged writes survive.
+    /// Which failures acknowledged writes survive.
     pub writes: String,
-    /// The last losses, the newest first.
+    /// The most recent losses of acknowledged writes, the newest first.
     pub lost_writes: Vec<String>,
-    /// The requests that the ring has refused lately, although a single server would take them.
+    /// The requests that the ring has refused recently, although a single server would accept them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
     /// Who can connect, and what is encrypted.
@@ -97,7 +98,7 @@ pub(crate) struct Usage {
 #[derive(Serialize)]
 pub(crate) struct Datacenter {
     pub name: String,
-    /// `None` behind a link, where the nodes are unknown.
+    /// `None` for a datacenter that is reached through a link, because its nodes are unknown.
     pub nodes: Option<usize>,
     pub state: String,
 }
@@ -187,7 +188,7 @@ impl View {
 
     /// The keys of the whole ring, if a replica of each token has answered.
     pub(crate) fn keys(&self) -> Option<u64> {
-        // During a change of size, the nodes with databases 1 to 15 may have no range.
+        // During a rescale, the nodes with databases 1 to 15 may have no range.
         let has_range = |token| self.ranges.iter().any(|it| it.token == token);
         let apart = self.databases_token.filter(|token| !has_range(*token));
         self.ranges
@@ -273,7 +274,8 @@ fn gauge(scrapes: &Scrapes, node: &str, name: &str) -> Option<u64> {
     scrapes.get(node)?.as_ref().ok()?.gauge(name)
 }
 
-/// The nodes know their roles sooner than the status, which counts only for a silent leader.
+/// Marks the token's leader, and computes each replica's lag. The nodes' metrics are fresher than
+/// the status, so the status is used only if its leader returned no metrics.
 fn mark_leader(
     token: Token,
     nodes: &mut [Node],
@@ -295,7 +297,8 @@ fn mark_leader(
         .find(|it| it.token == token)
         .and_then(|it| it.leader.clone());
     let leader = reported.or(recorded.filter(|node| leads(node).is_none()));
-    // A following datacenter has no leader, so its furthest replica is the measure.
+    // A following datacenter has no leader, so the lag is measured against its most advanced
+    // replica.
     let furthest = nodes
         .iter()
         .filter(|node| node.token == token && status.home.is_some())
@@ -486,7 +489,8 @@ fn backups(kind: StoreKind, status: &DynomiteClusterStatus) -> String {
     parts.join(", ")
 }
 
-/// A window whose uploads fail may grow again, but it does not reach the present.
+/// The restorable windows. A window whose uploads fail is shown as closed: it may grow again, but
+/// it does not reach the present.
 pub(crate) fn windows(status: &DynomiteClusterStatus) -> Vec<RestoreWindow> {
     let archive = condition(&status.conditions, ConditionType::LogArchived);
     let is_current = archive.is_some_and(|it| it.status == "True");

@@ -1,4 +1,4 @@
-//! `backup` and `backups`, which create and read the resources of that name.
+//! `backup` and `backups`, which create and list `DynomiteBackup` resources.
 
 use anyhow::{Result, bail, ensure};
 use dynomite_api::crd::{
@@ -71,7 +71,8 @@ pub(super) async fn follow(ring: &Ring, backup: &DynomiteBackup, waiting: Waitin
                     .iter()
                     .filter(|it| it.phase == BackupTokenPhase::Done);
                 let read = text::bytes(Some(status.tokens.iter().map(|it| it.bytes).sum()));
-                // A derived backup's message has the bytes already.
+                // For a backup that is built from the archive, the status message already includes
+                // the bytes.
                 let message = if is_derived {
                     format!("{phase:?}. {}", status.message)
                 } else {
@@ -108,7 +109,7 @@ pub(super) async fn list(ring: &Ring, format: Format) -> Result<()> {
     })?)
 }
 
-/// The lines below the table; none for a ring without an archive.
+/// The lines below the table; empty for a ring without an archive.
 fn restorable_times(status: &DynomiteClusterStatus) -> String {
     let mut lines: Vec<_> = windows(status).iter().map(period).collect();
     let archive = condition(&status.conditions, ConditionType::LogArchived);

@@ -1,5 +1,5 @@
-//! `cli`: redis-cli in a node's pod. The engine's local socket needs neither password nor TLS, so
-//! no Secret is read, and none appears in a list of processes.
+//! `cli`: runs redis-cli in a node's pod. The engine's local socket needs neither password nor TLS,
+//! so no Secret is read, and no password appears in a list of processes.
 
 use std::io::{IsTerminal as _, stdin, stdout};
 use std::process::ExitCode;
@@ -28,26 +28,28 @@ pub(super) async fn run(
     let flags: &[&str] = match words {
         [] if stdin().is_terminal() && stdout().is_terminal() => &["--stdin", "--tty"],
         [] => &["--stdin"],
-        // Options such as -x and --pipe read the input, and would take a closed one for an empty value.
+        // Options such as -x and --pipe read standard input, and would treat a closed input as an
+        // empty value.
         [first, ..] if first.starts_with('-') => &["--stdin"],
-        // A plain command leaves the input to the script around it.
+        // A plain command must not consume the standard input of the script that runs it.
         _ => &[],
     };
     let mut command = redis_cli(ring.api(), &node.name, flags);
     command.args(engine_address(ring));
     if !database.is_zero() {
-        // After a refused SELECT, redis-cli may run the command in database 0.
+        // Check first that the ring has this database. After a refused SELECT, redis-cli may run
+        // the command in database 0.
         let mut scrapes = scrape::all(ring).await;
         scrapes.retain(|name, _| *name == node.name);
         scrape::first_group(&scrapes)?;
         command.args(["-n", &database.to_string()]);
     }
     if stdout().is_terminal() {
-        // redis-cli then spells out the control characters in values.
+        // redis-cli then escapes the control characters in values.
         command.arg("--no-raw");
     }
     if !words.is_empty() {
-        // With this flag, an error reply fails the program.
+        // With this flag, an error reply gives a non-zero exit code.
         command.arg("-e").args(words);
     }
     let status = command.status().await.context(NO_KUBECTL)?;

@@ -1,4 +1,5 @@
-//! `detach`: lets a following ring deliver its writes and close its links, and then takes it out of its home's spec.
+//! `detach`: lets a following ring deliver its pending writes and close its links, and then removes
+//! it from its home's spec.
 
 use anyhow::{Result, ensure};
 use dynomite_api::contract::HomeRole;
@@ -55,7 +56,7 @@ pub(super) async fn detach_from(
     let changed = ring
         .patch(json!({"spec": {"home": {"detached": true}}}))
         .await?;
-    // The API server drops a field that the installed definition lacks.
+    // The API server silently drops a field that the installed CRD does not have.
     ensure!(
         changed["spec"]["home"]["detached"] == true,
         "this operator cannot detach a ring: upgrade it and its definitions"

@@ -111,7 +111,8 @@ fn check_links(home: &Ring, followers: &[Ring], nodes: u32) -> Result<()> {
     Ok(())
 }
 
-/// Lets a ring's operator run the checks of that size, on what this ring's own clients have sent.
+/// Asks a ring's operator whether the ring could be scaled to `nodes`, judging by the requests of
+/// that ring's own clients.
 async fn check_size(ring: &Ring, nodes: u32, allow_separate_keys: bool) -> Result<()> {
     output::note(&format!("Checking datacenter {}.", ring.spec().datacenter));
     if allow_separate_keys {

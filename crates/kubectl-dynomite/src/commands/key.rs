@@ -19,9 +19,10 @@ use crate::store::{StoreSession, ensure_client};
 use crate::text::{self, or_gap, plain, table};
 use dynomite_api::crd::Health;
 
-/// The replicas are not read at one instant, so a write can make them seem to differ.
+/// How often to read the replicas. They are not read at the same instant, so a concurrent write can
+/// make them seem to differ.
 const ATTEMPTS: usize = 3;
-/// The ring's own comparison allows the same difference between expiries.
+/// Expiry times within this tolerance count as equal, as in the ring's own comparison of replicas.
 const SAME_EXPIRY_MILLIS: u64 = 5000;
 /// The digest of a value that is too large to read in one script, or of an unknown type.
 const NO_DIGEST: &str = "?";
@@ -33,7 +34,7 @@ struct Location {
     database: u8,
     hash: u32,
     token: Token,
-    /// `None` in databases 1 to 15, which lie whole on one token.
+    /// `None` in databases 1 to 15, which are not sharded.
     range_end: Option<Token>,
     verdict: Verdict,
     replicas: Vec<Replica>,
@@ -79,7 +80,8 @@ pub(super) async fn show(
     };
     let hash = placement(ring)?.token(key).0;
     let (token, range_end) = if database.is_zero() {
-        // The key's range has the next end at or above the hash, going round the ring.
+        // The key belongs to the first range whose end is at or above the hash, wrapping around the
+        // ring.
         let range = ring
             .ranges()
             .into_iter()
@@ -215,7 +217,7 @@ fn draw(location: &Location) -> String {
         [
             replica.node.clone(),
             or_gap(value.map(|it| &it.kind)),
-            // A store says 0 for a type that it cannot measure.
+            // A store reports 0 for a type that it cannot measure.
             text::bytes(
                 value
                     .filter(|it| it.bytes > 0 || it.digest.is_empty())

@@ -1,4 +1,5 @@
-//! `restore --keys`: shows keys of a backup or of a time, or brings them back into the serving ring.
+//! `restore --keys`: shows keys of a backup or of a point in time, or restores them into the
+//! serving ring.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use dynomite_api::contract::{KeyAnswer, KeyRecovery, KeyRequest, KeyTask, RecoveryTally};
@@ -148,7 +149,8 @@ async fn write(
     Ok(())
 }
 
-/// A former home still shows its windows, but its sidecars would refuse the request after the whole replay.
+/// Fails early unless this ring is the home. A former home still lists restorable times, but its
+/// sidecars would refuse the request, and only after the whole archive was replayed.
 fn ensure_home(status: &DynomiteClusterStatus) -> Result<()> {
     let archive = condition(&status.conditions, ConditionType::LogArchived);
     ensure!(
@@ -196,7 +198,7 @@ fn stake(ring: &Ring, asked: &RestoreArguments, tally: &RecoveryTally) -> String
     sentences.join(" ")
 }
 
-/// A further sentence, if any keys are left.
+/// A sentence about the keys that are left unchanged; empty if there are none.
 fn left(tally: &RecoveryTally) -> String {
     let existing = match &tally.doubt {
         Some(doubt) => format!("existing, which may have had other writes, because {doubt}"),
@@ -236,7 +238,7 @@ fn left(tally: &RecoveryTally) -> String {
     format!(" Keys left as they are: {}.{advice}", parts.join(", "))
 }
 
-/// The name of a completed backup with the data of this time.
+/// Finds or builds a backup with the data of this time, and returns its name once it is complete.
 async fn derive(ring: &Ring, time: Option<Timestamp>, waiting: Waiting) -> Result<String> {
     let mut known: Vec<DynomiteBackup> = ring.api().list(OURS, "dynomitebackups").await?;
     known.retain(|backup| time.is_some_and(|time| is_reusable(ring, backup, time)));

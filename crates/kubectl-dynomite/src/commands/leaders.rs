@@ -1,4 +1,4 @@
-//! `switchover`: moves the leaders out of racks, as before work on their zone.
+//! `switchover`: moves the leaders out of racks, for example before maintenance of their zone.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use crate::progress::{self, Progress};
 use crate::ring::Ring;
 use crate::view::View;
 
-/// A handover takes moments. Earlier releases ignore the annotation, so the wait needs an end.
+/// The default timeout. A handover takes moments, but older releases ignore the annotation, and the
+/// command would then wait for ever.
 const PATIENCE: Duration = Duration::from_mins(1);
 
 pub(super) async fn move_out(ring: &Ring, racks: &[String], waiting: Waiting) -> Result<()> {

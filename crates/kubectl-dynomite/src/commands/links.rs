@@ -1,4 +1,4 @@
-//! `join`: gives each of two rings the other's link Secret, and names their home.
+//! `join`: gives each of two rings the other's link Secret, and sets their home.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use crate::output;
 use crate::progress::{self, Progress, activity};
 use crate::ring::Ring;
 
-/// For so long, it is normal that a new link is silent.
+/// For this long, it is normal that the other side of a new link is still unreachable.
 const DIAL_TIME: Duration = Duration::from_secs(20);
 const INTERVAL: Duration = Duration::from_millis(500);
 
@@ -71,7 +71,7 @@ pub(super) async fn join_to(
         output::confirm(&stake, consent.yes)?;
     }
     let (own, theirs) = (published(ring).await?, published(other).await?);
-    // The operator checks this too, but only after the home is named.
+    // The operator checks this too, but only after `spec.home` is set, which cannot be undone.
     for key in ["tokens", "hash", "hashTag"] {
         ensure!(
             own[key] == theirs[key] || key == "tokens" && takes_map,
@@ -88,7 +88,8 @@ pub(super) async fn join_to(
         spec["home"] = json!({"datacenter": home.datacenter, "epoch": home.epoch, "forceEpoch": null, "detached": null});
     }
     if takes_map {
-        // The home accepts only a Secret that names its own map.
+        // The home accepts only a link Secret with its own ring map, so this ring must adopt that
+        // map first.
         let tokens = theirs["tokens"].clone();
         spec["nodesPerRack"] = json!(other.ranges().len());
         link(ring, &other.spec().datacenter, theirs, &home, spec).await?;
@@ -101,7 +102,7 @@ pub(super) async fn join_to(
     if local_writes {
         let change = json!({"spec": {"home": {"localWrites": true}}});
         let changed = ring.read_again().await?.patch(change).await?;
-        // The API server drops a field that the installed definition lacks.
+        // The API server silently drops a field that the installed CRD does not have.
         ensure!(
             changed["spec"]["home"]["localWrites"] == true,
             "the rings are linked, but this operator has no local writes: upgrade it and its definitions, and join again"
@@ -119,13 +120,14 @@ pub(super) async fn join_to(
     .await
 }
 
-/// Whether a ring has never served, and comes from a manifest that is older than the home of this epoch.
+/// Whether a ring has never served, and was created from an outdated manifest whose home has an
+/// earlier epoch than `epoch`.
 fn is_rebuilt(ring: &Ring, epoch: u16) -> bool {
     ring.status().is_none_or(|it| it.served_since.is_none())
         && (ring.spec().home.as_ref()).is_some_and(|it| it.epoch < epoch)
 }
 
-/// The ring once it has its tokens, and its own change of size has ended.
+/// Waits until the ring has its tokens and has finished any rescale, and returns it.
 async fn after_moves(ring: &Ring, waiting: Waiting) -> Result<Ring> {
     let (mut ring, start, mut is_told) = (ring.clone(), Instant::now(), false);
     loop {
@@ -135,10 +137,11 @@ async fn after_moves(ring: &Ring, waiting: Waiting) -> Result<Ring> {
             ring = ring.read_again().await?;
             continue;
         }
-        // A following ring moves no keys, and gets its size by this join.
+        // Do not wait for a following ring: it moves no keys, and gets its size from this join.
         let follows = home_of(&ring).is_some_and(|(home, _)| *home != ring.spec().datacenter);
         let change = ring.status().and_then(|it| it.rescale.as_ref());
-        // A linked ring refuses another size, and must still be able to renew its link.
+        // Do not wait for a rescale that is refused. A linked ring refuses any other size, and must
+        // still be able to renew its link.
         let Some(change) = change.filter(|it| !follows && it.reason != "RescaleUnsupported") else {
             return Ok(ring);
         };
@@ -161,7 +164,7 @@ async fn after_moves(ring: &Ring, waiting: Waiting) -> Result<Ring> {
     }
 }
 
-/// Fails unless the operator will let a ring take the ring map of the other ring.
+/// Fails unless the operator will let `ring` adopt the ring map of `other`.
 fn check_map(ring: &Ring, other: &Ring, home: &HomeSpec) -> Result<()> {
     let differ = "the rings differ in their tokens, and nothing was changed";
     ensure!(
@@ -203,7 +206,8 @@ pub(super) fn linked_names(ring: &Ring) -> Option<String> {
     (ring.spec().home.is_some() && !names.is_empty()).then(|| names.join(", "))
 }
 
-/// The sentence about what a restore does to other datacenters. Fails unless this ring is their home.
+/// The warning about what a restore does to other datacenters. Fails unless this ring is their
+/// home.
 pub(super) fn stake_of_restore(ring: &Ring) -> Result<String> {
     if let Some(home) = ring.status().and_then(|it| it.home.as_ref()) {
         ensure!(
@@ -217,7 +221,8 @@ pub(super) fn stake_of_restore(ring: &Ring) -> Result<String> {
     Ok(stake.unwrap_or_default())
 }
 
-/// Warns of a store that is older than the home's. A ring must not get a home that it cannot copy.
+/// Warns if the ring's store is older than the home's. Fails if a newly joining ring could not load
+/// the home's data.
 fn compare_stores(ring: &Ring, home: &Ring) -> Result<()> {
     let release = |side: &Ring| Release::parse(side.status()?.store_release.as_ref()?);
     let Some((own, leads)) = release(ring).zip(release(home)) else {
@@ -250,7 +255,8 @@ pub(super) async fn find(
     Ring::read(api.in_namespace(namespace), name).await
 }
 
-/// The home for a ring that names none: the home of the other ring, or else the other ring itself.
+/// The home for a ring that has none yet: the home of the other ring, or else the other ring
+/// itself.
 fn shared_home(ring: &Ring, other: &Ring) -> Result<HomeSpec> {
     let (own, theirs) = (&ring.spec().datacenter, &other.spec().datacenter);
     ensure!(
@@ -265,7 +271,8 @@ fn shared_home(ring: &Ring, other: &Ring) -> Result<HomeSpec> {
             .iter()
             .any(|it| it.name == *theirs);
     match home_of(ring).filter(|_| !is_rebuilt(ring, epoch)) {
-        // The higher epoch would replace the data of the other side.
+        // Refuse rings with different homes: the home with the higher epoch would replace the data
+        // of the other side.
         Some((named, _)) if named != datacenter && !is_renewal => bail!(
             "this ring has the home {named}, and cannot follow {datacenter}: join a new ring, and name the ring with the data in --to"
         ),
@@ -308,7 +315,7 @@ async fn entries(ring: &Ring, name: &str) -> Result<Option<Value>> {
     }
 }
 
-/// The entries of a ring's link Secret. A ring without a gateway gets one.
+/// The entries of a ring's link Secret. If the ring has no gateway, this adds one.
 async fn published(ring: &Ring) -> Result<Value> {
     if ring.spec().home.is_none() && ring.spec().gateway.is_none() {
         ring.patch(json!({"spec": {"gateway": {}}})).await?;
@@ -319,7 +326,7 @@ async fn published(ring: &Ring) -> Result<Value> {
         if now.current_status().is_some()
             && let Some(entries) = entries(ring, &name).await?
         {
-            // A person's own Secret of that name must not leave its namespace.
+            // Do not copy a user's unrelated Secret of that name out of its namespace.
             ensure!(
                 entries["serverName"].is_string(),
                 "Secret {name} is no link Secret: rename it, because the operator needs that name"
@@ -336,7 +343,7 @@ async fn published(ring: &Ring) -> Result<Value> {
     }
 }
 
-/// The entries of a ring's link Secret, once they name these tokens.
+/// Waits until a ring's link Secret lists these tokens, and returns its entries.
 async fn published_with(ring: &Ring, tokens: &Value) -> Result<Value> {
     let start = Instant::now();
     loop {
@@ -355,7 +362,8 @@ async fn published_with(ring: &Ring, tokens: &Value) -> Result<Value> {
     }
 }
 
-/// Gives a ring the link Secret of a datacenter, and names both in its spec, together with the changes in `spec`.
+/// Gives a ring the link Secret of a datacenter. Adds that datacenter and its Secret to the ring's
+/// spec, together with the changes in `spec`.
 async fn link(
     ring: &Ring,
     datacenter: &str,
@@ -386,7 +394,8 @@ async fn link(
             "Secret {name} is no link to datacenter {datacenter}: delete it, or name another linkSecret"
         );
         for key in held.as_object().into_iter().flat_map(serde_json::Map::keys) {
-            // An entry that the original lacks becomes null, so the patch removes it.
+            // An entry that the source Secret does not have becomes null, so that the patch removes
+            // it.
             data[key] = data[key].take();
         }
         ring.api()
@@ -413,7 +422,8 @@ fn look(ring: &Ring, other: &str, silent_since: &mut Option<Instant>) -> Result<
     let is_linked =
         home.is_some_and(|it| it.remotes.iter().any(|it| it.name == other && it.reachable));
     let has_copied = is_linked && home.is_some_and(|it| !it.lacks_data);
-    // Each ready node is a step, and so are the link, the first copy and the end.
+    // For the progress bar, each ready node is a step, and so are the link, the first copy and the
+    // completion.
     let (ready, nodes) = (
         ring.nodes().filter(|it| it.ready).count(),
         ring.nodes().count(),

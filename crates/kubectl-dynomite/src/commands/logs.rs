@@ -1,7 +1,7 @@
-//! `logs`: the lines of all containers, merged by the times that their kubelets have noted.
+//! `logs`: the lines of all containers, merged by their kubelets' timestamps.
 //!
-//! `--follow` asks again and again instead of holding streams, so it outlasts a pod's replacement
-//! and can still sort the lines.
+//! `--follow` polls instead of keeping streams open, so it survives a pod's replacement and can
+//! still sort the lines.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::text::plain;
 
 const CONTAINERS: [&str; 3] = ["sidecar", "dynomite", "store"];
 const INTERVAL: Duration = Duration::from_secs(2);
-/// The most bytes of one container in one answer.
+/// The most bytes of a container's log to fetch in one request.
 const BYTES_MAX: usize = 8 << 20;
 
 /// A pod and one of its containers.
@@ -92,7 +92,7 @@ pub(super) async fn print(ring: &Ring, node: Option<&str>, tail: u32, follow: bo
     }
 }
 
-/// The API server counts in whole seconds, so some lines come twice.
+/// The API server accepts only whole seconds, so some lines are returned twice.
 fn since(time: Timestamp) -> String {
     format!("sinceTime={time:.0}")
 }

@@ -154,7 +154,7 @@ async fn find_ring(api: Kubernetes, command: &Command) -> Result<Ring> {
     Ring::find(api, command)
         .await
         .map_err(|error| match command {
-            // In `cli ping`, the Redis command is taken for a ring's name.
+            // In `cli ping`, the Redis command is mistaken for a ring's name.
             Command::Cli {
                 target, command, ..
             } if target.ring.is_some() && command.is_empty() && error.is::<Missing>() => {

@@ -1,5 +1,5 @@
-//! `obstacles`: the keys that hold up a change of size. The status leaves them out, because more
-//! people may read it than may read the data.
+//! `obstacles`: lists the keys that block a rescale. The status leaves them out, because users who
+//! may read the status may have no permission to read the data.
 
 use std::process::Stdio;
 

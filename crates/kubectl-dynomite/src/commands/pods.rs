@@ -1,5 +1,5 @@
-//! `restart`, `replace` and `maintenance`. Each sets an annotation, and the operator decides when a
-//! pod may go.
+//! `restart`, `replace` and `maintenance`. Each sets an annotation, and the operator decides when
+//! it is safe to delete a pod.
 
 use std::time::Duration;
 
@@ -79,7 +79,8 @@ pub(super) async fn replace(
             return Ok(Progress::Done(format!("Node {name} serves again.")));
         }
         let percent = node.warm_up.as_ref().and_then(|it| it.percent).unwrap_or(0);
-        // A replacement is often the remedy for a stall, so a stall does not end this wait.
+        // Keep waiting even if the ring is stalled, because a replacement is often the fix for a
+        // stall.
         let message = activity(&now).unwrap_or_else(|stall| stall.to_string());
         Ok(Progress::Going { percent, message })
     })
@@ -120,7 +121,8 @@ fn stake(view: &View, node: &NodeStatus, force: bool) -> Result<String> {
     ))
 }
 
-/// The status shows the wait for a window until the operator has seen the annotation.
+/// Whether the annotation allows maintenance now. The status still shows a wait for a maintenance
+/// window until the operator has seen that annotation.
 fn is_window_opened(ring: &Ring) -> bool {
     let end = ring
         .resource()

@@ -1,4 +1,5 @@
-//! `promote`: makes this ring's datacenter the home, by naming it in `spec.home` with a higher epoch.
+//! `promote`: makes this ring's datacenter the home, by setting it in `spec.home` with a higher
+//! epoch.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +15,7 @@ use crate::progress::{self, Progress, activity};
 use crate::ring::Ring;
 use crate::{output, text};
 
-/// How long the status of a former home may still call it the home.
+/// How long the status of a former home may still show it as the home.
 const STATUS_LAG: Duration = Duration::from_secs(10);
 
 pub(super) async fn promote(
@@ -53,7 +54,8 @@ pub(super) async fn promote(
             !named.detached,
             "this ring is detached: run `kubectl dynomite join` first"
         );
-        // A planned switchover cannot be withdrawn, and would happen whenever the home returns.
+        // Require a reachable home. A planned switchover cannot be withdrawn, and would happen at
+        // whatever time the home returns.
         ensure!(
             is_reachable(home) || home.role == HomeRole::TakingOver,
             "no home is reachable that could hand over: wait for it, or add --force if it is lost for good, which gives up the writes that have not arrived"
@@ -77,7 +79,8 @@ pub(super) async fn promote(
     .await
 }
 
-/// The operator holds such a promotion back too, but the spec's epoch could not be lowered again.
+/// Fails if this ring has not yet copied the home's data. The operator would block that promotion
+/// too, but by then the spec's epoch could not be lowered again.
 fn ensure_data(ring: &Ring, home: &HomeStatus, force: bool) -> Result<()> {
     if !home.lacks_data || !force && is_reachable(home) {
         return Ok(());
@@ -95,7 +98,8 @@ fn ensure_data(ring: &Ring, home: &HomeStatus, force: bool) -> Result<()> {
     Ok(())
 }
 
-/// Reads a home again for a while, because a person may switch back right after a switchover.
+/// While the status shows this ring as the home, polls it for a while. The status may be stale if
+/// the user switches back right after a switchover.
 async fn unless_just_deposed(ring: &Ring, patience: Duration) -> Result<Ring> {
     let end = Instant::now() + patience;
     loop {

@@ -23,12 +23,14 @@ use crate::view::View;
 use crate::{output, scrape, text};
 
 const LOG_RANGE: &str = "tailLines=2000";
-/// In a message of an earlier operator, the text after these words may name keys.
+/// In a message from an operator of an older release, the text after this phrase may contain keys.
 const QUOTE_OF_KEYS: &str = "The engine reports: ";
 const REMOVED: &str = "(removed)";
-/// Parts of the names of settings that may hold a secret, also if the name is mistyped.
+/// Substrings of the names of settings that may hold a secret. They are short, so that they also
+/// match a mistyped name.
 const SECRET_SETTINGS: [&str; 7] = ["pas", "requ", "auth", "secret", "token", "user", "rename"];
-/// A shorter value, such as `yes`, also occurs in unrelated text.
+/// A shorter value, such as `yes`, is not redacted from other text, because it also occurs there by
+/// chance.
 const SECRET_LENGTH_MIN: usize = 4;
 
 /// A file's name, and its text or why it is missing.
@@ -149,7 +151,7 @@ async fn node_logs(ring: &Ring) -> Vec<Entry> {
     requests.buffered(FAN_OUT).collect().await
 }
 
-/// The operator's lines that name this ring and its namespace.
+/// The lines of the operator's log that mention this ring and its namespace.
 async fn operator_log(ring: &Ring, api: &Kubernetes) -> Result<String> {
     let pods: Vec<Value> = api
         .list(
@@ -184,14 +186,16 @@ fn yaml(mut value: Value) -> Result<String> {
     Ok(serde_yaml::to_string(&value)?)
 }
 
-/// Removes the places where people and other tools put secrets. `parent` is the value's own field.
+/// Redacts the fields in which users and other tools put secrets. `parent` is the name of the field
+/// that holds `value`.
 fn redact(parent: &str, value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(|item| redact(parent, item)),
         Value::Object(fields) => {
             fields.remove("managedFields");
             if parent == "settings" {
-                // People paste a whole line with its password as the name.
+                // Redact the names too, because users sometimes paste a whole configuration line,
+                // with its password, as a name.
                 let given = std::mem::take(fields).into_iter();
                 fields.extend(given.map(|(name, field)| (shown_name(&name), field)));
             }

@@ -1,4 +1,4 @@
-//! `restore` of the whole ring, which creates and follows the resource of that name.
+//! `restore` of the whole ring, which creates a `DynomiteRestore` and follows its progress.
 
 use anyhow::{Result, bail, ensure};
 use dynomite_api::crd::{
@@ -17,7 +17,8 @@ use crate::text::{self, or_gap};
 use crate::view::{View, windows};
 use crate::{moment, output};
 
-/// How long a good restore may wait for nodes that do not copy.
+/// How long a healthy restore may wait for replicas to start copying. After that, the status
+/// message is shown.
 const USUAL_WAIT: SignedDuration = SignedDuration::from_mins(1);
 
 pub(super) async fn restore(ring: &Ring, asked: &RestoreArguments) -> Result<()> {
@@ -100,7 +101,8 @@ pub(super) async fn completed(ring: &Ring, name: &str) -> Result<DynomiteBackup>
 async fn describe(ring: &Ring, name: &str) -> Result<String> {
     let backup = completed(ring, name).await?;
     let status = backup.status.unwrap_or_default();
-    // A derived backup's data is older than the backup.
+    // Prefer the time of the data: a backup that is built from the archive has older data than its
+    // own start time.
     let time = status
         .time
         .parse()
@@ -142,7 +144,8 @@ fn restore_progress(name: &str, status: &DynomiteRestoreStatus) -> Result<Progre
     let waiting_since = status.waiting_since.as_ref();
     let is_late =
         waiting_since.is_some_and(|it| Timestamp::now().duration_since(it.0) > USUAL_WAIT);
-    // The status quotes the errors with which nodes refuse clients until they have copied.
+    // Hide the status message during a normal copy, because it quotes the errors with which nodes
+    // refuse clients until they have the data.
     let message = if phase == RestorePhase::Leveling && status.reason.is_empty() && !is_late {
         "The replicas copy the restored data."
     } else {

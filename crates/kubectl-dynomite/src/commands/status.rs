@@ -20,7 +20,7 @@ pub(super) async fn show(ring: &Ring, format: Format) -> Result<ExitCode> {
     Ok(view.headline.health.into())
 }
 
-/// Runs until it is interrupted, also through an outage of the API server.
+/// Runs until it is interrupted, even through an outage of the API server.
 pub(super) async fn watch(ring: &Ring, format: Format) -> Result<()> {
     let terminal = Term::stdout();
     let redraws = terminal.is_term() && format.is_for_people();

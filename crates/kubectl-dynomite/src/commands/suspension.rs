@@ -64,7 +64,7 @@ async fn request_hibernation(ring: &Ring, consent: Consent) -> Result<()> {
     }
     output::confirm(&stake, consent.yes)?;
     let changed = ring.patch(json!({"spec": {"hibernated": true}})).await?;
-    // The API server drops a field that the installed definition lacks.
+    // The API server silently drops a field that the installed CRD does not have.
     ensure!(
         changed["spec"]["hibernated"] == true,
         "this operator cannot hibernate rings: upgrade it and its definitions first"

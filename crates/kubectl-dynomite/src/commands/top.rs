@@ -89,7 +89,7 @@ struct KeyFacts {
     database: u8,
     key: String,
     bytes: u64,
-    /// The store's logarithmic counter of uses, from 0 to 255.
+    /// The store's logarithmic LFU counter, from 0 to 255.
     frequency: Option<u8>,
 }
 
@@ -106,7 +106,7 @@ impl Rankings {
         self.examined_keys += other.examined_keys;
         keep_highest(&mut self.slowest, other.slowest, |it| it.microseconds);
         keep_highest(&mut self.largest, other.largest, |it| it.bytes);
-        // A key ranks with the count of its busiest replica.
+        // A key is ranked by its highest counter among the replicas.
         self.hottest.extend(other.hottest);
         self.hottest.sort_by_key(|it| Reverse(it.frequency));
         let mut seen = BTreeSet::new();
@@ -202,7 +202,7 @@ async fn search(
     for command in &mut found.slowest {
         command.node.clone_from(&node.name);
     }
-    // The databases take turns, so that a large database does not use up the limit.
+    // Scan the databases round-robin, so that a large database does not use up the limit.
     let holds = |it: Database| {
         view.databases_token == Some(node.token) && view.databases.contains_key(&it.number())
     };

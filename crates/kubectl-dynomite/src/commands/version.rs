@@ -28,7 +28,8 @@ fn line(part: &str, text: &str) -> Result<()> {
     output::sentence(&format!("{part:10}{text}"))
 }
 
-/// This line needs no cluster, so it comes before any error.
+/// Prints the plugin's version. That needs no cluster, so it is printed before any connection
+/// error.
 pub(super) fn show_own() -> Result<()> {
     line("Plugin", OWN)
 }

@@ -1,4 +1,4 @@
-//! `writes`: finds a mistake in the archive of the log, and says how to undo it.
+//! `writes`: finds mistaken writes in the archive of the log, and prints how to undo them.
 
 use anyhow::{Result, bail, ensure};
 use dynomite_api::contract::{KeyAnswer, KeyRequest, KeyTask, LoggedWrite, WriteList, WriteSearch};
@@ -14,7 +14,7 @@ use crate::{moment, output};
 
 /// A store logs either command for a deletion, depending on its settings.
 const DELETIONS: [&str; 2] = ["DEL", "UNLINK"];
-/// Each command of an undo replays the log.
+/// The most undo commands to suggest. Each of them replays the log, which is slow.
 const UNDO_COMMANDS_MAX: usize = 10;
 
 #[derive(Serialize)]
@@ -72,7 +72,7 @@ pub(super) async fn list(ring: &Ring, asked: &WritesArguments) -> Result<()> {
     })?)
 }
 
-/// The commands as the log may name them.
+/// The names under which the log may record the typed commands.
 pub(super) fn logged_commands(typed: &[String]) -> Result<Vec<String>> {
     let mut commands: Vec<_> = typed.iter().map(|it| it.to_uppercase()).collect();
     ensure!(

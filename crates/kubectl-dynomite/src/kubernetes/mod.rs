@@ -1,4 +1,5 @@
-//! Requests to the API server with the user's kubeconfig. Each failure becomes one sentence.
+//! Requests to the API server with the user's kubeconfig. Each failure becomes a one-sentence
+//! error.
 
 mod port_forward;
 #[cfg(unix)]
@@ -32,7 +33,7 @@ pub(crate) const NO_KUBECTL: &str =
     "kubectl cannot be started: put it on the PATH, or name it in KUBECTL_PATH";
 /// The default of `--request-timeout`.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The default for the first request, during which a person may have to log in.
+/// The default timeout for the first request, during which the user may have to log in.
 const LOGIN_PATIENCE: Duration = Duration::from_mins(5);
 
 #[derive(Debug, thiserror::Error)]
@@ -126,7 +127,8 @@ impl Kubernetes {
         &self.namespace
     }
 
-    /// The flags that keep a suggested command from reaching a ring of the same name elsewhere.
+    /// The flags to add to a suggested command, so that it cannot reach a ring of the same name in
+    /// another namespace or cluster.
     pub(crate) fn location_flags(&self) -> String {
         let Connection {
             context,
@@ -194,7 +196,8 @@ impl Kubernetes {
         )?)
     }
 
-    /// A pod's page of metrics. The error names no pod, so that equal gaps can be shown once.
+    /// A pod's metrics. The error does not include the pod's name, so that equal errors can be
+    /// shown once.
     pub(crate) async fn metrics(&self, node: &NodeStatus) -> Result<String, &'static str> {
         let pod = &node.name;
         if self.forwarded.borrow_mut().remove(pod) {
@@ -233,7 +236,8 @@ impl Kubernetes {
             })
     }
 
-    /// kubectl with the same cluster, user and namespace. It knows terminals on every system.
+    /// A kubectl command with the same cluster, user and namespace. It is used for `exec`, because
+    /// kubectl handles terminals on every operating system.
     pub(crate) fn kubectl(&self) -> Command {
         let mut command = self.connection.kubectl();
         command
@@ -308,7 +312,8 @@ async fn client(connection: &Connection) -> Result<Client> {
     }
 }
 
-/// For machines where kubectl cannot relay, such as an image that has only the plugin.
+/// Connects without `kubectl proxy`, for machines where that is unavailable, such as an image that
+/// has only the plugin.
 async fn direct_client(connection: &Connection) -> Result<Client> {
     let options = KubeConfigOptions {
         context: connection.context.clone(),
@@ -327,7 +332,8 @@ async fn direct_client(connection: &Connection) -> Result<Client> {
             .impersonate
             .clone_from(&connection.impersonated);
     }
-    // A node that is down answers 503 through the proxy, and retries would delay the view.
+    // The API server's pod proxy answers 503 for a node that is down, and retries would delay the
+    // view.
     config.default_retry = false;
     Ok(Client::try_from(config)?)
 }

@@ -16,7 +16,7 @@ use super::ApiError;
 
 const PAGE_BYTES_MAX: usize = 8 << 20;
 
-/// Ends the forward's task, also when its caller stops waiting.
+/// Aborts the port forward's task when it is dropped, even if the caller has timed out.
 struct Forward(Portforwarder);
 
 impl Drop for Forward {

@@ -30,8 +30,8 @@ const SOCKET: &str = "api";
 const POD_NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
 /// Parts of the lines that kubectl logs for a failed request. The plugin reports that failure itself.
 const NOISE: [&str; 3] = [" proxy_server.go:", " upgradeaware.go:", " httputil: "];
-/// Ends kubectl when the input closes, which also happens when the plugin is killed. The process may
-/// be a wrapper script, whose child is the real kubectl.
+/// A script that kills kubectl when its own standard input closes, which also happens when the
+/// plugin is killed. It kills child processes too, because `kubectl` may be a wrapper script.
 const CLEANUP: &str = r#"
 end() { for child in $(command -p pgrep -P "$1"); do end "$child"; done; kill "$1"; }
 read -r kubectl && { read -r _; end "$kubectl"; }
@@ -41,7 +41,8 @@ command -p rm -r -- "$1"
 struct Relay {
     directory: TempDir,
     _cleanup: Child,
-    /// Nothing waits for this process, so its id is not reused while the plugin runs.
+    /// This process is never reaped, so its pid is not reused while the plugin runs, and the
+    /// cleanup cannot kill an unrelated process.
     _kubectl: Child,
 }
 
@@ -67,7 +68,7 @@ impl Relay {
         let mut cleanup = Command::new("/bin/sh")
             .args(["-c", CLEANUP, "sh"])
             .arg(directory.path())
-            // Ctrl-C ends the plugin's whole group.
+            // Use a separate process group, because Ctrl-C kills the plugin's whole group.
             .process_group(0)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
@@ -78,7 +79,8 @@ impl Relay {
             .kubectl()
             .args(["proxy", "--append-server-path", "--unix-socket"])
             .arg(directory.path().join(SOCKET))
-            // A credential plugin may ask a question, but piped input belongs to `cli`.
+            // A credential plugin may prompt on the terminal, but piped input is meant for the
+            // `cli` command.
             .stdin(if stdin().is_terminal() { Stdio::inherit() } else { Stdio::null() })
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -115,14 +117,14 @@ impl Relay {
     }
 }
 
-/// Does not wait for the end of a line, because a prompt has none.
+/// Reads the available text. It does not wait for a line end, because a prompt has none.
 async fn next_text(pipe: &mut (impl AsyncRead + Unpin)) -> Option<String> {
     let mut bytes = Vec::with_capacity(64 << 10);
     let length = pipe.read_buf(&mut bytes).await.ok()?;
     (length > 0).then(|| String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// A credential plugin tells the user how to log in.
+/// Forwards kubectl's standard error, where a credential plugin tells the user how to log in.
 async fn show_prompts(mut errors: ChildStderr) {
     while let Some(text) = next_text(&mut errors).await {
         for line in text.split_inclusive('\n') {

@@ -1,7 +1,7 @@
 //! `ui`: serves the view as a live page on loopback.
 //!
-//! One loop reads the cluster, and requests only get its last result. So no request, whoever sends
-//! it, can cause a call with the user's credentials.
+//! One loop reads the cluster, and HTTP requests only get its last result. So no request, whoever
+//! sends it, can cause an API call with the user's credentials.
 
 use std::collections::VecDeque;
 use std::net::Ipv4Addr;
@@ -25,7 +25,8 @@ use crate::view::View;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// How many points the charts have: about five minutes.
 const HISTORY: usize = 150;
-/// The page loads nothing from elsewhere, and the browser refuses to turn any text into markup.
+/// The Content Security Policy. The page loads nothing from other origins, and the browser refuses
+/// to turn any text into markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
@@ -105,8 +106,8 @@ async fn answer(State(picture): State<watch::Receiver<Picture>>, request: Reques
     (headers, content).into_response()
 }
 
-/// Another site can make a browser call loopback, also under a name of that site's own. Any port is
-/// allowed, because an SSH tunnel may change it.
+/// Rejects cross-site requests. Another site can make a browser call loopback, even under that
+/// site's own host name (DNS rebinding). Any port is allowed, because an SSH tunnel may change it.
 fn is_from_own_page(headers: &HeaderMap) -> bool {
     let get = |name: &str| headers.get(name).map(|it| it.to_str().unwrap_or_default());
     let host = get("host").unwrap_or_default();

@@ -1,4 +1,4 @@
-// Draws picture.json. Text from the cluster only ever becomes text nodes.
+// Draws picture.json. Text from the cluster only ever becomes DOM text nodes, never markup.
 
 const INTERVAL_MS = 1000;
 const PATIENCE_MS = 10000;
@@ -18,7 +18,7 @@ function svg(tag, attributes, ...children) {
   return element;
 }
 
-// Unchanged content stays, so that people can select and copy it.
+// Unchanged content is not replaced, so that a refresh does not clear the user's text selection.
 function fill(id, ...children) {
   const present = document.getElementById(id);
   const next = present.cloneNode();
@@ -35,14 +35,14 @@ const time = (seconds) => {
 const clock = (at) => new Date(at).toLocaleTimeString([], { hour12: false });
 const classes = (node) => `${node.health} ${node.leader ? 'leader' : ''}`;
 
-// The hashes run clockwise from the top. The opening there holds the names of the racks.
+// The hashes run clockwise from the top, where a gap in the circles holds the names of the racks.
 function point(radius, share) {
   const opening = Math.asin(24 / radius);
   const angle = opening + share * 2 * (Math.PI - opening);
   return [radius * Math.sin(angle), -radius * Math.cos(angle)];
 }
 
-// The range that moves, as a line around the racks.
+// Draws the key range that a rescale is moving, as an arc around the racks.
 function move({ after, end, source, target }, shareAt) {
   const [from, to] = [shareAt(after) % 1, shareAt(end)];
   const [start, middle, stop] = [from, (from + to) / 2, to].map((share) => point(194, share));

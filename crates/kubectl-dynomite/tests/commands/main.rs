@@ -1,5 +1,5 @@
-//! The program against recorded objects. The cluster tests of the module `plugin` record them, and
-//! test the commands that need real stores.
+//! Tests the plugin against recorded objects. The cluster tests of the module `plugin` record those
+//! objects, and test the commands that need real stores.
 
 mod changes;
 mod connection;

@@ -24,7 +24,8 @@ fn archiving() -> Server {
         RING,
         &json!({"spec": {"backup": {"log": {}}}, "status": {"backup": {"windows": [window]}}}),
     );
-    // A program that this process wrote could be busy, because other tests fork meanwhile.
+    // Let a shell write the script. If this process wrote it, another test's fork could inherit the
+    // open file, and running the script would fail with "text file busy".
     let script = format!("#!/bin/sh\n[ \"$3\" = exec ] || exit 1\n{EXEC}");
     let written = std::process::Command::new("/bin/sh")
         .args(["-c", r#"printf %s "$0" > "$1" && chmod +x "$1""#, &script])

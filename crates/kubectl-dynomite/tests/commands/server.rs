@@ -18,7 +18,8 @@ use tempfile::TempDir;
 
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_kubectl-dynomite");
 pub const RING: &str = "dynomiteclusters/ring";
-/// The time of a call to a node. Asking 48 nodes in turn would take more than two seconds.
+/// The latency of a call to a node. Querying 48 nodes one after the other would take more than two
+/// seconds.
 const NODE_DELAY: Duration = Duration::from_millis(50);
 
 /// Objects by their path within the namespace. A string is served as text, a number is the code of an
@@ -153,7 +154,8 @@ impl Server {
         self.cluster.lock().unwrap().operator = operator;
     }
 
-    /// The program finds no kubectl, whose start would take most of the tests' time.
+    /// The plugin's command. kubectl is deliberately not on its `PATH`, because starting it would
+    /// take most of the tests' time.
     pub fn command(&self, program: impl AsRef<Path>, words: &str) -> Command {
         let mut command = Command::new(program.as_ref());
         command

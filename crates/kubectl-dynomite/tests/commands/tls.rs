@@ -13,7 +13,8 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::server::{Server, recorded};
 
-/// Demands the recorded client certificate, and writes its own, for the name `api`, to `ca.pem`.
+/// Starts a TLS front that requires the recorded client certificate. Writes its own certificate,
+/// for the name `api`, to `ca.pem`.
 pub fn front(server: &Server) -> SocketAddr {
     let own = rcgen::generate_simple_self_signed(["api".to_owned()]).unwrap();
     std::fs::write(server.file("ca.pem"), own.cert.pem()).unwrap();

@@ -173,7 +173,7 @@ fn status_of_48_nodes_takes_less_than_a_second() {
         println!("status took {:?}", start.elapsed());
         start.elapsed() < Duration::from_secs(1)
     };
-    // Other tests share the processors, so one quick run suffices.
+    // Other tests share the CPUs, so one quick run out of 20 suffices.
     assert!((0..20).any(is_quick));
 }
 
