@@ -127,7 +127,7 @@ fn ask(
     }
     ensure!(
         holds_within(PATIENCE, || nodes.iter().all(&is_done)),
-        "the ring has not followed the request: see the output of `dynomite-local start`"
+        "the ring has not carried out the request: see the output of `dynomite-local start`"
     );
     Ok(())
 }

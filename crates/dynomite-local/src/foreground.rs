@@ -30,7 +30,7 @@ pub(crate) fn run(start: impl FnOnce() -> Result<Supervisor>) -> Result<()> {
     }
     let is_signalled = || signalled.swap(false, Ordering::Relaxed);
     let watched = watch(&mut supervisor, begun, is_signalled);
-    say("Stopping in good order.");
+    say("Shutting down gracefully.");
     supervisor.terminate();
     let stopping = Instant::now();
     while !supervisor.has_ended() {
@@ -132,7 +132,7 @@ fn welcome(supervisor: &Supervisor, took: Duration) -> String {
     };
     format!(
         "The ring serves after {:.1} s, at\n\n    {scheme}://{address}\n\n\
-         Its other nodes take the same requests: {}.\nIts store is {}.\n{files} in {}. Ctrl-C stops it.",
+         Its other nodes accept the same requests: {}.\nIts store is {}.\n{files} in {}. Ctrl-C stops it.",
         took.as_secs_f64(),
         others.collect::<Vec<_>>().join(", "),
         supervisor.store().display(),

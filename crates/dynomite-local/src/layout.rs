@@ -56,7 +56,7 @@ impl Layout {
             let is_name = !host.is_empty() && host.chars().all(is_part);
             ensure!(
                 is_name || host.parse::<IpAddr>().is_ok(),
-                "{host:?} is no host: give a name or an IP address, without a port"
+                "{host:?} is not a valid host: give a name or an IP address, without a port"
             );
             ensure!(
                 seen.insert(host),

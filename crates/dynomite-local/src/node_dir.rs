@@ -277,7 +277,7 @@ impl NodeDir {
             ["ca.crt", "tls.crt", "tls.key"]
                 .iter()
                 .all(|it| tls.join(it).is_file()),
-            "{} lacks files: copy that directory from another node of the ring",
+            "files are missing in {}: copy that directory from another node of the ring",
             tls.display()
         );
         Ok(())

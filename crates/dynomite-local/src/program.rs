@@ -246,7 +246,7 @@ fn check_size(nodes: &[NodeDir], arguments: &Start) -> Result<()> {
     let asked = arguments.nodes_per_rack.map_or(found, usize::from);
     ensure!(
         asked == found,
-        "the ring in {dir} was made with --nodes-per-rack {found}: choose another --dir for a new ring"
+        "the ring in {dir} was created with --nodes-per-rack {found}: choose another --dir for a new ring"
     );
     Ok(())
 }

@@ -108,7 +108,7 @@ fn check_search(node: &NodeDir) -> Result<()> {
     let has_run = node.linked(Link::Store).is_some();
     ensure!(
         !has_run || node.linked(Link::Module(Module::Search)).is_some(),
-        "only a new local ring takes the module Search, because it has only database 0: choose another --dir"
+        "the module Search can be added only to a new local ring, because it supports only database 0: choose another --dir"
     );
     check_size_for_search(node.nodes_per_rack())
 }

@@ -52,7 +52,7 @@ impl Verdict {
             ),
             Self::Unknown(fullest) => format!(
                 "the ring has served before, but no replica has files that it could load: see the \
-                 stores' logs, and start with the store that wrote the files. To give that data up \
+                 stores' logs, and start with the store that wrote the files. To discard that data \
                  instead, run `dynomite-local serve --accept-loss` with the directory of {fullest}"
             ),
             Self::New(first) => format!("the ring is new, and {first} should begin: {serve}"),

@@ -96,7 +96,7 @@ pub fn troubles(node: &NodeDir, report: Option<&NodeReport>) -> Vec<(String, Str
         Some(report) if lacks_document(report) => {
             return own(
                 "Refused",
-                "it has not taken its desired.yaml: its sidecar's log says why",
+                "it has not accepted its desired.yaml: its sidecar's log says why",
             );
         }
         Some(report) => report,

@@ -38,7 +38,7 @@ impl Replicas {
             let has_others = self.all().count() > 1;
             let is_last = self.writes_of(own).is_some() && self.covering(own).next().is_none();
             let why = "no other replica has all of its writes: run `dynomite-local status` for \
-                       the replicas, and restart first those that lack writes";
+                       the replicas, and first restart those that have missed writes";
             (has_others && is_last).then(|| why.to_owned())
         })
     }
@@ -78,7 +78,7 @@ impl Replicas {
         };
         let (count, other) = (lacks(fullest), &fullest.node);
         Some(format!(
-            "{name}: it lacks {count} writes that {other} has. {remedy}"
+            "{name}: it has missed {count} writes that {other} has. {remedy}"
         ))
     }
 

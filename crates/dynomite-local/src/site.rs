@@ -127,7 +127,7 @@ impl Site {
                 }
                 ErrorKind::AddrInUse => bail!(
                     "{address} is in use: stop the program that listens there, or choose another \
-                     --port (a ring takes four ports in a row, now {client} to {secure})"
+                     --port (a ring uses four consecutive ports, now {client} to {secure})"
                 ),
                 ErrorKind::AddrNotAvailable => bail!(
                     "this machine does not have the address {host}: run the node on its own machine"

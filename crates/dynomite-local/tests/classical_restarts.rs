@@ -126,7 +126,7 @@ fn all_quorum_writes_stay_when_the_only_whole_replica_restarts() {
     assert_eq!(troubles, [""; 0]);
     let (obstacle, troubles) = advice(2);
     assert_eq!(obstacle, None);
-    assert!(troubles[0].contains("lacks 20 writes") && troubles[0].contains("Restart it"));
+    assert!(troubles[0].contains("missed 20 writes") && troubles[0].contains("Restart it"));
 
     trial.restart(WHOLE);
     assert_eq!(trial.keys(), [20, 40, 20]);

@@ -380,5 +380,5 @@ fn only_a_new_ring_with_one_node_in_each_rack_takes_search() {
     new.client(1).expect("FT.SEARCH i *", ":0");
     old.start(&any_port());
     assert!(old.signal(Signal::TERM));
-    old.refuse(&format!("start {option}"), "only a new local ring");
+    old.refuse(&format!("start {option}"), "only to a new local ring");
 }

@@ -26,7 +26,7 @@ pub struct Seed {
 pub enum InvalidSeed {
     #[error("seed `{0}` is not host:port:rack:datacenter:token")]
     Shape(String),
-    #[error("seed `{0}` has no usable host; IPv6 addresses stand in brackets")]
+    #[error("seed `{0}` has no usable host; put IPv6 addresses in brackets")]
     Host(String),
     #[error("seed `{0}` has no usable port")]
     Port(String),

@@ -56,7 +56,7 @@ fn ring() -> anyhow::Result<Option<String>> {
     let given = given.filter(|name| !name.is_empty());
     if let Some(name) = given.as_ref().filter(|name| !is_ring(name)) {
         anyhow::bail!(
-            "DYNOMITE_RING is a name without blanks of at most {MAX_RING} bytes, not `{name}`"
+            "DYNOMITE_RING is a name without spaces of at most {MAX_RING} bytes, not `{name}`"
         );
     }
     Ok(given)

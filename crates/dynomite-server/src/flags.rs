@@ -51,7 +51,7 @@ pub(crate) struct Flags {
 impl Flags {
     pub(crate) fn refuse_daemon(&self) -> anyhow::Result<()> {
         let advice = "let systemd or the container run dynomite in the foreground";
-        anyhow::ensure!(!self.daemonize, "-d (daemonize) is not built: {advice}");
+        anyhow::ensure!(!self.daemonize, "-d (daemonize) is not supported: {advice}");
         Ok(())
     }
 }

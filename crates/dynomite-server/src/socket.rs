@@ -83,7 +83,7 @@ impl Socket {
     /// data.
     pub(crate) fn acknowledge(&self) {
         if let Err(error) = self.0.set_tcp_quickack(true) {
-            tracing::trace!(%error, "cannot hasten a connection's acknowledgement");
+            tracing::trace!(%error, "cannot set TCP_QUICKACK on a connection");
         }
     }
 

@@ -144,7 +144,7 @@ impl Drop for Volume {
         self.queue.is_ending.store(true, Ordering::Relaxed);
         if !ends_within(LAST_SYNC) {
             tracing::warn!(
-                "the engine ends before its last writes are saved: check the data volume"
+                "the engine exits before its last writes are saved: check the data volume"
             );
         }
     }

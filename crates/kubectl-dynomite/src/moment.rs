@@ -28,7 +28,7 @@ pub(crate) fn parse(text: &str, now: Timestamp) -> Result<Timestamp> {
         now.checked_sub(distance.ok()?).ok()
     };
     let time = text.parse().ok().or_else(relative).with_context(|| {
-        format!("`{text}` is no time with a date and a zone: write it as {now:.3}, with an offset such as +02:00, or as \"10 minutes ago\"")
+        format!("`{text}` is not a time with a date and a time zone: write it as {now:.3}, with an offset such as +02:00, or as \"10 minutes ago\"")
     })?;
     Ok(Timestamp::from_millisecond(time.as_millisecond())?)
 }
@@ -151,8 +151,8 @@ mod tests {
         }
         for (text, part) in [
             ("2026-11-20T17:03:12", "goes from 2026-11-20T00:00:00Z"),
-            ("17:03:12", "a date and a zone"),
-            ("+1h", "a date and a zone"),
+            ("17:03:12", "a date and a time zone"),
+            ("+1h", "a date and a time zone"),
             ("2026-11-20T18:00:00.001Z", "in the future"),
             ("20h ago", "2026-11-19T20:00:00Z or 2026-11-20T00:00:00Z"),
             ("1 week ago", "time is 2026-11-18T00:00:00Z"),

@@ -83,9 +83,9 @@ pub(crate) fn confirm(stake: &str, has_agreed: bool) -> Result<()> {
     }
     ensure!(
         io::stdin().is_terminal(),
-        "nothing was changed: add --yes to go on without a terminal"
+        "nothing was changed: add --yes to continue without a terminal"
     );
-    eprint!("Type yes to go on: ");
+    eprint!("Type yes to continue: ");
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
     ensure!(

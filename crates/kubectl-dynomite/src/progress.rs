@@ -112,7 +112,7 @@ pub(crate) fn activity(ring: &Ring) -> Result<String> {
     let holds = |of| condition(&status.conditions, of).filter(|it| it.status == "True");
     if let Some(stop) = holds(ConditionType::Stalled).or_else(|| holds(ConditionType::Paused)) {
         bail!(
-            "the request stands, but the operator needs you: {}",
+            "the request is still pending, but the operator needs you to act: {}",
             stop.message
         );
     }

@@ -29,7 +29,7 @@ pub(crate) fn describe(spec: &DynomiteClusterSpec, status: &DynomiteClusterStatu
             );
         }
         if is_quorum {
-            return format!("survive what the home, {name}, promises: see the status of its ring");
+            return format!("are as safe as in the home, {name}: see the status of its ring");
         }
     }
     let at_risk = match (spec.storage.medium, spec.store.persistence) {

@@ -88,14 +88,14 @@ impl SidecarSession {
             errors.read_to_string(&mut why).await?;
         }
         if why.contains("unrecognized subcommand") {
-            bail!("its sidecar is of an earlier release: let the pods roll, or try another --node");
+            bail!("its sidecar is of an older release: let the pods roll, or try another --node");
         }
         let why = why
             .lines()
             .rfind(|it| !it.starts_with("command terminated"));
         bail!(
             "{}",
-            why.unwrap_or("the connection to its sidecar has ended: try again")
+            why.unwrap_or("the connection to its sidecar was closed: try again")
         )
     }
 }

@@ -95,7 +95,7 @@ impl StoreSession {
             if let Some(errors) = &mut self.kubectl.stderr {
                 errors.read_to_string(&mut why).await?;
             }
-            bail!("{}", why.lines().last().unwrap_or("kubectl has ended"));
+            bail!("{}", why.lines().last().unwrap_or("kubectl has exited"));
         }
         // The store's JSON passes the bytes of a key through, and a key need not be UTF-8.
         let chunks = reply.utf8_chunks().flat_map(|chunk| {

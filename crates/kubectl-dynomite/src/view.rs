@@ -351,7 +351,7 @@ fn last_failover(status: &DynomiteClusterStatus) -> Option<String> {
         .iter()
         .filter_map(|it| it.leader_since.as_ref().zip(it.leader.as_ref()))
         .max()?;
-    Some(format!("{leader} took the lead at {:.0}", since.0))
+    Some(format!("{leader} became leader at {:.0}", since.0))
 }
 
 fn rescale(change: &RescaleStatus) -> Vec<String> {
@@ -436,7 +436,7 @@ fn lag(remote: &RemoteLagStatus) -> String {
             .zip(remote.lag_writes)
             .filter(|lag| remote.reachable || *lag != (0, 0))
             .map(|lag| match lag {
-                (0, 0) => "in step".to_owned(),
+                (0, 0) => "in sync".to_owned(),
                 // A ring that is cut off cannot know how many writes it has missed.
                 (seconds, 0) => format!("lag {seconds} s"),
                 (seconds, writes) => format!("lag {seconds} s and {writes} writes"),
@@ -519,7 +519,7 @@ fn gaps(kind: StoreKind, nodes: &[Node], scrapes: &Scrapes) -> Vec<String> {
             Err(why) => ("metrics", *why),
             Ok(it) if lacks_disk(it) && kind.has(Ability::Volume) => (
                 "disk use",
-                "the sidecar is of an earlier release, or the ring has no persistence",
+                "the sidecar is of an older release, or the ring has no persistence",
             ),
             Ok(_) => continue,
         };

@@ -55,7 +55,7 @@ pub enum AclMistake {
     #[error("an earlier line defines this user: join the two lines")]
     DuplicateUser,
     #[error(
-        "this is no rule of Redis or Valkey: check its spelling; a password follows `>` and has no spaces"
+        "this is not a valid rule of Redis or Valkey: check its spelling; a password follows `>` and has no spaces"
     )]
     Syntax,
     #[error("unknown command or category: ACL CAT lists the known names")]

@@ -101,7 +101,7 @@ impl Draft {
             "pem_key_file" => config.pem_key_file = entry.text()?,
             "mbuf_size" => config.mbuf_size = entry.number(512, 512_000)?,
             "enable_gossip" => switched_off(entry, "a broken gossip keeps nodes from serving")?,
-            "read_repairs_enabled" => switched_off(entry, "read repairs are not built")?,
+            "read_repairs_enabled" => switched_off(entry, "read repairs are not supported")?,
             "start_state" => config.start_state = start_state(entry)?,
             "deterministic_writes" => config.deterministic_writes = entry.flag()?,
             "netflix_peers" => config.netflix_peers = entry.flag()?,
@@ -194,7 +194,7 @@ fn name(entry: &Directive<'_>) -> Result<String, ConfigError> {
         .chars()
         .any(|c| c.is_whitespace() || c == ':' || c == '|')
     {
-        return Err(entry.wrong("must have no blank, colon or bar"));
+        return Err(entry.wrong("must not contain a space, `:` or `|`"));
     }
     Ok(text)
 }
@@ -256,7 +256,7 @@ fn provider(entry: &Directive<'_>) -> Result<SeedProvider, ConfigError> {
         "simple_provider" => Ok(SeedProvider::Simple),
         "florida_provider" => Ok(SeedProvider::Florida),
         "dns_provider" => Err(entry.wrong(
-            "`dns_provider` is not built: TXT records hold no real ring; use florida_provider, \
+            "`dns_provider` is not supported: TXT records cannot hold a real ring; use florida_provider, \
              or host names in dyn_seeds",
         )),
         other => Err(entry.wrong(format!(

@@ -133,7 +133,7 @@ fn every_refusal_names_the_directive_and_the_remedy() {
         ("read_consistency: DC_EACH_SAFE_QUORUM", "DC_SAFE_QUORUM"),
         ("enable_gossip: true", "must be false"),
         ("start_state: joining", "normal or standby"),
-        ("rack: 'a b'", "no blank"),
+        ("rack: 'a b'", "not contain a space"),
         ("mbuf_size: 1", "from 512"),
     ] {
         let message = refusal(line);

@@ -13,7 +13,7 @@ use crate::store::Format;
 /// in a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    #[error("lifetimes of hash fields")]
+    #[error("TTLs of hash fields")]
     FieldLifetimes,
     #[error("function libraries")]
     Libraries,

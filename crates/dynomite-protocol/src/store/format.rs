@@ -118,7 +118,7 @@ impl<'de> Deserialize<'de> for Format {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
         Self::parse(text.as_bytes()).ok_or_else(|| {
-            de::Error::custom(format!("`{text}` is no RDB version that is known here"))
+            de::Error::custom(format!("`{text}` is not a known RDB version"))
         })
     }
 }

@@ -30,7 +30,7 @@ impl Release {
         let (major, minor) = later.or(tested.last())?;
         let risk = match vendor {
             _ if self.series == (0, 0) => {
-                "This build names no version, so its copies and backups may be refused"
+                "This build reports no version, so its copies and backups may be refused"
             }
             _ if self.is_too_old() => "It is too old, so requests and copies may fail",
             _ if later.is_some() => {
@@ -65,7 +65,7 @@ mod tests {
             ("Redis 6.0.9", "too old", "Redis 6.2"),
             ("Valkey 10.0.0", "backups fail", "Valkey 9.1"),
             ("Kvrocks 2.15.0", "Writes fail", "Kvrocks 2.14"),
-            ("Kvrocks unstable", "names no version", "Kvrocks 2.14"),
+            ("Kvrocks unstable", "reports no version", "Kvrocks 2.14"),
             ("memcached 1.7.0", "copies fail", "memcached 1.6"),
             ("memcached 1.5.22", "too old", "memcached 1.6"),
         ] {

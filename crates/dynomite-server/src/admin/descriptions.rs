@@ -14,9 +14,9 @@ dnode_client_connections      peers connected to this node now
 dnode_client_eof              peers that closed their connection
 dnode_client_err              peers that lost their connection or sent invalid messages
 peer_connections              peers this node is connected to now
-peer_eof                      connections to peers that ended
-peer_err                      connections to peers that could not be made, had a fault, or ended with open requests
-peer_ejects                   how often a peer that took requests was lost; peer_ejected_at is the last time, in ms
+peer_eof                      connections to peers that were closed
+peer_err                      connections to peers that could not be opened, had an error, or were closed with open requests
+peer_ejects                   how often a serving peer was lost; peer_ejected_at is the last time, in ms
 peer_out_queue                messages to peers without an answer now; *_out_queue_99 is the 99th percentile
 peer_in_queue_bytes           bytes for peers that are not sent yet
 dnode_client_out_queue        requests of peers without an answer now
@@ -34,7 +34,7 @@ peer_mismatch_requests        answers of peers in the wrong order
 remote_peer_dropped_requests  writes for other datacenters that found no peer
 remote_peer_failover_requests writes for other datacenters sent to another rack than the usual one
 forward_error                 messages to peers that were not connected
-fragments                     parts into which requests with many keys were cut
+fragments                     fragments into which multi-key requests were split
 read_failover_requests        reads sent to another rack than the local rack
 missed_writes                 per link: writes that the node is not known to have executed
 held_writes                   writes held back by WRITES_ONLY now
@@ -42,12 +42,12 @@ held_writes_expired           held writes that were refused in the end
 received                      by coordinator: the last number of its writes, and those that are missing here
 quorum_racks                  the racks that count for a quorum; all when the list is empty
 order                         one order of writes: this replica's role, leader and position
-access                        the access file in force, why a newer one is refused, and the peers without TLS
-unreached                     nodes of other datacenters that get nothing, and why
+access                        the loaded access file, why a newer file was rejected, and the peers without TLS
+unreached                     unreachable nodes of other datacenters, and why
 forwarding                    by datacenter: writes of this incarnation that it has missed, or may have missed
-refused                       by command: recent requests that a single server would take
+refused                       by command: recent requests that a single server would accept
 missing_writes                numbered writes that did not reach this node
-late_writes                   numbered writes refused because they came too late: given up, or overtaken by a later one
+late_writes                   numbered writes refused because they arrived too late: already recorded as missing, or overtaken by a later write
 ";
 
 /// Fields at the top level of `/info` that are always 0.

@@ -100,17 +100,17 @@ impl Page {
         self.family(
             "client_requests_refused_total",
             "counter",
-            "Refused requests that a single server would take, by reason: several_nodes or unsupported.",
+            "Refused requests that a single server would accept, by reason: several_nodes or unsupported.",
             &limits.map(|(reason, count)| (format!("{{reason=\"{reason}\"}}"), count)),
         );
         self.counter(
             "read_failovers_total",
-            "Reads asked of another rack.",
+            "Reads that failed over to another rack.",
             counters.read_failover_requests,
         );
         self.counter(
             "fragments_total",
-            "Parts of requests with many keys.",
+            "Fragments into which multi-key requests were split.",
             counters.fragments,
         );
         let seconds = |micros| Duration::from_micros(micros).as_secs_f64();
@@ -176,12 +176,12 @@ impl Page {
         );
         self.counter(
             "late_writes_total",
-            "Numbered writes refused because they came too late: given up, or overtaken by a later one.",
+            "Numbered writes refused because they arrived too late: already recorded as missing, or overtaken by a later write.",
             report.counters.late_writes,
         );
         self.gauge(
             "coordinators",
-            "Coordinators that this node tracks writes for, including those gone for less than a day.",
+            "Coordinators that this node tracks writes for, including those disconnected for less than a day.",
             report.sources,
         );
     }
@@ -244,7 +244,7 @@ impl Page {
         let position = facts.position.unwrap_or_default();
         self.gauge(
             "order_term",
-            "Grows with each election.",
+            "The election number of the current term. It grows with each election.",
             position.elected.term.election(),
         );
         self.gauge(
@@ -258,7 +258,7 @@ impl Page {
         self.family(
             "order_rejections_total",
             "counter",
-            "Times that the store rejected writes of its leader. The remedy is `keys` or `copy`.",
+            "Times that the store rejected writes of its leader. The label `remedy` is the kind of repair: `keys` or `copy`.",
             &remedies.map(|(remedy, count)| (format!("{{remedy=\"{remedy}\"}}"), count)),
         );
         self.counter(
@@ -283,7 +283,7 @@ impl Page {
         );
         self.counter(
             "order_slow_handovers_total",
-            "Times that this replica gave up the lead because it was slow.",
+            "Times that this replica stepped down as leader because it was slow.",
             report.slow_handovers,
         );
         self.counter(
@@ -293,7 +293,7 @@ impl Page {
         );
         self.counter(
             "order_rack_reads_total",
-            "Quorum reads that this follower answered from its own store.",
+            "Follower reads: quorum reads that this follower answered from its own store.",
             report.rack_reads,
         );
     }
@@ -380,7 +380,7 @@ pub(super) fn render(report: &Report<'_>, access: &AccessReport, now: Now) -> St
     page.links(report);
     page.counter(
         "store_out_of_step_total",
-        "Connections to the store that were closed because an answer was missing, surplus or did not fit its request.",
+        "Connections to the store that were closed because a reply was missing, unexpected or did not match its request.",
         report.store_out_of_step,
     );
     page.access(access);

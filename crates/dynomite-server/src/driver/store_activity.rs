@@ -101,8 +101,8 @@ async fn search(store: Endpoint, found: Arc<OnceLock<StatFiles>>) {
             }
             Ok(None) => {
                 return tracing::info!(
-                    "the store's process is not visible, so a slow request can cost the store its \
-                     lead; run both in one pid namespace, and connect by loopback or Unix socket"
+                    "the store's process is not visible, so a slow request can cause a \
+                     failover; run both in one pid namespace, and connect by loopback or Unix socket"
                 );
             }
             Err(error) => tracing::debug!(%error, "cannot ask the store for its pid"),

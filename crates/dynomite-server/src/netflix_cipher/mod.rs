@@ -53,7 +53,7 @@ pub(crate) enum CipherError {
     Payload,
     #[error("the peer announces an encrypted message of more than {0} bytes")]
     TooLarge(usize),
-    #[error("cannot make a key for the connection: {0}")]
+    #[error("cannot generate a key for the connection: {0}")]
     NewKey(String),
     #[error(transparent)]
     Header(#[from] PeerProtocolError),

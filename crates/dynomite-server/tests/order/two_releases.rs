@@ -151,8 +151,8 @@ fn a_move_names_what_the_older_store_lacks() {
     let ambiguous = format!("XADD canary * f {}", "x".repeat(16_378));
     let cases: [&[_]; 3] = [
         &[
-            (small, "lifetimes of hash fields"),
-            (&large, "lifetimes of hash fields"),
+            (small, "TTLs of hash fields"),
+            (&large, "TTLs of hash fields"),
             (&ambiguous, "16378 bytes"),
         ],
         &[
@@ -286,7 +286,7 @@ fn a_follower_logs_why_it_cannot_take_a_value() {
         "HSET canary f 1; HEXPIRE canary 900 FIELDS 1 f",
     );
     ring.mend();
-    ring.node(0).wait_for_log("lifetimes of hash fields");
+    ring.node(0).wait_for_log("TTLs of hash fields");
     eventually("the older store leaves", || ring.facts(0).cannot_repeat);
     assert!(!ring.node(0).log().contains("canary"));
 }

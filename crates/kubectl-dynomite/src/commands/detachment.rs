@@ -59,10 +59,10 @@ pub(super) async fn detach_from(
     // The API server silently drops a field that the installed CRD does not have.
     ensure!(
         changed["spec"]["home"]["detached"] == true,
-        "this operator cannot detach a ring: upgrade it and its definitions"
+        "this operator cannot detach a ring: upgrade it and its CRDs"
     );
     output::note(
-        "The home keeps its link until the writes are delivered. If this command ends earlier, run it again.",
+        "The home keeps its link until the writes are delivered. If this command is interrupted before that, run it again.",
     );
     progress::follow("the detachment", waiting, async || {
         let now = ring.read_again().await?;

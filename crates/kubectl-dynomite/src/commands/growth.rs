@@ -48,7 +48,7 @@ pub(super) async fn grow(
             names.join(", ")
         );
         output::confirm(&stake, consent.yes)?;
-        output::note("If this command ends early, run it again.");
+        output::note("If this command is interrupted, run it again.");
         for ring in &followers {
             detachment::detach_from(ring, home, AGREED, waiting).await?;
         }

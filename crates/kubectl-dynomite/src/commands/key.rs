@@ -236,7 +236,7 @@ fn draw(location: &Location) -> String {
     } = location;
     let place = match range_end {
         Some(end) => format!("has the hash {hash}, and belongs to token {end}"),
-        None => format!("belongs to database {database}, which lies whole on these nodes"),
+        None => format!("belongs to database {database}, which is stored entirely on these nodes"),
     };
     format!(
         "{verdict}\nKey \"{}\" {place}.\n\n{}",

@@ -22,7 +22,7 @@ use crate::{moment, output};
 pub(super) async fn recover(ring: &Ring, asked: &RestoreArguments, pattern: &str) -> Result<()> {
     ensure!(
         !asked.waiting.no_wait,
-        "keys come back only while this command runs: leave out --no-wait"
+        "keys are restored only while this command runs: leave out --no-wait"
     );
     ring.ensure_awake()?;
     let store = moment::log_store(ring)?;
@@ -127,7 +127,7 @@ async fn write(
         )?;
         session.send(KeyRequest::CONSENT).await;
         let written = count(session, "Writing the keys.").await;
-        tally = written.context("only some keys may be back, so run the command again")?;
+        tally = written.context("only some keys may have been restored, so run the command again")?;
         let removed = match tally.removed {
             0 => String::new(),
             count => format!(", and removed {}", counted(count, "key")),
@@ -143,7 +143,7 @@ async fn write(
     }
     ensure!(
         tally.failed == 0,
-        "{} did not come back: run the command again if the cause has passed, or {way_out}",
+        "{} could not be restored: run the command again if the cause has passed, or {way_out}",
         counted(tally.failed, "key")
     );
     Ok(())

@@ -105,7 +105,7 @@ pub(super) async fn join_to(
         // The API server silently drops a field that the installed CRD does not have.
         ensure!(
             changed["spec"]["home"]["localWrites"] == true,
-            "the rings are linked, but this operator has no local writes: upgrade it and its definitions, and join again"
+            "the rings are linked, but this operator does not support local writes: upgrade it and its CRDs, and join again"
         );
     }
     let mut silent_since = None;
@@ -146,7 +146,7 @@ async fn after_moves(ring: &Ring, waiting: Waiting) -> Result<Ring> {
             return Ok(ring);
         };
         let state = format!(
-            "datacenter {} changes its size: {}",
+            "datacenter {} is being rescaled: {}",
             ring.spec().datacenter,
             change.message
         );
@@ -171,7 +171,7 @@ fn check_map(ring: &Ring, other: &Ring, home: &HomeSpec) -> Result<()> {
         home.datacenter == other.spec().datacenter
             && (is_rebuilt(ring, home.epoch)
                 || home_of(ring).is_none_or(|(named, _)| *named == home.datacenter)),
-        "{differ}: only a following ring takes another ring map, so join each ring to the home first"
+        "{differ}: only a following ring can adopt another ring map, so join each ring to the home first"
     );
     let (own, theirs) = (ring.ranges(), other.ranges());
     let is_shared = |token| theirs.iter().any(|it| it.token == token);
@@ -191,7 +191,7 @@ fn check_map(ring: &Ring, other: &Ring, home: &HomeSpec) -> Result<()> {
         tokens.len()
     );
     output::note(&format!(
-        "Datacenter {} takes the ring map of {}, and gets nodesPerRack {}.",
+        "Datacenter {} adopts the ring map of {}, and gets nodesPerRack {}.",
         ring.spec().datacenter,
         home.datacenter,
         tokens.len()
@@ -329,7 +329,7 @@ async fn published(ring: &Ring) -> Result<Value> {
             // Do not copy a user's unrelated Secret of that name out of its namespace.
             ensure!(
                 entries["serverName"].is_string(),
-                "Secret {name} is no link Secret: rename it, because the operator needs that name"
+                "Secret {name} is not a link Secret: rename it, because the operator needs that name"
             );
             return Ok(entries);
         }
@@ -354,7 +354,7 @@ async fn published_with(ring: &Ring, tokens: &Value) -> Result<Value> {
         }
         ensure!(
             start.elapsed() < ring.api().patience(),
-            "datacenter {} has not taken the home's ring map, which needs an operator as new as this plugin. Join again after this: {}",
+            "datacenter {} has not adopted the home's ring map, which needs an operator as new as this plugin. Join again after this: {}",
             ring.spec().datacenter,
             activity(&now).unwrap_or_else(|error| error.to_string())
         );
@@ -391,7 +391,7 @@ async fn link(
     if let Some(held) = entries(ring, name).await? {
         ensure!(
             held["datacenter"] == data["datacenter"],
-            "Secret {name} is no link to datacenter {datacenter}: delete it, or name another linkSecret"
+            "Secret {name} is not a link to datacenter {datacenter}: delete it, or set another linkSecret"
         );
         for key in held.as_object().into_iter().flat_map(serde_json::Map::keys) {
             // An entry that the source Secret does not have becomes null, so that the patch removes

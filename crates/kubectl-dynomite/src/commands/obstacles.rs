@@ -31,12 +31,12 @@ pub(super) async fn show(ring: &Ring) -> Result<()> {
     output::print(&lines.concat())?;
     ensure!(
         gaps.is_empty(),
-        "{} of the nodes could not be asked. The first is {}",
+        "{} of the nodes could not be queried. The first is {}",
         gaps.len(),
         gaps[0]
     );
     if lines.is_empty() {
-        output::sentence("No engine has met such a key since it started.")?;
+        output::sentence("No engine has seen a key that blocks a rescale since it started.")?;
     }
     Ok(())
 }
@@ -56,7 +56,7 @@ async fn ask(ring: &Ring, node: &str) -> Result<String> {
     );
     ensure!(
         !text.starts_with("ERR "),
-        "its engine is of an earlier release, whose log names the key of a failed move"
+        "its engine is of an older release, which writes the key of a failed move to its log"
     );
     Ok(text.trim().to_owned())
 }

@@ -58,7 +58,7 @@ pub(super) async fn promote(
         // whatever time the home returns.
         ensure!(
             is_reachable(home) || home.role == HomeRole::TakingOver,
-            "no home is reachable that could hand over: wait for it, or add --force if it is lost for good, which gives up the writes that have not arrived"
+            "no home is reachable that could hand over: wait for it, or add --force if it is lost for good, which loses the writes that have not arrived"
         );
         match &home.promotion_risk {
             Some(risk) if risk.starts_with(HomeStatus::STORE_RISK) => {
@@ -93,7 +93,7 @@ fn ensure_data(ring: &Ring, home: &HomeStatus, force: bool) -> Result<()> {
     let consent = HomeStatus::consent_to_erase(&ring.resource().uid().unwrap_or_default());
     ensure!(
         ring.resource().annotations().get(ANNOTATION_ACCEPT_LOSS) == Some(&consent),
-        "{refusal}. A promotion would ERASE ALL KEYS that this ring lacks, in every datacenter. It needs the annotation {ANNOTATION_ACCEPT_LOSS}={consent} on this ring"
+        "{refusal}. A promotion would ERASE ALL KEYS that this ring does not have, in every datacenter. It needs the annotation {ANNOTATION_ACCEPT_LOSS}={consent} on this ring"
     );
     Ok(())
 }
@@ -137,7 +137,7 @@ fn stake(own: &str, home: &HomeStatus) -> String {
         .as_ref()
         .map_or_default(|it| format!(" WARNING: {it}."));
     format!(
-        "Datacenter {own} becomes the home without a handover, and all datacenters get its data. Writes that it has not received are given up. {last}{risk}"
+        "Datacenter {own} becomes the home without a handover, and all datacenters get its data. Writes that it has not received are lost. {last}{risk}"
     )
 }
 

@@ -98,7 +98,7 @@ pub(super) async fn write(
         ));
     }
     output::sentence(&format!(
-        "Wrote {}. It names your machines, addresses and buckets, so read it before you share it.",
+        "Wrote {}. It contains the names of your machines, addresses and buckets, so read it before you share it.",
         path.display()
     ))
 }

@@ -67,7 +67,7 @@ pub(super) async fn restore(ring: &Ring, asked: &RestoreArguments) -> Result<()>
         )
         .await?;
     output::note(&format!(
-        "The restore goes on after Ctrl-C. To abort it before its commit, run: kubectl delete dynr {name} {}",
+        "The restore continues after Ctrl-C. To abort it before its commit, run: kubectl delete dynr {name} {}",
         ring.api().location_flags()
     ));
     progress::follow(&format!("restore {name}"), asked.waiting, async || {

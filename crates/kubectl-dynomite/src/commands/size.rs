@@ -17,7 +17,7 @@ pub(super) async fn scale(
     ring.ensure_active()?;
     ensure!(
         ring.status().is_some_and(|it| it.nodes_per_rack.is_some()),
-        "the operator has not reported the size of ring {}: check that it runs, or upgrade it and its definitions",
+        "the operator has not reported the size of ring {}: check that it runs, or upgrade it and its CRDs",
         ring.name()
     );
     let is_change = ring.status().and_then(|it| it.nodes_per_rack) != Some(nodes);
@@ -41,7 +41,7 @@ pub(super) async fn scale(
         spec["rescale"] = json!({"allowSeparateKeys": true});
     }
     ring.patch(json!({"spec": spec})).await?;
-    progress::follow("the change of size", waiting, async || {
+    progress::follow("the rescale", waiting, async || {
         look(&ring.read_again().await?, nodes)
     })
     .await

@@ -67,7 +67,7 @@ async fn request_hibernation(ring: &Ring, consent: Consent) -> Result<()> {
     // The API server silently drops a field that the installed CRD does not have.
     ensure!(
         changed["spec"]["hibernated"] == true,
-        "this operator cannot hibernate rings: upgrade it and its definitions first"
+        "this operator cannot hibernate rings: upgrade it and its CRDs first"
     );
     Ok(())
 }
@@ -76,7 +76,7 @@ pub(super) async fn resume(ring: &Ring, waiting: Waiting) -> Result<()> {
     if !ring.spec().paused && !ring.spec().hibernated {
         if ring.spec().rescale.as_ref().is_some_and(|it| it.paused) {
             return output::sentence(
-                "Only the change of size is paused: set spec.rescale.paused to false to go on.",
+                "Only the rescale is paused: set spec.rescale.paused to false to continue.",
             );
         }
         return output::sentence("The ring is neither paused nor hibernated.");
@@ -84,7 +84,7 @@ pub(super) async fn resume(ring: &Ring, waiting: Waiting) -> Result<()> {
     ring.patch(json!({"spec": {"paused": false, "hibernated": null}}))
         .await?;
     if !ring.spec().hibernated {
-        return output::sentence("The operator looks after the ring again.");
+        return output::sentence("The operator manages the ring again.");
     }
     progress::follow("the start", waiting, async || {
         let now = ring.read_again().await?;

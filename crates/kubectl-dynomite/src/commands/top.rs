@@ -175,7 +175,7 @@ async fn rank(ring: &Ring, view: &View, keys_max: u64, gaps: &mut Vec<String>) -
     }
     bar.finish_and_clear();
     if rankings.hottest.is_empty() && rankings.examined_keys > 0 {
-        gaps.push("no hottest keys: only Redis and Valkey count uses, with the maxmemory-policy allkeys-lfu or volatile-lfu".to_owned());
+        gaps.push("no hottest keys: only Redis and Valkey count accesses, with the maxmemory-policy allkeys-lfu or volatile-lfu".to_owned());
     }
     Ok(rankings)
 }

@@ -45,7 +45,7 @@ pub(super) async fn show(ring: &Ring) -> Result<()> {
     let mut nodes = BTreeMap::<Result<&str, &str>, Vec<&str>>::new();
     for node in ring.nodes() {
         let version = match scrapes.get(&node.name) {
-            Some(Ok(scrape)) => scrape.version().ok_or("its metrics name no version"),
+            Some(Ok(scrape)) => scrape.version().ok_or("its metrics include no version"),
             Some(Err(why)) => Err(*why),
             None => Err("it has no pod"),
         };
@@ -63,7 +63,7 @@ pub(super) async fn show(ring: &Ring) -> Result<()> {
     if let Some(image) = &ring.spec().dynomite.image {
         line(
             "Engines",
-            &format!("{image}, which spec.dynomite.image names"),
+            &format!("{image}, which spec.dynomite.image sets"),
         )?;
     }
 

@@ -151,7 +151,7 @@ fn advice(ring: &Ring, asked: &WritesArguments, listing: &Listing) -> Vec<String
     let times = found.undo_times.as_deref().unwrap_or_default();
     if times.is_empty() || times.len() > UNDO_COMMANDS_MAX {
         let why = match &found.undo_times {
-            None => "they concern too many keys, or the sidecar is of an earlier release",
+            None => "they concern too many keys, or the sidecar is of an older release",
             Some(_) => "other writes to their keys lie between them",
         };
         return vec![format!(
@@ -168,12 +168,12 @@ fn advice(ring: &Ring, asked: &WritesArguments, listing: &Listing) -> Vec<String
     )];
     if found.inseparable > 0 {
         lines.push(format!(
-            "This does not hold for {}, whose previous write has the same millisecond: no time has that value. Leave out --command to undo both writes.",
+            "This does not hold for {}, whose previous write is in the same millisecond, so no point in time has that previous value. Leave out --command to undo both writes.",
             counted(found.inseparable, "key")
         ));
     }
     if asked.pattern != "*" && found.writes.iter().any(|it| it.key_count == 0) {
-        lines.push("A flush has also deleted the keys that do not match this pattern, and they stay away. For those, search again with the pattern '*'.".to_owned());
+        lines.push("A flush has also deleted the keys that do not match this pattern, and they are not restored. To restore them, search again with the pattern '*'.".to_owned());
     }
     let commands: Vec<_> = asked
         .command

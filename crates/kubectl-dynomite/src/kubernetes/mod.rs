@@ -30,7 +30,7 @@ pub(crate) const OURS: &str = "apis/dynomite.io/v1alpha1";
 /// How many requests to pods are in flight at once.
 pub(crate) const FAN_OUT: usize = 64;
 pub(crate) const NO_KUBECTL: &str =
-    "kubectl cannot be started: put it on the PATH, or name it in KUBECTL_PATH";
+    "kubectl cannot be started: put it on the PATH, or set KUBECTL_PATH to its path";
 /// The default of `--request-timeout`.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The default timeout for the first request, during which the user may have to log in.
@@ -40,7 +40,7 @@ const LOGIN_PATIENCE: Duration = Duration::from_mins(5);
 pub(crate) enum ApiError {
     #[error("{0}")]
     NotFound(String),
-    #[error("{0}: ask your administrator for this right")]
+    #[error("{0}: ask your administrator for this permission")]
     Forbidden(String),
     #[error("the API server does not accept your credentials: log in again")]
     Unauthorized,
@@ -91,7 +91,7 @@ impl Gap {
         match self {
             Self::Late => "no answer within --node-timeout",
             Self::Silent => "the pod does not answer",
-            Self::Forbidden => "you lack the right to get pods/proxy",
+            Self::Forbidden => "you do not have permission to get pods/proxy",
             Self::NeedsToken => "the metrics need a token, which the API server does not pass on",
             Self::NoPod => "the pod does not exist",
         }
@@ -210,7 +210,7 @@ impl Kubernetes {
         };
         self.forwarded_metrics(pod).await.map_err(|second| match (gap, second) {
             (Gap::Late | Gap::Silent, Gap::Forbidden) => {
-                "the pod does not answer the API server, and you lack the right to get and create pods/portforward"
+                "the pod does not answer the API server, and you do not have permission to get and create pods/portforward"
             }
             (_, Gap::NeedsToken) => second.cause(),
             _ => gap.cause(),

@@ -107,7 +107,7 @@ impl Relay {
 
     async fn send(self: Arc<Self>, mut request: Request<Body>) -> Result<Response<Incoming>> {
         let socket = UnixStream::connect(self.directory.path().join(SOCKET)).await;
-        let socket = socket.map_err(|error| anyhow!("kubectl proxy has ended: {error}"))?;
+        let socket = socket.map_err(|error| anyhow!("kubectl proxy has exited: {error}"))?;
         let (mut sender, exchange) =
             hyper::client::conn::http1::handshake(TokioIo::new(socket)).await?;
         tokio::spawn(exchange.with_upgrades());

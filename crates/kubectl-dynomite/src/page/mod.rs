@@ -43,7 +43,7 @@ pub(crate) async fn serve(ring: &Ring, port: u16) -> Result<()> {
     let listener = listener
         .with_context(|| format!("port {port} cannot be used, so choose another --port"))?;
     output::sentence(&format!("http://{}/", listener.local_addr()?))?;
-    output::note("Open this address in a browser. Ctrl-C ends the page.");
+    output::note("Open this address in a browser. Press Ctrl-C to stop the server.");
     let (sender, picture) = watch::channel(Picture::default());
     let server = axum::serve(listener, Router::new().fallback(answer).with_state(picture));
     tokio::select! {

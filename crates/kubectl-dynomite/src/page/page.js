@@ -1,7 +1,7 @@
 // Draws picture.json. Text from the cluster only ever becomes DOM text nodes, never markup.
 
 const INTERVAL_MS = 1000;
-const PATIENCE_MS = 10000;
+const FETCH_TIMEOUT_MS = 10000;
 const NEARLY_FULL_PERCENT = 80;
 const HASHES = 2 ** 32;
 
@@ -212,7 +212,7 @@ function draw({ view, history }) {
 }
 
 async function refresh() {
-  const picture = await fetch('picture.json', { signal: AbortSignal.timeout(PATIENCE_MS) })
+  const picture = await fetch('picture.json', { signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) })
     .then((response) => response.json())
     .catch(() => ({ error: 'kubectl dynomite ui does not answer: start it again' }));
   setTimeout(refresh, INTERVAL_MS);

@@ -75,7 +75,7 @@ fn a_slip_changes_neither_ring() {
             0,
             LINK,
             json!({"data": {"serverName": null}}),
-            "no link Secret",
+            "not a link Secret",
         ),
     ] {
         let regions = regions();
@@ -190,7 +190,7 @@ fn a_ring_joins_a_grown_home_after_its_last_move() {
     let writes = far.writes();
     let change = dynomite_api::crd::RescaleStatus::default();
     near.put(RING, &json!({"status": {"rescale": change}}));
-    far.expect(JOIN, 1, "dc1 changes its size");
+    far.expect(JOIN, 1, "dc1 is being rescaled");
     let ranges =
         [1_383_429_731_u32, 3_530_913_378, 9].map(|it| json!({"token": it, "end": it + 1}));
     near.put(

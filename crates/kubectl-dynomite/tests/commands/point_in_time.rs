@@ -158,7 +158,7 @@ fn the_command_that_writes_suggests_brings_the_keys_back() {
     answer(&server, &[tally]);
     assert!(
         server
-            .expect(&restore, 1, "only some keys may be back")
+            .expect(&restore, 1, "only some keys may have been restored")
             .contains("the pod is gone")
     );
     answer(
@@ -186,7 +186,7 @@ fn writes_prints_several_commands_or_none_where_one_would_be_wrong() {
     for (times, commands, words) in [
         (json!([TIME, at]), 2, "in this order"),
         (json!([]), 0, "other writes to their keys"),
-        (json!(null), 0, "earlier release"),
+        (json!(null), 0, "older release"),
     ] {
         let found = json!({"writes": [write], "total": 1, "last": at, "undoTimes": times});
         answer(&server, &[json!({"writes": found})]);

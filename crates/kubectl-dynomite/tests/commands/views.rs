@@ -262,7 +262,7 @@ fn an_earlier_release_and_a_hanging_node_leave_marked_gaps() {
     server.put(&metrics_path("ring-dc1-b-0"), &Value::Null);
     let screen = server.expect("status", 0, "no metrics of ring-dc1-b-0: no answer");
     assert!(
-        screen.contains("no disk use of ring-dc1-a-0: the sidecar is of an earlier release"),
+        screen.contains("no disk use of ring-dc1-a-0: the sidecar is of an older release"),
         "{screen}"
     );
 }
@@ -517,7 +517,7 @@ fn a_gap_names_the_right_that_would_close_it() {
         (403, "get pods/proxy"),
     ] {
         server.put(&metrics_path("ring-dc1-b-0"), &json!(code));
-        server.expect("status", 0, &format!("you lack the right to {right}"));
+        server.expect("status", 0, &format!("you do not have permission to {right}"));
     }
 }
 
@@ -562,7 +562,7 @@ fn status_shows_the_release_and_the_last_failover_and_no_lag_of_a_lost_region() 
         "remotes": [{"name": "dc2", "reachable": false, "lagSeconds": 0, "lagWrites": 0}]});
     let server = Server::with(ring);
     server.expect("status", 0, "store Valkey 8.1.1");
-    server.expect("status", 0, "ring-dc1-a-0 took the lead at 2026-01-02T");
+    server.expect("status", 0, "ring-dc1-a-0 became leader at 2026-01-02T");
     server.expect("status", 0, "dc2: unreachable\n");
 }
 

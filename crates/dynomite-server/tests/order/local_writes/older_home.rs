@@ -98,7 +98,7 @@ fn a_value_that_the_homes_store_rejects_is_counted_and_logged() {
     assert_ne!(ask(&mut home, "TTL canary"), Reply::Number(-1));
     let log: String = both.home.members().iter().map(|it| it.node.log()).collect();
     let names_cause = |line: &str| {
-        line.contains("rejected delivered writes") && line.contains("lifetimes of hash fields")
+        line.contains("rejected delivered writes") && line.contains("TTLs of hash fields")
     };
     assert!(
         log.lines().any(names_cause) && !log.contains("canary"),
