@@ -21,28 +21,28 @@ use dynomite_snapshot::manifest::{Manifest, Snapshot};
 use crate::raw_snapshot::RawSnapshot;
 use dynomite_sidecar::snapshot::APPEND_ONLY_ADVICE;
 
-/// Bytes that are unpacked at once.
+/// Size of the buffers for reading an RDB file and for writing the output.
 const PIECE: usize = 256 << 10;
 
-/// `dynomite-sidecar export`
+/// The arguments of `dynomite-sidecar export`.
 #[derive(Args, Clone, Debug)]
 pub struct Arguments {
-    /// Where the backup lies: `status.location` of its `DynomiteBackup` (`s3://`, `gs://`,
+    /// The location of the backup: `status.location` of its `DynomiteBackup` (`s3://`, `gs://`,
     /// `azure://`, `file://`), its directory on this machine, or a single RDB file
     location: String,
-    /// Only the data of this token; of all tokens when it is not given
+    /// Export only the data of this token (default: all tokens)
     #[arg(long)]
     token: Vec<u32>,
-    /// Only the keys that match this pattern, as for KEYS; a DEL precedes each key
+    /// Export only the keys that match this pattern, as for KEYS; a DEL precedes each key
     #[arg(long = "match")]
     pattern: Option<String>,
-    /// A key of encryption: its id, and a file with its 32 bytes
+    /// An encryption key: its id, and a file with its 32 bytes
     #[arg(long, value_name = "ID=FILE", value_parser = key)]
     key: Vec<(String, PathBuf)>,
-    /// The URL of a service other than the cloud's own
+    /// A custom endpoint URL, for a service other than the cloud provider's own
     #[arg(long)]
     endpoint: Option<String>,
-    /// The region, for Amazon
+    /// The region of the bucket (S3 only)
     #[arg(long)]
     region: Option<String>,
     /// Put the bucket in the URL's path instead of its host name (S3 only)
@@ -414,7 +414,7 @@ mod tests {
         assert_eq!(out, b"");
     }
 
-    /// The runbook in docs/guides/migrate.md.
+    /// Follows the procedure in docs/guides/migrate.md.
     #[tokio::test]
     async fn an_append_only_file_that_a_store_has_loaded_keeps_extended_expiries() {
         for server in stores::each() {

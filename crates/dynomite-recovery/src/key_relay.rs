@@ -22,7 +22,8 @@ pub fn main(site: &Site) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// `io::copy` would splice, which can lock a pipe against its reader while the socket is silent.
+/// Avoids `io::copy`, which would use `splice`. That call can keep a pipe locked, and so block the
+/// pipe's reader, while it waits for data on the socket.
 fn copy_lines(from: impl BufRead, mut to: impl Write) -> io::Result<()> {
     from.lines().try_for_each(|line| writeln!(to, "{}", line?))
 }

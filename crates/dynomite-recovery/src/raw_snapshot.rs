@@ -1,4 +1,4 @@
-//! Reads one snapshot of a backup in bounded pieces, unpacked.
+//! Reads one snapshot of a backup, decrypted and decompressed, in pieces of bounded size.
 
 use anyhow::Result;
 use bytes::{Buf as _, Bytes};
@@ -36,7 +36,8 @@ impl RawSnapshot {
         })
     }
 
-    /// Only `None` shows that the pieces were those of the manifest.
+    /// Returns the next piece. The data is verified against the manifest only at the end, so do not
+    /// trust it until this returns `None`.
     pub(crate) async fn next_piece(&mut self) -> Result<Option<&[u8]>> {
         self.raw.clear();
         while self.raw.is_empty() && !self.is_verified {

@@ -1,10 +1,12 @@
-//! Loads objects of backups into a scratch store, and compares what the store has then with the manifest.
+//! Loads a snapshot of a backup into a scratch store, a temporary store outside the ring, and
+//! compares the loaded data with the manifest.
 //!
 //! ```text
 //!  object ─stage─▶ volume ─▶ primary ══copy══▶ an empty store ─▶ its data = manifest?
 //! ```
 //!
-//! The store loads the copy like a restored node.
+//! The store loads the snapshot in the same way as during a real restore: as a full sync from a
+//! simulated primary.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -35,13 +37,14 @@ const NAME: &str = "scratch";
 /// How often the store is polled.
 pub(crate) const LOOK: Duration = Duration::from_millis(20);
 
-/// How long a store without data may take to start, or to end.
+/// How long a store without data may take to start or to exit.
 const STORE_PATIENCE: Duration = Duration::from_mins(1);
 
-/// How long a store that is told to end may take before it is killed.
+/// How long the store may take to shut down before it is killed.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// How often a store may request the copy. A store that cannot load it retries for ever.
+/// How many times the store may request a full sync. A store that cannot load the data would
+/// otherwise retry for ever.
 const COPIES: u64 = 3;
 
 /// The state of the store's process, as its launcher reports it.
@@ -53,11 +56,12 @@ pub(crate) struct ScratchProcess {
     pub(crate) last_exit: String,
 }
 
-/// A store that only verifies and derives backups.
+/// A temporary store outside the ring, used only to verify backups and to build point-in-time
+/// backups.
 #[derive(Debug)]
 pub(crate) struct Scratch {
     pub(crate) site: Arc<Site>,
-    /// The store finds its copy at the tunnel of this gate.
+    /// Serves the staged snapshot to the store, which connects to the sidecar's replication tunnel.
     pub(crate) gate: Arc<Gate>,
     pub(crate) launcher: launch::LauncherClient,
     pub(crate) process: watch::Receiver<ScratchProcess>,
@@ -66,7 +70,8 @@ pub(crate) struct Scratch {
 }
 
 impl Scratch {
-    /// Loads an object and compares, unless that was done before.
+    /// Loads a snapshot and compares it with its manifest entry. A repeated request gets the cached
+    /// result.
     pub(crate) async fn verify(
         &self,
         snapshots: &Arc<SnapshotService>,
@@ -82,7 +87,8 @@ impl Scratch {
             let store = backups_of(expected.store_kind())?;
             let (file, staged) = self.stage(snapshots, order).await?;
             self.begin_store(store, &expected).await?;
-            // A backup that this store is too old for is not damaged.
+            // Check the release first: a backup that this store is too old to load must not be
+            // reported as damaged.
             store.check_release(&self.site, &expected).await?;
             check_types(&self.site, &staged.module_types).await?;
             self.copy(store, file).await?;
@@ -114,7 +120,8 @@ impl Scratch {
         }
     }
 
-    /// Gives the store to `work` and cleans up, unless the `question` has its answer already.
+    /// Runs `work` with exclusive use of the store, then stops the store and deletes the staged
+    /// files. If a result is cached for `question`, returns that result instead.
     pub(crate) async fn once(
         &self,
         question: String,
@@ -151,7 +158,7 @@ impl Scratch {
         };
         // Staging would wait for missing credentials. Fail instead, and let the operator wait.
         staging.look()?;
-        // The files of the previous object must not take the room of this object.
+        // Delete the files of the previous load first, to free their disk space.
         restore_files::tidy(&self.site.store_dir(), "");
         Ok((staging.file(), staging.stage().await?))
     }
@@ -225,7 +232,7 @@ impl Scratch {
         Ok(())
     }
 
-    /// Waits until the store does not run.
+    /// Waits until the store has exited, and returns that as a failure.
     pub(crate) async fn store_ended(&self) -> JobFailure {
         // An error means that the sidecar is shutting down.
         let _ = self.process.clone().wait_for(|it| !it.running).await;
@@ -237,7 +244,8 @@ impl Scratch {
         JobFailure::permanent("StoreEnded", message)
     }
 
-    /// Makes the store copy the file, and waits until it reports the complete copy.
+    /// Makes the store load the file by a full sync, and waits until the store reports that the
+    /// sync is complete.
     async fn copy(&self, store: &dyn StoreBackups, file: PathBuf) -> Result<(), JobFailure> {
         let (primary, _) = store
             .primary(&self.site, file, self.new_history())
@@ -248,7 +256,7 @@ impl Scratch {
             if !self.process.borrow().running {
                 return Err(self.store_ended().await);
             }
-            // A store that loads may not answer for a while.
+            // The store may be unresponsive for a while as it loads the data.
             if let Ok(text) = self.ask(&redis::cmd("INFO")).await
                 && Info::parse(&text).text("master_link_status") == "up"
             {

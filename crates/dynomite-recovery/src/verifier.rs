@@ -32,7 +32,7 @@ use dynomite_sidecar::{launch, secure_port, tunnel};
 
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 
-/// Runs until the pod is told to end.
+/// Runs until the process gets `SIGTERM`.
 pub async fn main(site: Site) -> anyhow::Result<ExitCode> {
     let mut terminate = signal(SignalKind::terminate())?;
     let binary = std::env::current_exe().context("cannot find this program's own file")?;
@@ -154,7 +154,8 @@ fn ended(process: &watch::Sender<ScratchProcess>, launcher: bool, how: String) {
     });
 }
 
-/// Shows the operator which credentials are held, and how far a replay has come.
+/// Keeps the report for the operator up to date: which credentials the sidecar has, and the
+/// progress of a replay.
 async fn report(snapshots: &SnapshotService, view: &watch::Sender<SidecarView>) {
     let mut look = tokio::time::interval(REPORT_EVERY);
     loop {

@@ -1,5 +1,5 @@
-//! The program in processes of its own: what a launcher does with its child, its socket and its signals,
-//! and a ring of whole nodes.
+//! Runs the program as separate processes. Tests how a launcher handles its child process, its
+//! socket and signals, and tests a ring of complete nodes.
 
 mod point_in_time;
 
@@ -22,7 +22,8 @@ use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 
 const SIDECAR: &str = env!("CARGO_BIN_EXE_dynomite-sidecar");
-/// It is shorter than a launcher's grace, so that a launcher that ends only after its grace fails a test.
+/// Shorter than a launcher's grace period, so that a test fails if the launcher exits only after
+/// that period.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
@@ -99,7 +100,7 @@ fn a_program_is_held_started_watched_and_stopped() {
         first.display(),
         up.display(),
     );
-    // A file in the way, as an earlier launcher leaves it.
+    // A stale file at the socket's path, as a previous launcher leaves it behind.
     fs::create_dir(dir.path().join("launch")).unwrap();
     fs::write(dir.path().join("launch/store.sock"), "").unwrap();
     let mut launcher = launch_script(dir.path(), 25, &script);
@@ -124,7 +125,7 @@ fn a_program_is_held_started_watched_and_stopped() {
     assert_eq!(sidecar.next(), json!({"event": "terminating"}));
     assert!(ended(&mut launcher));
 
-    // The counts go on in the next container.
+    // The start counter continues in the next container.
     let _next = launch_script(dir.path(), 25, &script);
     let (_sidecar, status) = Sidecar::connect(dir.path());
     assert_eq!(status["starts"], 2);
@@ -217,7 +218,7 @@ fn a_program_that_is_not_there_is_told() {
 #[test]
 fn a_sidecar_that_ends_is_run_again_until_it_is_terminated() {
     let dir = tempfile::tempdir().unwrap();
-    // `run` ends at once, because its data lies nowhere.
+    // `run` exits at once, because its data directory cannot be created.
     let (log, writer) = std::io::pipe().unwrap();
     let mut launcher = start(
         launch("sidecar", dir.path())

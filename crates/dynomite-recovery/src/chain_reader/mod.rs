@@ -1,4 +1,5 @@
-//! Streams the archived entries of one chain from a bucket: verified, in order, and each once.
+//! Streams the archived entries of one chain from a bucket: verified, in order, and without
+//! duplicates. A chain is a gapless run of one token's log, stored as segments.
 
 mod prefetch;
 
@@ -17,13 +18,14 @@ use jiff::Timestamp;
 use self::prefetch::Prefetch;
 use dynomite_sidecar::job_failure::JobFailure;
 
-/// Finds a key of encryption by its id.
+/// Looks up an encryption key by its id.
 pub(crate) type Keys = Box<dyn Fn(&str) -> Result<EncryptionKey, JobFailure> + Send + Sync>;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Start {
     After(LogPosition),
-    /// With the segment that has this time, so some earlier entries may come too.
+    /// Starts with the segment that contains this time, so the reader may also return some earlier
+    /// entries.
     At(Timestamp),
 }
 
@@ -36,16 +38,18 @@ pub(crate) struct ChainReader {
     prefetch: Prefetch,
     segment: Option<Segment>,
     release: Option<Release>,
-    /// With [`Start::At`]: segments before the first piece are gone, and may have had later times.
+    /// Only with [`Start::At`]: the segments before the first piece were deleted, and may have held
+    /// entries from after the start time.
     pub(crate) lacks_start: bool,
 }
 
 /// The segment that is being read.
 struct Segment {
     decoder: SegmentDecoder,
-    /// `None` after the last byte.
+    /// The downloaded bytes that are not decoded yet. `None` once the whole segment has been
+    /// consumed.
     input: Option<Bytes>,
-    /// Gives the bytes after `input`.
+    /// The rest of the download, which follows `input`. `None` if the segment was prefetched.
     download: Option<Download>,
 }
 
@@ -60,7 +64,8 @@ enum ReadError {
 }
 
 impl ChainReader {
-    /// Reads up to and including `until`, or else all that is archived.
+    /// Opens a reader for the entries up to and including `until`, or to the end of the archive if
+    /// `until` is `None`.
     pub(crate) async fn open(
         bucket: Bucket,
         head_key: &str,
@@ -77,7 +82,8 @@ impl ChainReader {
             Some(Err(error @ HeadError::Newer(_))) => {
                 return Err(JobFailure::permanent("DoesNotFit", error.to_string()));
             }
-            // Without a head, the segments still prove the times before their end.
+            // A missing or damaged head is tolerated: the segments alone still show that the log is
+            // complete up to their end.
             head => head.and_then(Result::ok),
         };
         let (position, lacks_start) = match start {
@@ -97,12 +103,13 @@ impl ChainReader {
         })
     }
 
-    /// The store that wrote the latest piece, if its segment names one.
+    /// The release of the store that wrote the latest piece, if the segment's header records it.
     pub(crate) fn release(&self) -> Option<Release> {
         self.release
     }
 
-    /// The next part of an entry. `None` means that no entry is missing.
+    /// Returns the next piece of an entry. `None` means that all requested entries were read,
+    /// without a gap.
     pub(crate) async fn next_piece(&mut self) -> Result<Option<Piece>, JobFailure> {
         loop {
             let why = match self.read().await {
@@ -113,7 +120,8 @@ impl ChainReader {
                 }
                 Err(ReadError::Bucket(error)) => return Err(error.into()),
                 Err(ReadError::Segment(SegmentError::KeyMissing(id))) => {
-                    // If the key has arrived meanwhile, the walk gives the same segment again.
+                    // Look up the encryption key again, and fail if it is still missing. If it has
+                    // arrived meanwhile, the next step retries the same segment.
                     self.segment = None;
                     (self.keys)(&id)?;
                     continue;
@@ -149,7 +157,7 @@ impl ChainReader {
                     self.walk.listed(&objects, more);
                     self.prefetch.add(objects);
                 }
-                // The future of each piece stays small.
+                // Boxed, so that the future that is created for every piece stays small.
                 Step::Read { name, .. } => Box::pin(self.begin_segment(&name)).await?,
                 Step::Done => return Ok(None),
             }
@@ -201,8 +209,9 @@ impl Segment {
     }
 }
 
-/// The end of the last segment that has only earlier entries, or else the start of the oldest segment.
-/// Also returns whether segments before that start are gone.
+/// Finds where to start reading for `time`: at the end of the last segment that has only earlier
+/// entries, or else at the start of the oldest segment. Also returns whether segments before that
+/// position were deleted.
 async fn position_before(
     bucket: &Bucket,
     chain: &Chain,
@@ -210,7 +219,8 @@ async fn position_before(
     time: Timestamp,
 ) -> Result<(LogPosition, bool), JobFailure> {
     let (under, mut earlier) = (chain.segments(), None::<Cursor>);
-    // A week has too many pages to list them all. So the range of entries is halved until it is a page wide.
+    // A week of segments takes too many pages to list. So do a binary search over the entry
+    // numbers, until the range fits into one page.
     let (mut after, mut probe) = (None::<String>, None::<u64>);
     let (mut high, mut width) = (head.map_or(0, |it| it.sealed.entry.number.0), 1);
     let oldest = loop {
@@ -222,7 +232,7 @@ async fn position_before(
         let names: Vec<_> = names
             .filter_map(|it| SegmentName::parse(it.key.rsplit('/').next()?))
             .collect();
-        // A segment's highest stamp is a millisecond after its `until`.
+        // The highest timestamp in a segment is one millisecond after the segment's `until`.
         let is_later = |it: &SegmentName| it.until.as_millisecond() + 1 >= time.as_millisecond();
         let (before, rest) = names.split_at(names.iter().position(is_later).unwrap_or(names.len()));
         if let Some(number) = probe.filter(|_| before.is_empty()) {

@@ -1,4 +1,5 @@
-//! Fetches small segments ahead of the reader. A day has 8,640 of them, and each costs a round trip.
+//! Prefetches small segments. A day of the archive has 8,640 segments, and each download costs a
+//! round trip.
 
 use std::collections::VecDeque;
 
@@ -9,12 +10,12 @@ use tokio::task::JoinHandle;
 
 const AHEAD: usize = 8;
 
-/// Bytes of the largest segment that is held whole.
+/// Size in bytes of the largest segment that is prefetched into memory.
 const SMALL: usize = 1 << 20;
 
 #[derive(Default)]
 pub(super) struct Prefetch {
-    /// Sorted by key. Only the first few have begun.
+    /// Sorted by object key. Only the first `AHEAD` downloads have been started.
     listed: VecDeque<Fetch>,
 }
 
@@ -40,7 +41,8 @@ impl Prefetch {
         }));
     }
 
-    /// The whole object. With `None`, the caller downloads it, and meets any error itself.
+    /// Returns the prefetched object. `None` means that it was not prefetched or that the prefetch
+    /// failed. The caller then downloads the object itself, and sees any error.
     pub(super) async fn take(&mut self, bucket: &Bucket, key: &str) -> Option<Bytes> {
         while self
             .listed

@@ -22,7 +22,7 @@ pub(super) struct Backup<'a> {
 pub(super) trait KeyVisitor: Send {
     fn wants(&self, database: Database, key: &[u8]) -> bool;
     fn visit(&mut self, dumped: DumpedKey) -> impl Future<Output = Result<()>> + Send;
-    /// The snapshot has ended, and was whole.
+    /// Called when a snapshot has been read to its end and has passed verification.
     fn finish(&mut self, snapshot: &Snapshot) -> impl Future<Output = Result<()>> + Send;
 }
 
@@ -57,7 +57,8 @@ impl<'a> Backup<'a> {
         .await
     }
 
-    /// Values of up to `held` bytes come with their payload.
+    /// Passes the keys of the backup to `visitor`. The payload of a value is included only if it
+    /// has at most `held` bytes.
     pub(super) async fn read(&self, held: usize, visitor: &mut impl KeyVisitor) -> Result<()> {
         let Self { job, manifest, .. } = self;
         let (mut done, all) = (0, manifest.snapshots.iter().map(|it| it.raw.bytes).sum());
@@ -65,7 +66,8 @@ impl<'a> Backup<'a> {
         let placement = manifest.ring.placement()?;
         for snapshot in &manifest.snapshots {
             let owned = Ownership::new(&manifest.ring.tokens, snapshot.token);
-            // No client has seen a key that a node held without owning it.
+            // Skip keys that a node stored although its token did not own them: no client could see
+            // those keys.
             let is_seen = |key: &RdbKey| {
                 key.database != 0 || !key.whole || owned.owns(placement.token(&key.name))
             };

@@ -1,4 +1,5 @@
-//! The connection to the plugin: lines of JSON, and work that lasts only as long as the caller.
+//! The connection to the kubectl plugin. It carries lines of JSON, and the work is cancelled when
+//! the plugin disconnects.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use tokio::time::{sleep, timeout};
 use super::job::KeyJob;
 
 const LINE_MAX: u64 = 16 << 10;
-/// A forgotten question must not block the node for others.
+/// Timeout for reading or writing a line. A confirmation prompt that nobody answers must not block
+/// the node for other users.
 const PATIENCE: Duration = Duration::from_mins(10);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 

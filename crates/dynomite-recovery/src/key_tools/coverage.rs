@@ -1,4 +1,5 @@
-//! The chains of a ring's archive, and the times for which they have the writes of all groups.
+//! Lists the chains of a ring's archive (gapless runs of one token's log), and finds the periods
+//! for which they have the writes of all tokens.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,27 +17,31 @@ use dynomite_sidecar::snapshot::other_archivers::{OtherArchivers, groups};
 pub(super) const MILLISECOND: Duration = Duration::from_millis(1);
 const CHAINS_MAX: usize = 10_000;
 const POLL: Duration = Duration::from_secs(1);
-/// An idle leader's next stamp, and an upload.
+/// Extra time beyond the upload interval, in which an idle leader logs its next timestamp and the
+/// segment is uploaded.
 const UPLOAD_DELAY: Duration = Duration::from_secs(3);
 /// How long a search waits for the next uploads.
 pub(super) const SEARCH_PATIENCE: Duration = Duration::from_secs(30);
 
 pub(super) struct Coverage {
-    /// Each with the time up to which it has all writes. In an idle ring, that time is later than its head's.
+    /// Each chain with its head, and the time up to which the chain has all writes. In an idle
+    /// ring, that time is later than the time in the head.
     pub(super) chains: Vec<(Chain, Head, Timestamp)>,
-    /// A group of the ring that has no readable head.
+    /// A token of the ring for which the archive has no readable head.
     unarchived: Option<Token>,
 }
 
 impl Coverage {
-    /// Waits for the next uploads if the archive ends before `time`. Groups upload at different
-    /// moments, so a person would otherwise see only a part of a fresh mistake.
+    /// Reads the coverage, and waits for the next uploads if the archive ends before `time`. The
+    /// tokens upload at different moments, so without the wait you would see only some of the
+    /// writes of a recent mistake.
     pub(super) async fn reaching(
         job: &KeyJob,
         time: Timestamp,
         patience: Duration,
     ) -> Result<Self> {
-        // The upload of an earlier time is overdue, so waiting would not bring it.
+        // Wait only until the upload that covers `time` is due. If that upload is already overdue,
+        // waiting would not help.
         let age = Timestamp::now().duration_since(time).unsigned_abs();
         let due = (job.upload_interval + UPLOAD_DELAY).saturating_sub(age);
         let (deadline, mut others) = (
@@ -44,7 +49,8 @@ impl Coverage {
             OtherArchivers::new(&job.service),
         );
         loop {
-            // Reports come first, so that the heads name all segments of which they tell.
+            // Fetch the archivers' reports before the heads, so that the heads include every
+            // segment that the reports mention.
             let mut reports = others.reports(&job.desired, groups(&job.desired)).await;
             if let Some(own) = job.service.archive_report() {
                 reports.entry(job.desired.node.token).or_insert(own);
@@ -75,7 +81,7 @@ impl Coverage {
                 .filter_map(|it| Chain::of_head(job.ring.prefix(), &it.key))
             {
                 let text = bucket.get(&chain.head_key(), MAX_SMALL_OBJECT).await?;
-                // A damaged head shows as a gap.
+                // A chain with a damaged head is skipped, so its period is reported as a gap.
                 let head = text.and_then(|it| Head::read(&chain, &it).ok());
                 chains.extend(head.map(|head| (chain, head, head.until)));
             }
@@ -93,7 +99,8 @@ impl Coverage {
         Ok(Self { chains, unarchived })
     }
 
-    /// Whether, in some layout, every group has a chain at this time.
+    /// Whether the archive covers `time`: in at least one layout of tokens, every token has a chain
+    /// that includes that time.
     fn covers(&self, time: Timestamp) -> bool {
         let mut groups = BTreeMap::<u64, BTreeMap<Token, bool>>::new();
         for (chain, head, reach) in &self.chains {

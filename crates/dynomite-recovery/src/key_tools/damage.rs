@@ -1,4 +1,5 @@
-//! The keys that a mistake has written, and the other writes to those keys.
+//! Tracks the keys that a mistake has written, and all other writes to those keys. A *mistake* is
+//! the set of writes that the user wants to undo, selected by period, key pattern and command.
 //!
 //! ```text
 //!  acct:1  ──── other write ──── mistake ────────────▶   its value between the two comes back
@@ -21,13 +22,14 @@ use super::coverage::{MILLISECOND, SEARCH_PATIENCE};
 use super::job::KeyJob;
 use super::log_scan::scan;
 
-/// They take 33 MiB.
+/// Limit on the tracked keys. So many keys use 33 MiB of memory.
 const KEYS_MAX: usize = 900_000;
-/// The memory for the names of keys that an undo may have to remove.
+/// Memory limit for the names of the keys that an undo may have to delete.
 const NAMES_MAX: usize = 16 << 20;
-/// The memory of a name beyond its bytes.
+/// Memory overhead of each stored key name, in bytes.
 const NAME_OVERHEAD: usize = 64;
-/// Later flushes add nothing to know, unless they are of another database.
+/// Limit on the recorded flushes. Further flushes add no information, unless they flush another
+/// database.
 const FLUSHES_MAX: usize = 256;
 const NEVER: i64 = i64::MIN;
 
@@ -35,21 +37,24 @@ pub(super) type Names = BTreeSet<(Database, Vec<u8>)>;
 
 #[derive(Default)]
 pub(super) struct Damage {
-    /// The commands of the mistake; all if there are none.
+    /// The command names that count as part of the mistake. If the list is empty, all commands
+    /// count.
     commands: Vec<String>,
-    /// By a hash of each key.
+    /// The write history of each tracked key, indexed by a hash of the database and the key.
     keys: HashMap<u64, Trace>,
-    /// The mistake's flushes, with their group and time. `None` stands for all databases.
+    /// The flushes that are part of the mistake, each with its token, time and database. `None`
+    /// means all databases.
     flushes: Vec<(Token, i64, Option<Database>)>,
     /// The databases that were flushed after the mistake.
     flushed_later: BTreeSet<Option<Database>>,
     /// The keys that the mistake may have created.
     pub(super) written: Names,
-    /// Why not all other writes are known.
+    /// Set if the archive has a gap, so that other writes to the keys may have been missed.
+    /// Describes the gap.
     pub(super) doubt: Option<String>,
 }
 
-/// Times are in milliseconds.
+/// The write history of one key. Times are Unix times in milliseconds.
 #[derive(Clone, Copy)]
 struct Trace {
     group: Token,
@@ -68,13 +73,16 @@ impl Damage {
         }
     }
 
-    /// A person who looks for a `DEL` must learn that it was a flush.
+    /// Whether the write's command counts as part of the mistake. A flush always counts: a user who
+    /// searches for a `DEL` must find out if a flush removed the keys instead.
     pub(super) fn is_mistake(&self, write: &Write) -> bool {
         let is_named = |name: &String| name.eq_ignore_ascii_case(&write.command);
         write.is_flush || self.commands.is_empty() || self.commands.iter().any(is_named)
     }
 
-    /// With `undo`, only those commands count, and the log is read up to the present.
+    /// Collects the matching keys that were written after `after` and up to `until`. With `undo`,
+    /// only the commands in that list count, and the log is also read up to the present to find
+    /// later writes to those keys.
     pub(super) async fn read(
         job: &KeyJob,
         after: Timestamp,
@@ -125,7 +133,7 @@ impl Damage {
         Ok(damage)
     }
 
-    /// Notes a write of the mistake.
+    /// Records a write that is part of the mistake.
     pub(super) fn add(&mut self, group: Token, time: Timestamp, write: &Write) {
         let Some(database) = write.database.filter(|_| !write.is_flush) else {
             if self.flushes.len() < FLUSHES_MAX
@@ -163,7 +171,8 @@ impl Damage {
         self.keys.get_mut(&mark)
     }
 
-    /// Reads the log again from the mistake's start, for the other writes to its keys.
+    /// Reads the log again from the start of the mistake, to find the other writes to the mistake's
+    /// keys.
     pub(super) async fn trace(
         &mut self,
         job: &KeyJob,
@@ -206,8 +215,9 @@ impl Damage {
         Ok(())
     }
 
-    /// The fewest times among which each key has its value from just before the mistake, and the number of keys
-    /// that no time has so.
+    /// Returns the smallest set of restore times such that each key has, at one of these times, its
+    /// value from just before the mistake. Also returns the number of keys for which no such time
+    /// exists, because another write came in the same millisecond.
     pub(super) fn undo_times(&self) -> (Option<Vec<Timestamp>>, u64) {
         let first_mistake = |trace: &Trace| {
             let is_later = |(group, time, database): &&(Token, i64, Option<Database>)| {
@@ -259,13 +269,13 @@ impl Damage {
             .saturating_add(is_flushed.into())
     }
 
-    /// Whether the key has had another write, by [`trace`](Self::trace).
+    /// Whether [`trace`](Self::trace) has found a write to the key that is not part of the mistake.
     pub(super) fn is_overtaken(&self, database: Database, key: &[u8]) -> bool {
         let trace = self.keys.get(&self.mark(database, key));
         covers(&self.flushed_later, database) || trace.is_some_and(|it| it.last_other != NEVER)
     }
 
-    /// How many keys the writes have named.
+    /// The number of distinct keys that are tracked.
     pub(super) fn keys(&self) -> u64 {
         self.keys.len() as u64
     }

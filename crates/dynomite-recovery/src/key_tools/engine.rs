@@ -1,5 +1,5 @@
-//! A client of the node's own engine, for commands whose answers are one line. The usual client
-//! library would hold three further copies of each value.
+//! A minimal client of the node's own engine, for commands with one-line replies. The usual client
+//! library would keep three extra copies of each value in memory.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub(super) struct EngineClient(BufStream<Box<dyn Socket>>);
 
 impl EngineClient {
     pub(super) async fn connect(site: &Site) -> Result<Self> {
-        // Only an engine with passwords or TLS has a socket.
+        // The engine has a Unix socket only if it uses passwords or TLS. Otherwise, connect by TCP.
         let socket: Box<dyn Socket> =
             if let Ok(socket) = UnixStream::connect(site.engine_socket()).await {
                 Box::new(socket)
@@ -52,7 +52,7 @@ impl EngineClient {
         self.send_words(words).await
     }
 
-    /// Continues a command.
+    /// Sends further arguments of a command whose array header is already sent.
     pub(super) async fn send_words(&mut self, words: &[&[u8]]) -> Result<()> {
         for word in words {
             for part in [format!("${}\r\n", word.len()).as_bytes(), word, b"\r\n"] {

@@ -1,4 +1,5 @@
-//! What one request may read, which keys it concerns, and how far it is.
+//! The context of one request from the plugin: which backups it may read, which keys it selects,
+//! and its progress.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -14,16 +15,18 @@ use dynomite_snapshot::layout::Place;
 use dynomite_sidecar::job_failure::JobFailure;
 use dynomite_sidecar::snapshot::{SnapshotService, upload};
 
-/// Bytes of a key that people see.
+/// Key names are truncated to this many bytes for display.
 const SHOWN_MAX: usize = 128;
 
-/// These commands take data from one key to another. An undo of one half would lose that data, or double it.
+/// These commands move data from one key to another. Undoing only one of the two keys would lose or
+/// duplicate that data.
 const MOVES: [&str; 6] = ["RENAME", "RENAMENX", "MOVE", "SMOVE", "LMOVE", "RPOPLPUSH"];
 
 pub(super) struct KeyJob {
     pub(super) service: Arc<SnapshotService>,
     pub(super) desired: Arc<NodeDesired>,
-    /// It comes from the operator, so no caller can reach another ring's objects.
+    /// The ring's location in the bucket. It comes from the operator, not from the request, so no
+    /// caller can reach another ring's objects.
     pub(super) ring: Place,
     pub(super) upload_interval: Duration,
     store: BackupPlace,
@@ -67,7 +70,8 @@ impl KeyJob {
         self.concerns(database) && matches(self.pattern.as_bytes(), key)
     }
 
-    /// The part of a write that the request is about.
+    /// Reduces a write to the keys that the request selects. Returns `None` if the write is
+    /// irrelevant to the request.
     pub(super) fn narrow(&self, mut write: Write) -> Option<Write> {
         let is_concerned =
             write.command == "MOVE" || write.database.is_none_or(|it| self.concerns(it));
@@ -88,7 +92,7 @@ impl KeyJob {
     }
 }
 
-/// A key as redis-cli takes it, unless it is too long.
+/// Formats a key with the quoting that redis-cli accepts. A long key is truncated.
 pub(super) fn shown(key: &[u8]) -> String {
     shown_up_to(key, SHOWN_MAX)
 }

@@ -15,7 +15,7 @@ use super::job::KeyJob;
 use crate::chain_reader::{ChainReader, Start};
 use dynomite_sidecar::job_failure::JobFailure;
 
-/// A larger entry is not held in memory, and shows as a gap.
+/// A larger log entry is not loaded into memory, and is reported as a gap.
 const ENTRY_MAX: usize = 8 << 20;
 
 pub(super) struct Scanned {
@@ -23,8 +23,9 @@ pub(super) struct Scanned {
     pub(super) gaps: Vec<ArchiveGap>,
 }
 
-/// Both times are included. `visit` gets each group's writes in their order. The scan waits for the next uploads
-/// for at most `patience`.
+/// Calls `visit` for each write from `since` to `until`, both inclusive. The writes of each token
+/// come in log order. If the archive does not reach `until` yet, the scan waits at most `patience`
+/// for the next uploads.
 pub(super) async fn scan(
     job: &KeyJob,
     since: Timestamp,
@@ -97,11 +98,12 @@ impl Part<'_> {
         let (mut effects, mut first, mut time) = (Vec::new(), None, None);
         let mut too_large = None::<(Timestamp, Timestamp)>;
         while let Some(piece) = reader.next_piece().await? {
-            // A replay stops at the first later stamp. So a stamp that falls counts as the highest before it.
+            // A replay stops at the first timestamp that is later than its target. To match that, a
+            // timestamp that goes backwards counts as the highest timestamp before it.
             time = time.max(piece.time);
             first = first.or(time);
             tokio::task::coop::consume_budget().await;
-            // A repair only repeats the values that earlier entries have written.
+            // Skip repair entries: they only repeat the values that earlier entries have written.
             let Some(time) = time.filter(|it| *it >= self.from && piece.repairs.unwrap_or(0) == 0)
             else {
                 continue;

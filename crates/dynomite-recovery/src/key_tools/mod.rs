@@ -37,16 +37,20 @@ use dynomite_sidecar::snapshot::SnapshotService;
 use job::KeyJob;
 use recovery::Recovery;
 
-/// One caller is served, and the others are told so.
+/// Limit on open connections. Only one caller is served at a time, and the others get an error that
+/// the node is busy.
 const CALLERS_MAX: usize = 4;
 
-/// Enough for a cancelled request to end.
+/// How long a caller waits for the previous request, which is enough for a cancelled request to
+/// stop. Also the backoff after a failed `accept`.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// A request holds up to about 64 MiB, and a backup and the archive may run beside it.
+/// The lowest memory limit with which the sidecar accepts requests. A request uses up to about 64
+/// MiB, and a backup and the archiver may run at the same time.
 const MEMORY_NEEDED: u64 = 160 << 20;
 
-/// A node serves its clients also without this socket.
+/// Listens for the plugin's requests. A failure to bind is only logged, because a node can serve
+/// its clients without this socket.
 pub fn serve(service: &Arc<SnapshotService>, view: watch::Receiver<SidecarView>) {
     match bind(service) {
         Ok(listener) => drop(
@@ -60,7 +64,7 @@ pub fn serve(service: &Arc<SnapshotService>, view: watch::Receiver<SidecarView>)
 
 fn bind(service: &SnapshotService) -> io::Result<UnixListener> {
     let (path, _runtime) = (service.site().keys_socket(), service.worker().enter());
-    // An earlier run leaves its socket behind.
+    // A previous run of the sidecar may have left its socket file behind.
     let _ = fs::remove_file(&path);
     let listener = UnixListener::bind(&path)?;
     fs::set_permissions(path, Permissions::from_mode(0o600))?;
@@ -87,7 +91,7 @@ async fn accept(
             let mut caller = Caller::new(stream);
             let result = Box::pin(answer(service, desired, &turn, &mut caller)).await;
             let result = result.unwrap_or_else(|why| KeyAnswer::Failed(format!("{why:#}")));
-            // The caller may be gone.
+            // The caller may have disconnected.
             let _ = caller.send(&result).await;
             drop(permit);
         });

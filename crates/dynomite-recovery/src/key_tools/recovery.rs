@@ -1,7 +1,8 @@
 //! Copies the matching keys of a backup into the serving ring, each with one `RESTORE`.
 //!
-//! The backup is read twice. The first pass counts, and so verifies every object before any write. A snapshot
-//! with a value that is too large to hold is read a third time, straight into the engine.
+//! The backup is read twice. The first pass only counts keys, and so verifies every object before
+//! anything is written. The second pass writes. If a snapshot has a value that is too large to keep
+//! in memory, the snapshot is read a third time, and the value is streamed to the engine.
 
 use anyhow::{Result, bail, ensure};
 use dynomite_api::contract::{ConsistencyLevel, KeyRecovery, RecoveryTally};
@@ -16,13 +17,14 @@ use super::damage::{Damage, Names};
 use super::engine::EngineClient;
 use super::job::{KeyJob, shown};
 
-/// Bytes of a key with its value that are held, as the store has compressed it.
+/// Size limit for a key and its value to be kept in memory, measured as the store has compressed
+/// them.
 const HELD_MAX: usize = 8 << 20;
 /// The engine's default for `max_request_bytes`.
 const REQUEST_MAX: u64 = 64 << 20;
 /// Bytes of a `RESTORE` besides its key and value.
 const FRAMING: u64 = 256;
-/// Keys in flight, so that clients hardly notice a recovery.
+/// Limit on the keys in flight, so that clients hardly notice a recovery.
 const BATCH_KEYS: usize = 256;
 const BATCH_BYTES: usize = 1 << 20;
 const FAILURES_NAMED: usize = 100;
@@ -81,13 +83,15 @@ struct Pass<'a> {
     recovery: &'a Recovery<'a>,
     writes: bool,
     engine: EngineClient,
-    /// The database of the connection, and of the whole batch.
+    /// The database that the connection has selected. All keys of the batch belong to it.
     database: Database,
     batch: Vec<DumpedKey>,
     batch_bytes: usize,
-    /// The chosen keys of this snapshot that have no payload, and whether each exists.
+    /// The selected keys of this snapshot that were too large to keep in memory, and whether each
+    /// key exists in the ring.
     large: Vec<(DumpedKey, bool)>,
-    /// The keys of an undo that the backup has not shown yet.
+    /// For an undo: the keys that the mistake wrote and that have not been found in the backup yet.
+    /// Those left at the end were created by the mistake.
     created: Names,
     tally: RecoveryTally,
 }
@@ -105,7 +109,8 @@ impl KeyVisitor for Pass<'_> {
             && damage.names(self.database, &dumped.key.name)
         {
             self.tally.younger = self.tally.younger.saturating_sub(1);
-            // Without the mistake, an expired key would be gone.
+            // A key that has expired stays in `created` and is deleted, because without the mistake
+            // it would not exist any more.
             if !has_expired(&dumped.key) {
                 self.created
                     .remove(&(self.database, dumped.key.name.clone()));
@@ -187,7 +192,7 @@ impl<'a> Pass<'a> {
         Ok(())
     }
 
-    /// Sends a command for each key, and says of each whether the key was there.
+    /// Sends `command` once for each key, and returns for each key whether it existed.
     async fn ask_each(&mut self, command: &[u8], keys: Vec<&[u8]>) -> Result<Vec<bool>> {
         for key in &keys {
             self.engine.send(&[command, key]).await?;
@@ -258,7 +263,8 @@ impl<'a> Pass<'a> {
         Some(damage.writes_to(self.database, &key.name))
     }
 
-    /// A key that is left is counted here.
+    /// Whether the recovery may overwrite or delete the key. If not, the key is counted as skipped
+    /// in the tally.
     fn may_change(&mut self, name: &[u8], exists: bool) -> bool {
         let Recovery {
             damage,
@@ -304,7 +310,8 @@ impl<'a> Pass<'a> {
         false
     }
 
-    /// A key that a client creates after `EXISTS` stays.
+    /// The trailing arguments of `RESTORE`. `REPLACE` is left out where possible, so that a key
+    /// that a client creates after the `EXISTS` check is not overwritten.
     fn last_words(&self, exists: bool) -> &'static [&'static [u8]] {
         if exists || self.recovery.replace {
             &[b"ABSTTL", b"REPLACE"]
@@ -313,7 +320,7 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Sends all that comes before the payload.
+    /// Sends the part of a `RESTORE` command that precedes the payload.
     async fn begin_restore(&mut self, dumped: &DumpedKey, exists: bool) -> Result<()> {
         let (key, words) = (&dumped.key, 4 + self.last_words(exists).len());
         let expiry = key.expiry.unwrap_or(0).to_string();

@@ -1,4 +1,4 @@
-//! Lists the oldest matching writes of a period, and counts the others.
+//! Lists the oldest matching writes of a period, up to a limit, and counts the rest.
 
 use anyhow::Result;
 use dynomite_api::contract::{LoggedWrite, WriteList, WriteSearch};
@@ -24,7 +24,8 @@ pub(super) async fn list(job: &KeyJob, asked: &WriteSearch) -> Result<WriteList>
             let Some(write) = job.narrow(write).filter(|it| damage.is_mistake(it)) else {
                 return;
             };
-            // Without a choice of commands, no other write lies between the listed ones.
+            // Without a filter on commands, every write to the matching keys is part of the
+            // mistake, so there are no other writes to track.
             if !asked.commands.is_empty() {
                 damage.add(group, time, &write);
             }

@@ -1,4 +1,4 @@
-//! Shows keys as a backup has them, each as the command that would create it.
+//! Shows keys with the values that they have in a backup, each as the command that would create it.
 
 use std::fmt::Write as _;
 
@@ -13,7 +13,8 @@ use super::backup::{Backup, KeyVisitor};
 use super::job::{KeyJob, shown, shown_up_to};
 
 const KEYS_SHOWN: usize = 100;
-/// The bytes of a value that are held. Its elements take several times as much.
+/// Size limit for a value to be loaded and shown. Its decoded elements use several times as much
+/// memory.
 const VALUE_MAX: usize = 1 << 20;
 const LINE_MAX: usize = 4 << 10;
 

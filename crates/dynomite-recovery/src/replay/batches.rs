@@ -1,7 +1,9 @@
 //! Groups the entries of a replay into batches, and decides whether rejected commands were repaired.
 //!
-//! A store says only that it has rejected something, so the whole batch is in doubt. A repair entry ends the
-//! doubt if it covers the batch from its first entry on.
+//! The store reports only a count of rejected commands, so any entry of the batch may have been the
+//! rejected one. A later repair entry, which rewrites the keys of a range of entries, clears this
+//! doubt if its range starts at or before the batch's first entry. If the range starts inside the
+//! batch, a second pass splits the batch there:
 //!
 //! ```text
 //!   first pass    | 1 2 3 4 | R     R repairs 3 and 4, but 1 or 2 may have been rejected
@@ -21,18 +23,20 @@ use crate::chain_reader::ChainReader;
 use dynomite_sidecar::job_failure::JobFailure;
 use dynomite_sidecar::store::redis::backup::feed::Part;
 
-/// The store needs much longer for so many bytes than for the check after them.
+/// Large enough that the store takes much longer to execute a batch than to answer the check that
+/// follows the batch.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// The time of a rejected write is known this exactly.
+/// The longest span of log time in one batch, and thus the precision with which the time of a
+/// rejected write is reported.
 const BATCH_TIME: SignedDuration = SignedDuration::from_secs(10);
 
-/// The entries of a batch.
+/// The range of log entries in a batch.
 #[derive(Clone, Copy)]
 pub(super) struct Span {
     first: u64,
     last: u64,
-    /// The stamp of the first entry.
+    /// The timestamp of the first entry.
     pub(super) time: Timestamp,
     /// If the first entry is a repair entry: the first entry that it covers.
     repairs_from: Option<u64>,
@@ -41,11 +45,12 @@ pub(super) struct Span {
 pub(super) struct Batches<'a> {
     reader: ChainReader,
     scratch: Release,
-    /// The first entries of all repairs that any pass has met.
+    /// The number of the first covered entry of each repair that was seen, in this pass or an
+    /// earlier pass.
     repair_starts: &'a mut BTreeSet<u64>,
-    /// The beginning of the next batch. It is the reader's latest piece.
+    /// The latest piece from the reader, if it was kept back to start the next batch.
     held: Option<Piece>,
-    /// The batch whose last part has ended within an entry.
+    /// The unfinished batch, if the previous part ended in the middle of an entry.
     open: Option<Span>,
     anchor: Anchor,
     buffers: BufferPool,
@@ -68,7 +73,8 @@ impl<'a> Batches<'a> {
         }
     }
 
-    /// The next part, with the entries of its batch so far. Only a large entry makes several parts.
+    /// Returns the next part of a batch, and the batch's range of entries so far. A batch has
+    /// several parts only if it contains a large entry.
     pub(super) async fn next(&mut self) -> Result<Option<(Span, Part)>, JobFailure> {
         let (mut span, mut commands) = (self.open.take(), self.buffers.take(0));
         let mut is_in_entry = span.is_some();
@@ -129,7 +135,8 @@ impl<'a> Batches<'a> {
         }
     }
 
-    /// The store that wrote the latest entry. An older scratch store may misread its commands.
+    /// Returns the release of the store that wrote the latest entry. Fails if the scratch store is
+    /// older, because it might misinterpret the commands.
     fn writer(&self) -> Result<Release, JobFailure> {
         let (scratch, writer) = (self.scratch, self.reader.release().unwrap_or(self.scratch));
         if scratch == writer || scratch.can_follow(writer) {
@@ -150,7 +157,7 @@ pub(super) struct Rejections {
 }
 
 impl Rejections {
-    /// Takes the store's count of rejected commands after it has executed a batch.
+    /// Records the store's total count of rejected commands after the store has executed `batch`.
     pub(super) fn note(&mut self, batch: Span, count: u64) {
         self.doubt
             .take_if(|doubt| batch.repairs_from.is_some_and(|from| from <= doubt.first));
@@ -161,7 +168,8 @@ impl Rejections {
 }
 
 impl Span {
-    /// Whether a repair begins within this batch, so that a second pass can tell more.
+    /// Whether the range of a repair starts inside this batch. A second pass that splits the batch
+    /// there can then decide whether the rejected write was repaired.
     pub(super) fn is_split_by(self, repair_starts: &BTreeSet<u64>) -> bool {
         repair_starts.range(..=self.last).next_back() > Some(&self.first)
     }

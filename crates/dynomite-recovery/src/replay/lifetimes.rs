@@ -1,4 +1,5 @@
-//! Redis 6.2 replicates lifetimes as durations. In a replay they would all begin again.
+//! Converts relative TTLs in the log to absolute expiry times. Redis 6.2 replicates TTLs as
+//! durations, so a replay would otherwise restart them all.
 
 use bytes::BytesMut;
 use dynomite_protocol::limits::Limits;
@@ -10,7 +11,7 @@ pub(super) fn are_relative(writer: Release) -> bool {
     writer.is_at_least(Vendor::Redis, (6, 2)) && !writer.is_at_least(Vendor::Redis, (7, 0))
 }
 
-/// Adds the moment of expiry after each effect that has a duration.
+/// Appends a `PEXPIREAT` with the absolute expiry time after each command that sets a relative TTL.
 #[derive(Default)]
 pub(super) struct Anchor {
     parser: RequestParser,
@@ -41,7 +42,7 @@ impl Anchor {
     }
 }
 
-/// The milliseconds that an effect gives its key.
+/// The TTL in milliseconds that a replicated command sets on its key, if any.
 fn lifetime(effect: &Request) -> Option<i64> {
     let is = |name| effect.arg_is(0, name);
     let after = |from, word| Some((from..effect.len()).rfind(|&at| effect.arg_is(at, word))? + 1);
@@ -56,6 +57,6 @@ fn lifetime(effect: &Request) -> Option<i64> {
     } else {
         return None;
     };
-    // To `RESTORE`, 0 means no expiry.
+    // For `RESTORE`, a TTL of 0 means no expiry.
     Some(effect.number(at)?.saturating_mul(unit)).filter(|millis| *millis > 0)
 }

@@ -1,11 +1,13 @@
-//! Derives the snapshot of a moment from an earlier snapshot and the archived log.
+//! Builds the snapshot for a point in time, by replaying the archived log on top of an earlier
+//! snapshot (the base).
 //!
 //! ```text
 //!  base ─stage─▶ volume ─┐
 //!  segments ─▶ batches ──┴─▶ feed ══▶ scratch store ─▶ snapshot ─▶ bucket
 //! ```
 //!
-//! The store is a replica throughout. A primary would expire keys by today's clock, before their renewals come.
+//! The scratch store is a replica throughout. A primary would expire keys by today's clock, before
+//! the replay reaches the writes that extended their TTLs.
 
 mod batches;
 mod lifetimes;
@@ -43,7 +45,8 @@ use dynomite_sidecar::volume::bytes_below;
 
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 
-/// How long a replay may make no progress. Its whole time has no limit, because a log has none.
+/// A replay fails if it makes no progress for this long. There is no overall timeout, because a log
+/// can be of any length.
 const STALL: Duration = Duration::from_mins(30);
 
 pub(crate) struct Replay<'a> {
@@ -72,7 +75,8 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Replays and uploads, unless that was done before.
+    /// Replays the log and uploads the snapshot. If the same request has already run, returns its
+    /// result instead.
     pub(crate) async fn answer(&self) -> BucketAnswer {
         let ReplayOrder {
             base,
@@ -106,7 +110,7 @@ impl<'a> Replay<'a> {
         Ok(BucketAnswer::Replayed { entry })
     }
 
-    /// Returns only when the replay stalls.
+    /// Reports progress periodically. Returns only when the replay stalls.
     async fn report_progress(&self, mut report: SnapshotReport) -> JobFailure {
         let work = || {
             bytes_below(&self.scratch.site.restore_dir())
@@ -123,7 +127,8 @@ impl<'a> Replay<'a> {
                 self.snapshots.report_snapshot(Some(report.clone()));
                 changed_at = Instant::now();
             }
-            // The gate counts each copy from 0.
+            // The sum can also decrease, because the gate's byte counter restarts at 0 for each
+            // copy.
             before = now;
         }
         let minutes = STALL.as_secs() / 60;
@@ -136,12 +141,14 @@ impl<'a> Replay<'a> {
     async fn derive(&self) -> Result<Snapshot, JobFailure> {
         let order = &self.order;
         let base = entry_of(&order.base)?;
-        // Whatever is missing shows before the long work.
+        // Look up everything first, so that a missing encryption key or archive fails the replay
+        // before the slow work.
         let directory = upload::directory(&self.place.prefix, &order.cluster, &order.backup)?;
         let key_id = order.encryption_key.as_deref();
         let key = key_id.map(|id| self.snapshots.key(id)).transpose()?;
         let reader = self.reader(&base).await?;
-        // Every database of the base gets the store's number, which the log has too.
+        // Stage all databases of the base under the numbers that they have in the store, because
+        // the log uses those numbers too.
         let staging = RestoreOrder {
             databases: Some(RestoredDatabases::All),
             ..self.scratch.staging_order(
@@ -175,12 +182,14 @@ impl<'a> Replay<'a> {
         } else {
             DatabaseShare::Zero
         };
-        // The base has no keys of other groups, and no user's key lies in the engine's databases.
+        // No filter by token is needed: the base has no keys of other tokens, and the engine's
+        // internal databases hold no user keys.
         let range = (Placement::default(), Ownership::everything());
         let outcome = upload
             .run(Some(&mut HiddenKeyRemover::new(Some(range), true, share)))
             .await;
-        // A store that has restarted meanwhile would have given an empty snapshot.
+        // If the store has restarted meanwhile, the snapshot is empty. The check of the replication
+        // link detects that.
         let outcome = replica.check_link().await.and(outcome);
         if outcome.is_err() {
             upload.remove().await;
@@ -188,7 +197,7 @@ impl<'a> Replay<'a> {
         outcome
     }
 
-    /// Brings a new store to the ordered time.
+    /// Loads the base into a fresh scratch store, and replays the log up to the requested time.
     async fn replay(
         &self,
         base: &Snapshot,
@@ -201,7 +210,7 @@ impl<'a> Replay<'a> {
             let batches = Batches::new(reader, replica.release().await?, &mut repair_starts);
             match self.feed(&mut replica, batches).await? {
                 None => return Ok(replica),
-                // The second pass knows all repairs, so no third pass follows.
+                // The second pass knows all repairs in advance, so a third pass is never needed.
                 Some(doubt) if doubt.is_split_by(&repair_starts) => {
                     tracing::info!(
                         "replaying the log again to see whether its repairs cover all rejected writes"
@@ -213,7 +222,8 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Returns the first batch with a rejected command that may not be repaired.
+    /// Sends all batches to the store. Returns the first batch with a rejected command that no
+    /// repair is known to cover.
     async fn feed(
         &self,
         replica: &mut Replica<'_>,
@@ -259,7 +269,8 @@ impl<'a> Replay<'a> {
         .await
     }
 
-    /// The credentials may change during a long replay.
+    /// Opens the bucket again on each call, because the credentials may be rotated during a long
+    /// replay.
     fn bucket(&self) -> Result<Bucket, JobFailure> {
         self.snapshots
             .open(&self.snapshots.with_current_credentials(&self.place))

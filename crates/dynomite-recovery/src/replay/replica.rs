@@ -1,4 +1,4 @@
-//! The scratch store during a replay.
+//! The scratch store during a replay, which runs as a replica and is fed the archived writes.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,16 +17,19 @@ use dynomite_sidecar::store::redis::backup::feed::{Feed, LinkLost, Part};
 use dynomite_sidecar::store::redis::backup::state_before;
 use dynomite_sidecar::store::redis::modules::check_types;
 
-/// The ring has accepted every value of the log, whatever its limits were. And the bucket may be slow.
+/// Raises the store's limits for a replay. The ring has accepted every value in the log, so the
+/// scratch store must accept it too. A slow bucket must not cause a replication timeout.
 const SETTINGS: [(&str, &str); 4] = [
     (BULK_LIMIT, "1024gb"),
     (QUERY_LIMIT, "1024gb"),
     ("repl-timeout", "1000000"),
-    // Nothing resumes from this store, and its backlog would grow with the log.
+    // No replica does a partial resync from this store, so keep its backlog small. Otherwise it
+    // would grow with the log.
     ("repl-backlog-size", "1mb"),
 ];
 
-/// A store's connections close before its launcher reports its end.
+/// How long to wait for the launcher to report the store's exit. The store's connections close
+/// before that report arrives.
 const EXIT_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) struct Replica<'a> {
@@ -35,7 +38,8 @@ pub(super) struct Replica<'a> {
 }
 
 impl<'a> Replica<'a> {
-    /// Starts an empty store, and waits until it has the staged `file` of the base.
+    /// Starts an empty store, and waits until it has loaded the base snapshot from the staged
+    /// `file`.
     pub(super) async fn load(
         scratch: &'a Scratch,
         base: &Snapshot,
@@ -57,8 +61,9 @@ impl<'a> Replica<'a> {
         Ok(replica)
     }
 
-    /// Proves that the store still has its first connection. It also selects database 0, where every entry
-    /// begins: the base may name another database for the stream.
+    /// Checks that the store still uses its original replication connection, and so has not
+    /// restarted. Also selects database 0, in which every log entry begins: the base snapshot may
+    /// have selected another database for the replication stream.
     pub(super) async fn check_link(&mut self) -> Result<(), JobFailure> {
         let commands = write::strings_reply(["SELECT", "0"]);
         self.send(Part {
@@ -106,7 +111,8 @@ impl<'a> Replica<'a> {
             .ok_or_else(unsupported)
     }
 
-    /// The state for the manifest. Flushed keys count as memory until they are freed.
+    /// Returns the store's statistics for the manifest. Waits for lazy freeing first, because
+    /// flushed keys count as used memory until they are freed.
     pub(super) async fn state(&self) -> Result<StoreBefore, JobFailure> {
         while Info::parse(&self.info("memory").await?).number("lazyfree_pending_objects") > 0 {
             tokio::time::sleep(LOOK).await;

@@ -1,4 +1,4 @@
-//! Databases 1 to 15, from a real store into a backup, and from there into rings of any size.
+//! Backs up databases 1 to 15 from a real store, and restores them into rings of any size.
 
 use std::path::Path;
 
@@ -44,12 +44,13 @@ async fn snapshot(bench: &Bench, keys: &[Key], is_first_group: bool) -> Snapshot
     for (database, key, value) in keys {
         bench.ask(&format!("SELECT {database}\r\nSET {key} {value}"));
     }
-    // The bench has one token, so the attempt keeps the objects of two groups apart.
+    // The bench has only one token, so different attempt numbers give the objects of the two
+    // simulated groups different names.
     bench.order_with_databases(is_first_group.into(), is_first_group);
     entry(bench.ended().await)
 }
 
-/// Stages the order, and checks that a store finds exactly these keys in the staged file.
+/// Stages the ordered restore, and checks that a store finds exactly these keys in the staged file.
 async fn assert_restores(bench: &Bench, server: &Path, order: &mut RestoreOrder, keys: &[Key]) {
     order.attempt += 1;
     bench.order_restore(order.clone());
@@ -89,7 +90,7 @@ async fn a_ring_without_keys_in_database_0_is_verified_and_restored_into_any_siz
         let all = [&LIVE[..], &[(16, "stray", "old")]].concat();
         let mut order = bench::staging("r1", bench.server.place(), &entry);
         order.direct = true;
-        // Token 8 owns next to no keys, and token 7 all others.
+        // Token 8 owns almost no keys, and token 7 owns the rest.
         for (own, databases, keys) in [
             (None, All, &all[..]),
             (None, Zero, &[]),
@@ -100,7 +101,7 @@ async fn a_ring_without_keys_in_database_0_is_verified_and_restored_into_any_siz
             order.databases = Some(databases);
             assert_restores(&bench, &server, &mut order, keys).await;
         }
-        // The same object as an imported file.
+        // Restore the same object as an imported file, without a manifest entry.
         (order.parts[0].entry, order.databases) = (None, Some(All));
         assert_restores(&bench, &server, &mut order, &all).await;
     }

@@ -1,4 +1,4 @@
-//! The plugin's requests at the socket. A real store takes the engine's place.
+//! Tests the kubectl plugin's requests at the sidecar's socket. A real store acts as the engine.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::fixture::{self, real_store, real_store::Store};
 
 const GROUPS: [Token; 2] = [Token(1_383_429_731), Token(3_530_913_378)];
 
-/// Stands for a time after the present.
+/// A placeholder for a time in the future.
 const END: u32 = u32::MAX;
 
 fn at(millis: u32) -> Timestamp {
@@ -204,7 +204,7 @@ async fn writes_of_all_chains_are_listed_in_time_order_with_the_gaps() {
     assert_eq!((damaged.total, gaps(&damaged)[0]), (3, (at(15), at(90))));
 }
 
-/// Stores the bench's data as a derived backup, and returns the key of its snapshot.
+/// Stores the bench's data as a point-in-time backup, and returns the object key of its snapshot.
 async fn back_up(bench: &mut Bench) -> String {
     bench.order(|it| (it.compress, it.encryption_key) = (true, Some("2026".into())));
     let SnapshotState::Done { entry } = bench.ended().await else {
@@ -224,7 +224,8 @@ async fn back_up(bench: &mut Bench) -> String {
 }
 
 fn engine(bench: &Bench, server: &Path) -> Store {
-    // `WATCH` also takes one word, and answers with OK.
+    // The store lacks the engine's command. A renamed `WATCH` imitates it: it also takes one
+    // argument, and replies OK.
     let store = Store::start(
         server,
         &["--rename-command", "WATCH", "dyno_config:conn_consistency"],
@@ -312,7 +313,7 @@ async fn a_recovery_changes_only_the_keys_that_were_asked_for() {
             .collect::<Vec<_>>()
     };
 
-    // This caller leaves without its consent.
+    // This caller disconnects without confirming the recovery.
     drop(Session::open(&bench, &recovery("u*", true, None)).await);
     assert_refused(&bench, &recovery("u*", true, Some(70)), "are unknown").await;
     assert_eq!(values(), ["", "bad", "", "new"]);
@@ -351,7 +352,7 @@ async fn a_recovery_changes_only_the_keys_that_were_asked_for() {
     assert_refused(&bench, &recovery("*", true, None), "object").await;
 }
 
-/// The value of a key in the store that stands for the ring.
+/// The value of a key in the store that acts as the ring.
 fn value(ring: &Store, name: &str) -> String {
     let value: Option<String> = ring.ask(&[b"GET", name.as_bytes()]);
     value.unwrap_or_default()

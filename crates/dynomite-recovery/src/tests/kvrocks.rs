@@ -52,7 +52,8 @@ impl Bench {
     }
 
     fn checkpoint_bytes(&self) -> u64 {
-        // In this order, a checkpoint that moves meanwhile is still found.
+        // Check the directories in this order, so that a checkpoint that is moved meanwhile is
+        // still found.
         let places = ["store/backup", ".dynomite/checkpoints"];
         places
             .map(|it| bytes_below(&self.site().data_dir.join(it)))
@@ -83,7 +84,8 @@ async fn a_backup_has_the_latest_write_and_is_verified_restored_and_rolled_back(
     for table in 0..20 {
         source.ask(&format!("SET string {table}\r\nFLUSHMEMTABLE"));
     }
-    // Neither the checkpoint of a full sync nor that of an earlier backup may be used again.
+    // The backup must take a fresh checkpoint, and not reuse the checkpoint of a full sync or of an
+    // earlier backup.
     source.ask("_fetch_meta");
     source.order(|_| {});
     entry(source.ended().await);
@@ -107,7 +109,7 @@ async fn a_backup_has_the_latest_write_and_is_verified_restored_and_rolled_back(
     let answer = pod.load(&source, "uid", &bench::part(&longer)).await;
     assert_eq!(refusal(&answer), ("KeysDiffer", false));
 
-    // The target's tables have the same names as the backup's tables.
+    // The target's SST files have the same names as the backup's SST files.
     let mut target = Bench::with_kvrocks(&server).await;
     target.ask("SET string own\r\nFLUSHMEMTABLE\r\nSET unflushed own");
     let order = RestoreOrder {
@@ -115,7 +117,8 @@ async fn a_backup_has_the_latest_write_and_is_verified_restored_and_rolled_back(
         ..bench::staging("r", source.server.place(), &entry)
     };
     target.stage(order.clone()).await;
-    // A new sidecar has no credentials, so it must find the staged files.
+    // A restarted sidecar has no bucket credentials, so this succeeds only if it reuses the staged
+    // files.
     target.restart();
     target.stage(order).await;
     target
@@ -204,7 +207,8 @@ async fn a_cancelled_or_refused_job_leaves_no_files() {
     let object = bench.server.inside().objects[&bench::key_of(&good.object)].to_vec();
     let mut flipped = object.clone();
     flipped[600] ^= 1;
-    // These bytes have the sum of the zeros that they replace, so the header's checksum is right.
+    // These bytes have the same sum as the zeros that they replace, so the tar header's checksum
+    // stays valid.
     let mut escaping = object.clone();
     escaping[..4].copy_from_slice(b"../5");
     let mut huge = good.clone();
@@ -233,8 +237,8 @@ async fn a_cancelled_or_refused_job_leaves_no_files() {
     }
 }
 
-/// The digests are right, as if the source's volume had damaged the file. Kvrocks pauses ten seconds
-/// after each failed load.
+/// The backup's digests are valid, as if the file had been corrupted on the source's volume. The
+/// test is slow, because Kvrocks waits ten seconds after each failed load.
 #[tokio::test]
 async fn files_that_the_store_cannot_open_fail_the_verification_in_long_runs() {
     let Some(server) = test_tier::only_long().and_then(|()| stores::kvrocks()) else {

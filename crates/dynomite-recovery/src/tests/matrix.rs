@@ -1,4 +1,5 @@
-//! Every pair of stores: the data of one reaches the other whole, or the pair is refused.
+//! Tests every pair of store releases: either the data arrives intact from one store in the other,
+//! or the pair is rejected.
 
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
@@ -18,7 +19,8 @@ use crate::fixture::real_store::{Store, connect};
 use dynomite_sidecar::copy_stream::{FileSource, Gate};
 use dynomite_sidecar::store::redis::relay;
 
-/// A write that not every release knows, and the read that shows its value. `|` separates arguments.
+/// Pairs of a write that not every release supports, and the read that shows its value. `|`
+/// separates arguments.
 const FEATURES: &[(&str, &str)] = &[
     ("SET|text|value|PXAT|4102444800000", "GET|text"),
     ("RPUSH|list|a|1", "LRANGE|list|0|-1"),
@@ -50,7 +52,7 @@ const SECOND_CHANNEL: [&str; 2] = [
     "CONFIG|SET|repl-rdb-channel|yes",
 ];
 
-/// The answer, unless the store refuses the command.
+/// Returns the reply, or `None` if the store rejects the command.
 fn ask(store: &mut Connection, command: &str) -> Option<Value> {
     let words: Vec<&str> = command.split('|').collect();
     redis::Cmd::new().arg(words).query(store).ok()
@@ -98,7 +100,7 @@ impl Origin {
             .any(|(read, _)| read.starts_with(command))
     }
 
-    /// Lets an empty store copy a port, and compares it with the origin.
+    /// Makes an empty store replicate from `port`, and compares that store with the origin.
     fn assert_arrives(&self, server: &Path, port: u16, way: &str) {
         let target = Store::start(server, &[]);
         let mut store = target.try_connect().expect("it answers");
@@ -128,7 +130,7 @@ impl Origin {
         self.assert_arrives(server, port, "copy");
     }
 
-    /// A refresh is a restore into another ring: its data also passes the filter of keys.
+    /// A refresh is a restore into another ring, so its data also passes through the key filter.
     async fn assert_restore_and_refresh(&self, server: &Path) {
         let own = fixture::desired().node.token;
         let all = TokenRange {
@@ -202,7 +204,8 @@ async fn every_pair_of_stores_carries_the_data_or_is_refused() {
     }
 }
 
-/// The large value takes a minute for each store, so only a long run raises the store's limit.
+/// The large value takes a minute for each store, so only the long test tier raises the store's
+/// limit and tests that the value is kept.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_value_over_512_megabytes_is_refused_or_kept_as_the_store_does() {
     let huge = ("SETRANGE|huge|540000000|end", "GETRANGE|huge|540000000|-1");

@@ -1,4 +1,4 @@
-//! Hand-made segments, replayed into real scratch stores. All their times lie in the past.
+//! Replays hand-made segments into real scratch stores. All their timestamps are in the past.
 
 use std::path::{Path, PathBuf};
 
@@ -23,7 +23,7 @@ use super::{PATIENCE, entry};
 use crate::chain_reader::{ChainReader, Start};
 use crate::fixture::{self, real_store};
 
-/// Entry `n` has the stamp `PAST + n`. The base has entry 1.
+/// Entry `n` has the timestamp `PAST + n`. The base snapshot includes entry 1.
 const PAST: u64 = 1_700_000_000_000;
 const FUTURE: u64 = 4_102_444_800_000;
 
@@ -38,7 +38,7 @@ fn stamp_of(number: u64) -> Stamp {
     }
 }
 
-/// Commands are separated by `; `, and `~` is a space within a word.
+/// Commands are separated by `; `, and `~` is a space within an argument.
 fn effects(text: &str) -> Bytes {
     let commands = text.split_terminator("; ");
     let commands =
@@ -54,7 +54,8 @@ struct Archive {
     chain: Chain,
     head: Head,
     release: Release,
-    /// The first group also compresses and encrypts here.
+    /// Whether the token is the ring's first group. In these tests, that also turns on compression
+    /// and encryption.
     is_first_group: bool,
     attempt: u32,
 }
@@ -180,7 +181,8 @@ impl Archive {
         assert_eq!(self.bench.server.inside().objects.len(), objects);
     }
 
-    /// Asks a store that has loaded the snapshot. Each check is `COMMAND = REPLY`.
+    /// Loads the snapshot into a store, and runs the checks against it. Each check is `COMMAND =
+    /// REPLY`.
     fn holds(&self, snapshot: &Snapshot, checks: &str) {
         let object = self.bench.server.inside().objects[&bench::key_of(&snapshot.object)].clone();
         let rdb = bench::unpack(snapshot, &object).expect("is whole");
@@ -256,7 +258,8 @@ async fn every_store_gives_the_data_of_the_chosen_time() {
         archive.append(&[&early, "INCR base", "INCR base", &late]);
         archive.append(&["FLUSHALL ASYNC", "SET private x", "LPUSH private x", ""]);
 
-        // The first result is the next base, which so has expired keys and fields, and the clients' databases.
+        // Use the first result as the next base, so that the base contains expired keys and fields,
+        // and the clients' databases.
         archive.base = archive.replay(2).await;
         assert_eq!(archive.base.counts().expiring, 3, "{release}");
         assert!(archive.base.log.is_none() && archive.base.memory_bytes > Some(0));
@@ -273,7 +276,7 @@ async fn a_rejected_write_passes_only_if_a_repair_covers_it() {
         return;
     };
     let mut archive = Archive::start(&server, false).await;
-    // This entry spans several batches, and its segment is too large to be fetched ahead.
+    // This entry spans several batches, and its segment is too large to be prefetched.
     let large = format!("FLUSHALL; SET large {}", "x".repeat(3 << 20));
     archive.append(&[&large, "SET private x", "INCR private", "INCR n"]);
     archive.append(&[

@@ -1,4 +1,4 @@
-//! Backups of a real store, loaded into another one and compared.
+//! Loads backups of a real store into a scratch store, and compares them with their manifests.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -73,7 +73,7 @@ fn launcher(listener: &UnixListener, server: &Path, site: &Site) {
     }
 }
 
-/// A pod with a scratch store, as its sidecar has it.
+/// The sidecar's side of a pod with a scratch store.
 pub(super) struct ScratchPod {
     pub(super) snapshots: Arc<SnapshotService>,
     _directory: tempfile::TempDir,
@@ -214,7 +214,7 @@ async fn a_store_loads_what_was_stored_and_what_was_changed_is_found() {
     let bad = put(&bench, "flipped", &flipped);
     let answer = pod.load(&bench, "uid", &bad).await;
     assert_eq!(refusal(&answer), ("Damaged", false));
-    // A manifest that promises what is not in the file.
+    // A manifest that claims more keys than the file has.
     let mut lying = put(&bench, "lying", &object);
     let said = lying.entry.as_mut().expect("it has one");
     said["keys"]["0"]["keys"]["string"] = (KEYS + 7).into();
@@ -250,7 +250,7 @@ async fn missing_inputs_are_requested_and_a_ring_node_refuses_a_load() {
     assert_eq!(pod.load(&bench, "uid", &part).await, loaded);
 }
 
-/// The sidecar of a pod that starts may be asked before the store's container runs.
+/// While a pod starts, its sidecar may get a request before the store's container is running.
 #[tokio::test]
 async fn a_store_is_started_when_its_late_launcher_connects() {
     let late = |site: &Site| site.staged("scratch").is_file();

@@ -1,4 +1,4 @@
-//! Nodes on arm64 and on this machine's processor share a ring, its backups and its archive.
+//! Nodes on arm64 and on this machine's CPU architecture share a ring, its backups and its archive.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -9,10 +9,11 @@ use jiff::Timestamp;
 
 use super::MILLISECOND;
 
-/// The node on arm64. It takes the backups while it follows.
+/// The node on arm64. It takes the backups while it is a follower.
 const ARM: usize = 2;
 
-/// A node's processes start in its directory, which has its name.
+/// Writes a wrapper script that runs the arm64 binary for one node. The script recognises the node
+/// by its working directory, which is named after the node.
 fn by_rack(native: &Path, arm64: &Path, dir: &Path) -> std::path::PathBuf {
     let name = native.file_name().unwrap();
     let (script, emulated) = (dir.join(name), arm64.join(name));

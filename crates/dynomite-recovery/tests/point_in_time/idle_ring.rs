@@ -1,4 +1,5 @@
-//! The heads of an idle ring stay as they are, and one busy token keeps all heads recent.
+//! An idle ring does not rewrite the head objects of its archive, but writes to a single token keep
+//! the heads of all tokens up to date.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -7,7 +8,7 @@ use dynomite_rig::{Archive, SidecarRing, stores};
 use jiff::Timestamp;
 use serde_json::Value;
 
-/// The time up to which each head in the bucket says that its chain has all writes.
+/// For each head object in the bucket, the time up to which its chain has all writes.
 fn heads(archive: &Archive) -> Vec<Timestamp> {
     let until = |key: String| {
         let head: Value = serde_json::from_slice(&fs::read(archive.file(&key)).unwrap()).unwrap();
@@ -38,7 +39,7 @@ fn heads_rest_only_while_no_token_gets_writes() {
     });
     assert_eq!(heads(&archive), resting);
 
-    // A ring that is lost now can be restored up to its earliest head.
+    // If the ring were lost now, it could be restored up to the earliest time among its heads.
     let (first_write, began, mut client) = (Timestamp::now(), Instant::now(), ring.client(0));
     let (most, mut worst) = (interval + Duration::from_secs(5), Duration::ZERO);
     while began.elapsed() < most + 2 * interval {

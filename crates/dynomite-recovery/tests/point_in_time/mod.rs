@@ -1,4 +1,5 @@
-//! A ring archives its writes through faults, and goes back to chosen times.
+//! A ring archives its writes while faults are injected, and is then restored to chosen points in
+//! time.
 
 mod arm64;
 mod idle_ring;
@@ -56,7 +57,8 @@ fn each_time_gives_exactly_the_writes_up_to_it() {
     Archive::wait_for(&mut scene.ring, after_flush);
     assert_eq!(scene.archive.heads().len(), 2, "a chain has broken");
 
-    // These times leave no doubt about one write: the first must lack it, and the second must have it.
+    // Two times that bracket one write: a restore to the first time must not have the write, and a
+    // restore to the second must have it.
     let write = &writers[0].writes()[writers[0].count() - 10];
     times.extend([write.sent - MILLISECOND, write.acknowledged]);
     for time in &times {
@@ -80,7 +82,8 @@ fn each_time_gives_exactly_the_writes_up_to_it() {
         (bases, scene.after_more_writes(&writers))
     });
     wrong_deletion::undo(&mut scene, &new_bases);
-    // The old chains still restore, and the time before that restore can undo it.
+    // The old chains can still be restored, so restoring to a time before the previous restore
+    // undoes that restore.
     scene.restore(&bases, &writers, times[1]);
     assert_eq!(
         scene.archive.heads().len(),
@@ -144,7 +147,7 @@ impl Scene {
         Timestamp::now()
     }
 
-    /// Returns times in and between the faults.
+    /// Injects faults, and returns times during and between them.
     fn suffer_faults(&mut self, writers: &[Writer]) -> Vec<Timestamp> {
         self.archive.switch_bucket();
         self.ring.wait_until("uploads fail in both groups", |ring| {
@@ -161,7 +164,8 @@ impl Scene {
         self.ring.switch(&leaders, true);
         self.ring.wait_until_all_serve();
         Archive::wait_for(&mut self.ring, Timestamp::now());
-        // Now the restarted nodes take over, while the sidecars of the old leaders go on running.
+        // Now the restarted nodes become leaders, while the sidecars of the old leaders keep
+        // running.
         for (leader, process) in self
             .leaders()
             .into_iter()
@@ -174,7 +178,7 @@ impl Scene {
         times.into()
     }
 
-    /// Derives and checks the snapshot of each group.
+    /// Builds the snapshot of each group for `time`, and checks it.
     fn derive(&self, bases: &[Base], writers: &[Writer], time: Timestamp) -> Vec<RestorePart> {
         let derive = |(base, writer): (_, &Writer)| {
             let part = self.archive.derive(&self.ring, &self.scratch, base, time);
@@ -184,7 +188,7 @@ impl Scene {
         bases.iter().zip(writers).map(derive).collect()
     }
 
-    /// A bare store with a snapshot. By its clock, no key has expired.
+    /// Starts a standalone store from a snapshot. By that store's clock, no key has expired yet.
     fn load(&self, part: &RestorePart) -> Store {
         let (entry, key) = (entry(part), EncryptionKey::new(Archive::KEY));
         let context = format!("{}/{}", part.context, entry.token);

@@ -1,4 +1,4 @@
-//! The values and indexes of modules in the archive, and the end of a module.
+//! Tests the values and indexes of store modules in the archive, and the removal of a module.
 
 use dynomite_api::contract::{ModuleUse, NodeReport};
 use dynomite_protocol::store::{Module, Modules};

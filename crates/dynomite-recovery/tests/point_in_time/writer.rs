@@ -1,5 +1,5 @@
-//! Numbered writes to one group, and the data that each time may have. The verdict rests only on
-//! the client's clock and on the answers, and never on the archive.
+//! Sends numbered writes to one group, and computes which data a restore to a given time may have.
+//! The check relies only on the client's clock and on the replies, never on the archive.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -11,8 +11,8 @@ const KEYS: [&str; 12] = [
     "count", "string", "list", "hash", "set", "sorted", "stream", "bits", "odd", "answer", "short",
     "renewed",
 ];
-/// A lost or repeated effect leaves a trace. The client may repeat the script after an error.
-/// The answer has the values of the two keys with a lifetime.
+/// A write script whose data shows any lost or duplicated effect. The client may retry the script
+/// after an error. The reply has the values of the two keys with a TTL.
 const WRITE: &str = "local n, call = tonumber(ARGV[1]), redis.call
 if tonumber(call('GET', KEYS[1]) or 0) < n then
   call('INCR', KEYS[1])
@@ -41,7 +41,7 @@ pub(super) struct Write {
 
 pub(super) struct Writer {
     tag: String,
-    /// The writes take these databases in turn.
+    /// The writes cycle through these databases.
     databases: &'static [u8],
     writes: Mutex<Vec<Write>>,
 }
@@ -94,12 +94,12 @@ impl Writer {
             acknowledged,
             expiring,
         });
-        // With a pause, most milliseconds allow only one result.
+        // Space the writes out, so that for most milliseconds only one result is correct.
         std::thread::sleep(Duration::from_millis(5));
     }
 
-    /// Asserts that a server has exactly the writes up to a time. Unless it `keeps_expired` keys,
-    /// it may lack the keys with a lifetime.
+    /// Asserts that a server has exactly the writes up to `time`. Unless `keeps_expired` is set,
+    /// the keys with a TTL may be missing.
     pub(super) fn check(&self, server: &mut Connection, time: Timestamp, keeps_expired: bool) {
         let writes = self.writes();
         let until = |of: fn(&Write) -> Timestamp| {

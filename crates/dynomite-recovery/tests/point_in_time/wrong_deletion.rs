@@ -80,7 +80,7 @@ fn complete(scene: &Scene, part: &RestorePart, time: Timestamp) -> String {
     id.to_owned()
 }
 
-/// The last answer.
+/// Sends a request through `dynomite-sidecar keys`, and returns the final reply.
 fn ask(scene: &Scene, task: &Value, consent: Option<Value>) -> Value {
     let mut relay = Command::new(&scene.programs.sidecar)
         .args(["keys", "--run-dir"])
