@@ -16,13 +16,13 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use sha2::{Digest, Sha256};
 
-/// How often the files are checked. A new CA is to be in force within 10 s.
+/// How often the files are checked. A new CA must take effect within 10 s.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
-/// The largest file that is read, bytes.
+/// Size limit for each file, in bytes.
 const FILE_LIMIT: u64 = 256 * 1024;
 
-/// The TLS configurations of both directions.
+/// The TLS configurations for the server side and the client side.
 #[derive(Clone, Debug)]
 pub(crate) struct Configs {
     pub(crate) server: Arc<ServerConfig>,
@@ -32,18 +32,18 @@ pub(crate) struct Configs {
 }
 
 impl Configs {
-    /// Trusts only the CAs of a linked datacenter.
+    /// A server configuration that trusts only the CAs of a linked datacenter.
     pub(crate) fn server_for(&self, link: &DatacenterLink) -> anyhow::Result<Arc<ServerConfig>> {
         server(self.key.clone(), roots(link.authorities.as_bytes())?).map(Arc::new)
     }
 
-    /// Trusts only the CAs of a linked datacenter.
+    /// A client configuration that trusts only the CAs of a linked datacenter.
     pub(crate) fn client_for(&self, link: &DatacenterLink) -> anyhow::Result<ClientConfig> {
         client(self.key.clone(), roots(link.authorities.as_bytes())?)
     }
 }
 
-/// The files themselves, PEM. The engine shows the same certificate to its peers.
+/// The contents of the PEM files. The engine presents the same certificate to its peers.
 #[derive(Debug)]
 pub(crate) struct PemFiles {
     pub(crate) certificate: String,
@@ -55,7 +55,8 @@ pub(crate) struct PemFiles {
 #[derive(Clone, Debug, Default)]
 pub struct Certificates {
     current: Arc<RwLock<Option<Configs>>>,
-    /// Whether unreadable files were logged already. A standalone node may have none.
+    /// Whether the warning about unreadable files was logged already. A standalone node may have no
+    /// certificates at all.
     has_warned: Arc<AtomicBool>,
 }
 

@@ -9,24 +9,27 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 
-/// Pause after a failed accept. File descriptors have run out, so an immediate retry would only
-/// burn processor time.
+/// Backoff after a failed `accept`. File descriptors have run out, so an immediate retry would only
+/// waste CPU time.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The port of probes and metrics: the engine, kubelet, a scraper, and Dyno clients.
+/// Connection limit of the plain HTTP port for probes and metrics. Its clients are the engine, the
+/// kubelet, a scraper, and Dyno clients.
 pub(crate) const PLAIN: usize = 128;
-/// Connections at a time from one address.
+/// Limit of the plain port for one client address.
 pub(crate) const PLAIN_EACH: usize = 16;
-/// The mutual-TLS port: the operator and this token's replicas, with room for reconnects.
+/// Connection limit of the mutual-TLS port: enough for the operator and this token's replicas, with
+/// a margin for reconnects.
 pub(crate) const SECURE: usize = 64;
-/// Connections at a time from one address.
+/// Limit of the mutual-TLS port for one client address.
 pub(crate) const SECURE_EACH: usize = 8;
-/// Channels that other datacenters have opened: eight datacenters of sixteen racks.
+/// Limit on the channels that other datacenters have opened: enough for eight datacenters of
+/// sixteen racks.
 pub(crate) const CHANNELS: usize = 128;
-/// Connections of other datacenters that are relayed to another node.
+/// Limit on the connections from other datacenters that are relayed to another node.
 pub(crate) const RELAYS: usize = 128;
-/// The tunnel: the store's replication link, an old link that is not closed yet, and the
-/// sidecar's queries to the donor.
+/// Connection limit of the tunnel: enough for the store's replication link, an old link that is not
+/// closed yet, and the sidecar's queries to the donor.
 pub(crate) const TUNNEL: usize = 8;
 
 /// A listener that limits open connections, in total and per address, so that one client cannot
@@ -40,7 +43,7 @@ pub(crate) struct LimitedListener {
     taken: Taken,
 }
 
-/// The open connections, oldest first, each with the signal that ends it.
+/// The open connections, oldest first, each with the signal that closes it.
 type Taken = Arc<Mutex<Vec<(IpAddr, Arc<Notify>)>>>;
 
 /// Counts one connection against the limits of its [`LimitedListener`] until it is dropped.
@@ -69,8 +72,9 @@ impl LimitedListener {
         }
     }
 
-    /// At a limit, a new connection ends the oldest one of the address that has most. Behind a mesh's
-    /// proxy, probes have the same address as all other callers.
+    /// When a limit is reached, closes the oldest connection of the address with the most
+    /// connections, instead of rejecting the new connection. Behind a service mesh's proxy, probes
+    /// have the same address as all other callers, and would otherwise be locked out.
     pub(crate) fn preferring_new(self) -> Self {
         Self {
             prefers_new: true,
@@ -85,9 +89,9 @@ impl LimitedListener {
     {
         loop {
             let (stream, from, slot) = self.next().await;
-            // Answers are small, and their readers wait for them.
+            // Disable Nagle's algorithm: responses are small, and clients wait for them.
             let _ = stream.set_nodelay(true);
-            // Boxed, because the task would hold room for this large future twice.
+            // Boxed, because the task would otherwise reserve memory for this large future twice.
             let served = Box::pin(serve(stream, from));
             tokio::spawn(async move {
                 tokio::select! {

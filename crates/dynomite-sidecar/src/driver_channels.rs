@@ -1,5 +1,5 @@
-//! How servers and launcher clients talk to the driver: they send it [`Input`]s, and read the
-//! [`SidecarView`] that it publishes.
+//! How servers and launcher clients talk to the driver, the task that runs the node's state
+//! machine. They send it [`Input`]s, and read the [`SidecarView`] that it publishes.
 
 use std::io;
 use std::path::PathBuf;
@@ -18,7 +18,8 @@ use crate::store::{self, Store};
 /// Inputs that may queue for the driver. A sender waits while the queue is full.
 pub const INPUT_QUEUE: usize = 256;
 
-/// The outcome of saving the record. Several callers may wait for the same save.
+/// The outcome of saving the node's state record to disk. Several callers may wait for the same
+/// save.
 pub(crate) type SaveResult = Result<(), Arc<io::Error>>;
 
 #[derive(Debug)]
@@ -29,7 +30,7 @@ pub enum Input {
         Box<NodeDesired>,
         oneshot::Sender<Result<NodeReport, RefusedDesired>>,
     ),
-    /// The operator asked for the report, so it is running.
+    /// The operator has asked for the report, which shows that the operator is running.
     OperatorHeard,
     Process(ProcessName, ProcessEvent),
     /// A peer wants to copy or query this node's store. The flag says that its copy has begun, so
@@ -39,7 +40,7 @@ pub enum Input {
         bool,
         oneshot::Sender<Result<(), CopyRefusal>>,
     ),
-    /// The same for a node of a linked datacenter.
+    /// Like `Replication`, but from a node of a linked datacenter.
     RemoteReplication(
         ReplicationAsk,
         bool,
@@ -53,12 +54,12 @@ pub enum Input {
     },
     /// The data volume is too small for a copy of the donor.
     NoRoomForCopy(String),
-    /// A call of the manager's API stops or starts a process. Has the caller's name; the reply
-    /// follows once the change is saved.
+    /// A request to the Dynomite-manager API stops or starts a process. The string is the caller's
+    /// name. The reply is sent once the change is saved.
     ProcessCall(ProcessCall, String, oneshot::Sender<SaveResult>),
     /// A readiness probe was answered with "not ready".
     NotReadySeen,
-    /// The kernel has killed the previous sidecar for its memory.
+    /// The previous sidecar process was OOM-killed.
     OutOfMemory,
     Terminate,
 }
@@ -67,7 +68,7 @@ pub enum Input {
 #[derive(Debug)]
 pub struct RefusedDesired {
     pub(crate) why: DesiredRefusal,
-    /// The node's report, for the answer 409.
+    /// The node's report, for the body of the 409 response.
     pub(crate) report: NodeReport,
 }
 
@@ -98,10 +99,10 @@ pub struct SidecarView {
     /// The node that this node copies. The tunnel connects only to this donor, and drops its
     /// streams when the donor changes.
     pub donor: Option<Donor>,
-    /// Whether peers may copy this node. Their streams end at once when this turns false, because
-    /// later data is not proven.
+    /// Whether peers may copy this node. Their streams are closed at once when this turns false,
+    /// because from then on the store's data may be incomplete.
     pub donates: bool,
-    /// Whether the engine may get the peers of the desired document.
+    /// Whether the peers in the desired document may be served to the engine as its seed list.
     pub serves_seeds: bool,
     /// Where this node's store can be reached now.
     pub store_socket: PathBuf,

@@ -6,15 +6,16 @@ use serde_yaml::{Mapping, Value};
 
 use crate::site::Site;
 
-/// The root key of the file. Netflix's engine reports under it, and its manager accepted no other.
+/// The root key of the file. Netflix's engine reports its statistics under this key, and Netflix's
+/// Dynomite-manager accepted no other key.
 const ROOT: &str = "dyn_o_mite";
 
 /// How often the engine fetches seeds, milliseconds. Engines learn a peer's new address about this
 /// long after their sidecars.
 const SEEDS_INTERVAL_MS: u64 = 1000;
 
-/// The longest pause before the engine connects to its store again,
-/// milliseconds: the store's socket comes and goes with every restart.
+/// The longest backoff before the engine reconnects to its store, in milliseconds. It is short
+/// because the store's socket disappears and reappears with every restart.
 const STORE_RETRY_MS: u64 = 1000;
 
 /// The text of `dynomite.yml`. An error says what to change in the resource.
@@ -52,11 +53,12 @@ pub(crate) fn engine_conf(desired: &NodeDesired, site: &Site) -> Result<String, 
         put(key, further(key, text)?);
     }
     let root = Mapping::from_iter([(ROOT.into(), pool.into())]);
-    // Strings, numbers and switches under string keys always serialise.
+    // Strings, numbers and booleans under string keys always serialise.
     Ok(serde_yaml::to_string(&root).unwrap_or_default())
 }
 
-/// Names also appear in seed lists, which use colons and bars as separators.
+/// Validates a datacenter or rack name. These names also appear in seed lists, which use `:` and
+/// `|` as separators.
 fn name(key: &str, text: &str) -> Result<Value, SettingError> {
     let bad = |c: char| c.is_whitespace() || c.is_control() || c == ':' || c == '|';
     if text.is_empty() || text.contains(bad) {

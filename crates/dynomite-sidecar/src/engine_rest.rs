@@ -1,4 +1,4 @@
-//! The client of the engine's REST port. Only health checks keep their connection.
+//! The client for the engine's REST port. Only health checks reuse their connection.
 
 use std::io;
 use std::net::SocketAddr;
@@ -21,7 +21,7 @@ use crate::http::BoxError;
 /// The longest answer that is read; Netflix's `/info` has about 6 KiB for each peer.
 const BODY_LIMIT: usize = 4 << 20;
 
-/// Bytes of a refusal that are quoted in an error.
+/// How many bytes of an error response are quoted in an error.
 const WORDS_LIMIT: usize = 512;
 
 /// Timeout for requests that are made on behalf of another node.
@@ -38,7 +38,7 @@ pub(crate) enum EngineError {
     Transport { path: String, source: BoxError },
     #[error("answered {path} with {status}")]
     Status { path: String, status: StatusCode },
-    /// The engine's own text.
+    /// The engine has rejected the request with this message.
     #[error("{0}")]
     Refused(String),
     #[error("the engine did not answer in time")]
@@ -83,8 +83,9 @@ pub(crate) struct InfoReader {
 }
 
 impl InfoReader {
-    /// The engine may leave out its statistics. A cancelled call closes the connection, so a late
-    /// answer cannot be taken for the next.
+    /// Reads `/info`, and allows the engine to leave out its statistics. A cancelled call closes
+    /// the connection, so that a late response cannot be mistaken for the response to the next
+    /// call.
     pub(crate) async fn read(&mut self, admin: SocketAddr) -> Result<Value, EngineError> {
         // The kept connection may belong to an earlier run of the engine.
         if let Some(kept) = self.kept.take()
@@ -113,7 +114,7 @@ pub(crate) async fn get(admin: SocketAddr, path: &str) -> Result<Bytes, EngineEr
     answered.into_success(path)
 }
 
-/// Posts a document. If the engine refuses it, the error has the engine's text.
+/// Posts a document. If the engine rejects it, the error contains the engine's message.
 pub(crate) async fn post(
     admin: SocketAddr,
     path: &str,
@@ -126,12 +127,14 @@ pub(crate) async fn post(
     Ok(answered.body)
 }
 
-/// Reads a cut: the store's replication offset together with the writes that it includes.
+/// Reads a cutover point for a warm-up: the store's replication offset, together with the writes
+/// that this offset includes.
 pub(crate) async fn read_cut(admin: SocketAddr) -> Result<CutObservation, EngineError> {
     let asked = async {
         let answered = exchange(admin, Method::GET, "/cut", Bytes::new()).await?;
         if answered.status == StatusCode::OK {
-            // Netflix's engine answers OK to every path.
+            // Netflix's engine answers 200 OK for every path, so the body may not be a cutover
+            // point.
             let cut = serde_json::from_slice::<CutPoint>(&answered.body);
             return Ok(cut.map_or_else(
                 |_| CutObservation::Unnumbered {
@@ -141,7 +144,8 @@ pub(crate) async fn read_cut(admin: SocketAddr) -> Result<CutObservation, Engine
             ));
         }
         let why = answered.words();
-        // An engine that numbers its writes can give a cut later.
+        // If the engine numbers its writes, the failure is temporary, and a later request can
+        // return a cutover point.
         match received(admin).await? {
             Some(_) => Err(EngineError::Refused(why)),
             None => Ok(CutObservation::Unnumbered { why }),
@@ -161,7 +165,8 @@ async fn received(admin: SocketAddr) -> Result<Option<Received>, EngineError> {
     Ok(serde_json::from_value(received.unwrap_or_default())?)
 }
 
-/// The engine's part in its order, and whether it has written the key since it began to lead.
+/// Returns the engine's role and log position, and whether it has written the key since it became
+/// the leader.
 pub(crate) async fn read_written(
     admin: SocketAddr,
     key: &Key,
@@ -169,7 +174,8 @@ pub(crate) async fn read_written(
     let asked = async {
         let mut info = InfoReader::default().read(admin).await?;
         let facts = serde_json::from_value(info.get_mut("order").map_or_default(Value::take))?;
-        // Earlier engines answer OK to every path.
+        // Engines of older releases answer 200 OK for every path, so an unparsable body means
+        // "unknown".
         let written = post(admin, "/written", key.0.clone()).await?;
         Ok((facts, serde_json::from_slice(&written).ok()))
     };
@@ -184,7 +190,7 @@ pub(crate) async fn read_ring(admin: SocketAddr) -> Result<RingView, EngineError
     Ok(ring_view(&ring))
 }
 
-/// `{"dcs": [{"racks": [{"servers": [{"host": ...}]}]}]}`
+/// Extracts the hosts from `{"dcs": [{"racks": [{"servers": [{"host": ...}]}]}]}`.
 fn ring_view(ring: &Value) -> RingView {
     let list = |value: &Value, name: &str| -> Vec<Value> {
         let found = value.get(name).and_then(Value::as_array);

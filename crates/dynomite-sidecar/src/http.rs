@@ -22,13 +22,13 @@ use tokio::net::TcpListener;
 
 use dynomite_protocol::hidden::without_value;
 
-/// Timeout for the head of a request, and for an idle connection.
+/// Timeout for reading the headers of a request, and for an idle connection.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long a client may take for the body of a request.
+/// Timeout for reading the body of a request.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The largest head of a request, bytes.
+/// Size limit for the headers of a request, in bytes.
 const HEAD_LIMIT: usize = 16 * 1024;
 
 /// Connections that the kernel queues until they are accepted.
@@ -62,7 +62,7 @@ pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> Answer {
     text(status, "application/json", body)
 }
 
-/// `{"error": ..., "remedy": ...}`
+/// An error response with the body `{"error": ..., "remedy": ...}`.
 pub(crate) fn failure(status: StatusCode, error: impl Into<String>, remedy: &str) -> Answer {
     json(
         status,
@@ -133,7 +133,7 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
     }
-    // A sidecar that crashed must get its ports back at once.
+    // After a crash, the restarted sidecar must be able to bind its ports at once.
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
@@ -141,7 +141,7 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     TcpListener::from_std(socket.into())
 }
 
-/// Serves one connection until it ends, and calls `answer` for every request.
+/// Serves one connection until it closes, and calls `answer` for every request.
 pub(crate) async fn serve<S, F, A>(stream: S, answer: F)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,

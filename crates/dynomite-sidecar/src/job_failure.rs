@@ -1,17 +1,18 @@
-//! Why a snapshot, a staging or a bucket request failed, in the form that reports use.
+//! Why a snapshot, the staging of a restore, or a bucket request failed, in the form that the
+//! node's report uses.
 
 use dynomite_api::contract::{
     BucketAnswer, FAILURE_DAMAGED, FAILURE_DIGEST_DIFFERS, FAILURE_NOT_WHOLE, RestoreState,
     SnapshotState,
 };
 
-/// A failure on its way to a report.
+/// A failure of a backup or restore job, which the node reports to the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct JobFailure {
-    /// One word, `CamelCase`.
+    /// The machine-readable reason: one word in `CamelCase`.
     pub(crate) reason: &'static str,
-    /// For people, with advice.
+    /// The human-readable description, with advice on what to do.
     pub message: String,
     /// Whether a retry may succeed, later or on another node.
     pub retry: bool,
@@ -26,7 +27,7 @@ impl JobFailure {
         }
     }
 
-    /// A failure that needs a person.
+    /// A failure that a retry cannot fix, so an administrator must act.
     pub fn permanent(reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             retry: false,

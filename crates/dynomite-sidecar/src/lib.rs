@@ -16,9 +16,11 @@
 //!
 //! 1. The operator lists donors in the desired document.
 //! 2. The lifecycle's `warm_up` chooses a donor, and `run::donor_task` asks that node's sidecar.
-//! 3. For `Command::CopyDonor`, the `copy_donor` of the store's client, such as `store::redis::client`, sends
-//!    `REPLICAOF`, today's name of `SLAVEOF`. It names the loopback port of `tunnel`. memcached is filled key by key.
-//! 4. The tunnel joins the store to the donor's `secure_port::copies`, until the lifecycle cuts the stream.
+//! 3. For `Command::CopyDonor`, the `copy_donor` of the store's client, such as
+//!    `store::redis::client`, sends `REPLICAOF` (also known as `SLAVEOF`) with the loopback port of
+//!    `tunnel`. memcached is filled key by key.
+//! 4. The tunnel connects the store to the donor's `secure_port::copies`, until the lifecycle stops
+//!    the stream at the cutover.
 //!
 //! # Layers
 //!
@@ -37,10 +39,10 @@
 //! | `peer_client`, `engine_rest` | The clients of other sidecars and of the engine. |
 //! | `engine_conf` | The engine's configuration file. |
 //! | `driver_channels` | The driver's inputs, and the view that it publishes. |
-//! | `store` | The seam for a kind of store. |
+//! | `store` | The interface that each kind of store implements. |
 //! | `copy_stream` | The stream through which a store gets a copy. |
-//! | `volume`, `memory_limit` | The room on the data volume, and in a container. |
-//! | `job_failure` | Why work with a backup failed. |
+//! | `volume`, `memory_limit` | The free space on the data volume, and a container's memory limit. |
+//! | `job_failure` | Why a backup or restore job failed. |
 //! | `certificates` | The node's certificate and its ring's CA, reloaded when they change. |
 //! | `http`, `connection_limits` | What the servers share. |
 //! | `site` | The node's paths and ports. |

@@ -1,4 +1,4 @@
-//! The common rhythm of periodic work.
+//! Aligns the timers of periodic work, so that the process wakes up less often.
 //!
 //! Waking the process costs more than most of its checks do. So all timers count from one origin,
 //! and timers of 500 ms, 1 s and 2 s expire together.
@@ -10,7 +10,8 @@ use tokio::time::Instant;
 
 static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// When work with this period is due next: after now, and within one period.
+/// The next time at which work with this period is due: in the future, and at most one period from
+/// now.
 pub(crate) fn next(period: Duration) -> Instant {
     let (origin, now) = (*ORIGIN, Instant::now());
     now + remainder(now.duration_since(origin), period)

@@ -8,32 +8,32 @@ use dynomite_api::contract;
 use dynomite_lifecycle::ProcessName;
 use dynomite_protocol::store::volume::STORE_FOLDER;
 
-/// Where the launchers of a pod have their sockets.
+/// The directory with the sockets of a pod's launchers.
 pub(crate) fn sockets_dir(run_dir: &Path) -> PathBuf {
     run_dir.join("launch")
 }
 
-/// The file that says that a launcher's program has failed to write to the data volume.
+/// A marker file, which shows that a launcher's program has failed to write to the data volume.
 pub(crate) fn failed_write_note(sockets: &Path, name: &str) -> PathBuf {
     sockets.join(format!("{name}.failed-write"))
 }
 
 /// The node's directories, addresses and ports.
 ///
-/// In a pod the contract fixes all of them. Several nodes on one machine differ in their
-/// directories and addresses.
+/// In a pod they all have the fixed values from `dynomite_api::contract`. Several nodes on one
+/// machine differ in their directories and addresses.
 #[derive(Clone, Debug)]
 pub struct Site {
     /// The volume shared by the pod's containers.
     pub run_dir: PathBuf,
     pub data_dir: PathBuf,
-    /// `tls.crt`, `tls.key`, `ca.crt`.
+    /// The directory with `tls.crt`, `tls.key` and `ca.crt`.
     pub tls_dir: PathBuf,
-    /// Where clients, peers and the sidecar's two ports listen; unspecified
-    /// means every address of the machine.
+    /// The listen address of the client port, the peer port and the sidecar's two ports. An
+    /// unspecified address means every address of the machine.
     pub listen: IpAddr,
-    /// Where only this node's own processes listen: the engine's REST port and
-    /// the replication tunnel.
+    /// The listen address of the ports that only this node's own processes use: the engine's REST
+    /// port and the replication tunnel.
     pub local: IpAddr,
     /// The pod's address, which changes with the pod; `None` outside Kubernetes.
     pub address: Option<IpAddr>,
@@ -47,22 +47,22 @@ pub struct Site {
 /// The ports of one node.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Ports {
-    /// Redis clients
+    /// The port for Redis clients
     #[arg(long = "client-port", default_value_t = contract::PORT_CLIENT)]
     pub(crate) client: u16,
-    /// Peers
+    /// The port for the engines of other nodes
     #[arg(long = "peer-port", default_value_t = contract::PORT_PEER)]
     pub(crate) peer: u16,
-    /// The engine's REST
+    /// The engine's REST port
     #[arg(long = "admin-port", default_value_t = contract::PORT_ENGINE_ADMIN)]
     pub(crate) admin: u16,
-    /// Probes, metrics and the read-only REST paths
+    /// The plain HTTP port: probes, metrics and the read-only REST paths
     #[arg(long = "plain-port", default_value_t = contract::PORT_PLAIN)]
     pub(crate) plain: u16,
-    /// Mutual TLS: desired document, report, replication
+    /// The mutual-TLS port: desired document, report, replication
     #[arg(long = "secure-port", default_value_t = contract::PORT_SECURE)]
     pub(crate) secure: u16,
-    /// The loopback port at which the store finds its donor
+    /// The loopback port through which the store replicates from its donor
     #[arg(long = "replication-port", default_value_t = contract::PORT_REPLICATION)]
     pub replication: u16,
 }
@@ -86,16 +86,17 @@ pub struct PodArguments {
     /// The name of the node, and of its pod
     #[arg(long, env = contract::env::POD_NAME, default_value = "")]
     node: String,
-    /// The pod's UID; grants and load requests name it
+    /// The pod's UID. The operator addresses its permissions to serve and its load requests to this
+    /// UID
     #[arg(long, env = contract::env::POD_UID, default_value = "")]
     pod_uid: String,
     /// The directory of sockets and files that the pod's processes share
     #[arg(long, default_value = contract::DIR_RUN)]
     run_dir: PathBuf,
-    /// The node's data, and staged backups
+    /// The directory for the node's data and for staged backups
     #[arg(long, default_value = contract::DIR_DATA)]
     data_dir: PathBuf,
-    /// `tls.crt`, `tls.key` and `ca.crt`
+    /// The directory with `tls.crt`, `tls.key` and `ca.crt`
     #[arg(long, default_value = contract::DIR_TLS)]
     tls_dir: PathBuf,
     /// The address for clients, peers, the operator and probes; all addresses by default
@@ -107,7 +108,7 @@ pub struct PodArguments {
 }
 
 impl PodArguments {
-    /// The site of a pod, with the contract's ports.
+    /// The [`Site`] of a pod, with the default ports.
     pub fn site(&self) -> Site {
         // The store changes to its data directory at startup, so relative paths would break.
         let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
@@ -136,7 +137,7 @@ impl Site {
         self.data_dir.join(STORE_FOLDER)
     }
 
-    /// Exists once a write of the store has failed.
+    /// A marker file that exists once the store has failed to write to disk.
     pub(crate) fn failed_write_note(&self) -> PathBuf {
         failed_write_note(&sockets_dir(&self.run_dir), ProcessName::Store.name())
     }
@@ -161,7 +162,7 @@ impl Site {
         self.restore_dir().join(format!("{restore}.previous.rdb"))
     }
 
-    /// Where the files of restores lie; their names begin with the restores' UIDs.
+    /// The directory for the files of restores. Each file name begins with its restore's UID.
     pub fn restore_dir(&self) -> PathBuf {
         self.data_dir.join(".dynomite/restore")
     }
@@ -178,7 +179,8 @@ impl Site {
         self.run_dir.join("conf/dynomite.yml")
     }
 
-    /// The engine's users and keys. It looks for them beside its configuration.
+    /// The file with the engine's users and keys. The engine expects it next to its configuration
+    /// file.
     pub(crate) fn access_file(&self) -> PathBuf {
         self.engine_conf()
             .with_file_name(dynomite_protocol::access::ACCESS_FILE)
@@ -189,12 +191,12 @@ impl Site {
         self.run_dir.join("private/keys.sock")
     }
 
-    /// The ring's CA, for people who run a client in the store's container.
+    /// The ring's CA, for administrators who run a client in the store's container.
     pub(crate) fn authorities(&self) -> PathBuf {
         self.run_dir.join("ca.crt")
     }
 
-    /// The key of Netflix's encryption between peers.
+    /// The key for the encryption between peers that Netflix's engine uses.
     pub(crate) fn netflix_key(&self) -> PathBuf {
         self.run_dir.join("conf/dynomite.pem")
     }
@@ -213,7 +215,8 @@ impl Site {
         SocketAddr::new(self.local, self.ports.replication)
     }
 
-    /// The address at which the engine feeds its store.
+    /// The address at which the engine acts as a primary for its store, to feed it the replicated
+    /// writes.
     pub(crate) fn feed(&self) -> SocketAddr {
         SocketAddr::new(self.local, contract::PORT_STORE_FEED)
     }

@@ -1,8 +1,9 @@
-//! The loopback port at which the local store finds its donor during a warm-up.
+//! The *tunnel*: the loopback port through which the local store replicates from its donor during a
+//! warm-up.
 //!
 //! To copy, the store always gets `REPLICAOF 127.0.0.1 22122`. The tunnel connects it to its donor,
-//! and cuts the stream when the warm-up ends or the donor changes. During a
-//! restore, the tunnel itself acts as the donor ([`Primary`]).
+//! and closes the stream when the warm-up ends or the donor changes. During a restore, the tunnel
+//! itself acts as the donor ([`Primary`]).
 //!
 //! A store replicates only from a donor that the desired document lists, and only during a warm-up.
 
@@ -21,7 +22,7 @@ use crate::http;
 use crate::peer_client::PeerClient;
 use crate::site::Site;
 
-/// Bytes of replication since the sidecar began.
+/// The bytes of replication traffic since the sidecar started.
 #[derive(Debug, Default)]
 pub struct Traffic {
     /// From donors to this node's store.
@@ -30,7 +31,7 @@ pub struct Traffic {
     pub(crate) sent: AtomicU64,
 }
 
-/// The tunnel; clones share its counts.
+/// The tunnel's server. Clones share its traffic counters.
 #[derive(Clone, Debug)]
 pub struct Tunnel {
     site: Arc<Site>,
@@ -65,7 +66,8 @@ pub async fn serve(
 }
 
 impl Tunnel {
-    /// A tunnel through `gate` that tells the driver through `inputs` when a donor refuses.
+    /// Creates a tunnel whose streams pass through `gate`. It reports a donor's refusal to the
+    /// driver through `inputs`.
     pub fn new(
         site: Arc<Site>,
         client: PeerClient,
@@ -84,7 +86,7 @@ impl Tunnel {
         }
     }
 
-    /// Serves for as long as the task lives; `listener` must be on loopback.
+    /// Serves until the task is cancelled. `listener` must be on a loopback address.
     pub async fn run(self, listener: TcpListener) {
         let listener = LimitedListener::new(listener, TUNNEL, TUNNEL);
         listener
@@ -98,7 +100,7 @@ impl Tunnel {
         if let Some(play) = play {
             tokio::select! {
                 () = self.play(local, &*play) => {}
-                // An error means that the driver is gone, and the node with it.
+                // An error means that the driver has exited, and the node is shutting down.
                 _ = playing.changed() => {}
             }
             return;
@@ -129,7 +131,7 @@ impl Tunnel {
         let mut view = self.view.clone();
         tokio::select! {
             () = self.carry(local, &donor, &ask) => {}
-            // An error means that the driver is gone, and the node with it.
+            // An error means that the driver has exited, and the node is shutting down.
             _ = view.wait_for(|view| !view.donor.as_ref().is_some_and(|now| same(now, &donor))) => {
                 tracing::info!(donor = donor.name, "the stream from the donor was cut");
             }
@@ -177,7 +179,7 @@ pub(crate) fn wanted(view: &SidecarView) -> Option<(Donor, ReplicationAsk)> {
     Some((donor.clone(), ask))
 }
 
-/// Whether two entries name the same node, regardless of its address.
+/// Whether two entries refer to the same node, regardless of its address.
 fn same(one: &Donor, other: &Donor) -> bool {
     (&one.name, &one.host) == (&other.name, &other.host)
 }

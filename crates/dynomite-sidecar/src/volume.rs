@@ -1,4 +1,4 @@
-//! The room on the data volume: how much is taken, and how to get more.
+//! The space on the data volume: how much is used, and how to free more.
 
 use std::fs::DirEntry;
 use std::io;
@@ -13,7 +13,7 @@ use rustix::fs::{StatVfs, statfs, statvfs};
 use crate::job_failure::{JobFailure, unwritable};
 use crate::site::Site;
 
-/// Bytes of the volume that the store may need meanwhile.
+/// The free bytes that a backup or restore leaves for the store's own writes.
 pub(crate) const SPARE: u64 = 64 << 20;
 
 /// How full the volume of `path` is.
@@ -32,7 +32,7 @@ pub(crate) fn measure(path: &Path) -> io::Result<VolumeUse> {
     })
 }
 
-/// As [`measure`], and counts the node's own files once the volume is half full.
+/// Like [`measure`], but also adds up the node's own files once the volume is half full.
 pub(crate) fn measure_share(data_dir: &Path) -> io::Result<VolumeUse> {
     let used = measure(data_dir)?;
     let own_bytes = (used.percent >= 50).then(|| bytes_below(data_dir));
@@ -52,15 +52,16 @@ fn set_aside(path: &Path) -> u64 {
 fn used_percent(volume: &StatVfs) -> u64 {
     let share = |all: u64, free: u64, available: u64| {
         let used = all.saturating_sub(free);
-        // Some file systems count no inodes.
+        // Avoid a division by zero: some file systems report no inodes.
         used.saturating_mul(100) / used.saturating_add(available).max(1)
     };
     let space = share(volume.f_blocks, volume.f_bfree, volume.f_bavail);
     space.max(share(volume.f_files, volume.f_ffree, volume.f_favail))
 }
 
-/// The bytes that the data may take. The engine's backlog only saves time, so it counts as free, and is
-/// deleted if that makes room for `needed` bytes.
+/// Returns the bytes that are available for data. The engine's backlog only speeds up a catch-up,
+/// so its files count as free space. They are deleted if that is needed and enough to free `needed`
+/// bytes.
 pub(crate) fn make_room(site: &Site, needed: u64) -> io::Result<u64> {
     // The store's folder is missing until the store has started.
     let volume = measure(&site.store_dir()).or_else(|_| measure(&site.data_dir))?;
@@ -74,14 +75,15 @@ pub(crate) fn make_room(site: &Site, needed: u64) -> io::Result<u64> {
     if free < needed && needed <= room {
         tracing::info!(needed, free, "deleting the backlog to make room");
         for file in backlog {
-            // The engine may have removed it meanwhile.
+            // The engine may have removed the file meanwhile.
             let _ = std::fs::remove_file(file.path());
         }
     }
     Ok(room)
 }
 
-/// The journal shares the backlog's folder, but holds acknowledged writes.
+/// The backlog's files. The journal is in the same directory, but is excluded, because it holds
+/// acknowledged writes.
 fn backlog_files(data_dir: &Path) -> Vec<DirEntry> {
     let folder = data_dir.join(LOG_FOLDER).join(BACKLOG_FOLDER);
     let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
@@ -95,13 +97,13 @@ pub fn bytes_below(directory: &Path) -> u64 {
     let bytes = files.map(|file| match file.metadata() {
         Ok(facts) if facts.is_dir() => bytes_below(&file.path()),
         Ok(facts) => facts.len(),
-        // It went away meanwhile.
+        // The file was deleted meanwhile.
         Err(_) => 0,
     });
     bytes.fold(0, u64::saturating_add)
 }
 
-/// Checks that the volume has room for `bytes` more. With a full volume the node
+/// Checks that the volume has free space for `bytes` more, because a node with a full volume
 /// accepts no writes.
 pub(crate) fn check_room_to_save(site: &Site, bytes: u64, advice: &str) -> Result<(), JobFailure> {
     let free = make_room(site, bytes.saturating_add(SPARE)).map_err(unwritable)?;

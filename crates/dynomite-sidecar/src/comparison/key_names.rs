@@ -1,5 +1,8 @@
-//! Inside a sidecar, each key is qualified with its database. A comparison of database 0 alone sends
-//! plain names, as earlier sidecars do. So no client's key can pass for a key of another database.
+//! Converts between plain key names and names that are qualified with their database.
+//!
+//! Inside a sidecar, every name is qualified. A comparison that covers only database 0 sends plain
+//! names, as sidecars of older releases do. Qualifying these names on receipt ensures that no
+//! client's key is mistaken for a key of another database.
 
 use dynomite_api::contract::{CompareAsk, Key};
 use dynomite_protocol::database::{Database, QualifiedKey};

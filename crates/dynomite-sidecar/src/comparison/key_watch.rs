@@ -1,4 +1,4 @@
-//! A connection that watches one key, so that a repair never replaces a client's write.
+//! A connection with a `WATCH` on one key, so that a repair never overwrites a client's write.
 
 use dynomite_api::contract::Key;
 use dynomite_protocol::database::{Database, QualifiedKey};
@@ -24,10 +24,11 @@ impl<'a> KeyWatch<'a> {
         Self::begin(store::connect(socket).await?, key, |it| it.in_store().0).await
     }
 
-    /// Its write goes through the log to all replicas. A change of the leader ends the watch.
+    /// Watches the key through the engine, so the write goes through the leader's log to all
+    /// replicas. A change of leader aborts the watch.
     pub(super) async fn at_leader(site: &Site, key: &'a Key) -> Result<Self, StoreError> {
         let port = ConnectionAddr::Tcp(site.client().ip().to_string(), site.client().port());
-        // Only an engine with passwords or TLS has a socket.
+        // The engine has a Unix socket only if it uses passwords or TLS.
         let connection = match store::connect(ConnectionAddr::Unix(site.engine_socket())).await {
             Ok(connection) => connection,
             Err(_) => store::connect(port).await?,
@@ -35,7 +36,8 @@ impl<'a> KeyWatch<'a> {
         Self::begin(connection, key, |it| it.number().into()).await
     }
 
-    /// A store and an engine have different numbers for the same database.
+    /// `number` gives the argument of `SELECT`, because the store and the engine number the same
+    /// database differently.
     async fn begin(
         connection: MultiplexedConnection,
         key: &'a Key,
@@ -52,7 +54,7 @@ impl<'a> KeyWatch<'a> {
         Ok(watch)
     }
 
-    /// An error among the answers of a transaction is an error too.
+    /// Sends a command. An error nested in the reply of a transaction also fails the call.
     async fn ask(&mut self, command: &Cmd) -> Result<Value, StoreError> {
         Ok(command.query_async(&mut self.connection).await?)
     }
@@ -74,7 +76,8 @@ impl<'a> KeyWatch<'a> {
     }
 
     pub(super) async fn dump(mut self) -> Result<Vec<u8>, CompareError> {
-        // A full store refuses even a read within a transaction.
+        // Read outside the transaction: a store that is out of memory rejects even a read within
+        // `MULTI`.
         let dump = self.ask(redis::cmd("DUMP").arg(self.key)).await?;
         self.confirm().await?;
         match dump {

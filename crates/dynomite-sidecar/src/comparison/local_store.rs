@@ -1,4 +1,5 @@
-//! The local store during a comparison: scans keys, and reads votes.
+//! The local store during a comparison: scans keys, and reads votes. A replica's *vote* on a key
+//! describes its value there: a digest and an expiry time, or that the key is absent.
 
 use std::path::Path;
 use std::sync::LazyLock;
@@ -20,14 +21,16 @@ use crate::store::{self, StoreError};
 static VOTES: LazyLock<String> =
     LazyLock::new(|| [DIGEST_SCRIPT, include_str!("votes.lua")].concat());
 
-/// A damaged key counts as present.
+/// A script that reports which keys do not exist. A corrupt key counts as present.
 const LACKS: &str = "local found = {} \
     for i, key in ipairs(KEYS) do found[i] = redis.pcall('EXISTS', key) == 0 and 1 or 0 end return found";
 
-/// A vote of `pieces.lua`: a word for its kind, digest, expiry, weight, and the expiry of fields.
+/// One vote as `pieces.lua` returns it: its kind, the digest, the expiry time, the weight (a
+/// measure of the value's size), and the expiry times of hash fields.
 type Row = (String, String, i64, usize, Vec<i64>);
 
-/// `pieces.lua` takes the definitions of all indexes for the value of this key.
+/// A pseudo-key. `pieces.lua` treats the definitions of all search indexes as the value of this
+/// key.
 const INDEXES: &[u8] = b"\0dynomite:indexes";
 
 /// Keys that one `SCAN` covers.
@@ -46,7 +49,7 @@ pub(super) struct LocalStore {
     selected: Database,
     /// Whether the store evicts keys when its memory is full.
     evicts: bool,
-    /// The commands so far.
+    /// The number of commands sent so far.
     asked: u64,
     value_readers: Option<&'static str>,
     has_field_expiry: bool,
@@ -56,7 +59,8 @@ pub(super) struct LocalStore {
 }
 
 impl LocalStore {
-    /// Connects. Fails if reading keys would change which keys the store evicts.
+    /// Connects to the store. Fails if the comparison's reads would affect which keys the store
+    /// evicts (LRU or LFU).
     pub(super) async fn open(socket: &Path, kind: StoreKind) -> Result<Self, Broken> {
         let address = ConnectionAddr::Unix(socket.to_owned());
         let connection = store::connect(address).await;
@@ -98,8 +102,9 @@ impl LocalStore {
         Ok(own)
     }
 
-    /// An `ECHO` follows each command. After a missing or surplus reply, a repair could otherwise spread
-    /// the value of another key.
+    /// Sends a command, followed by a numbered `ECHO` that checks that the replies are still in
+    /// step. Otherwise, after a missing or extra reply, a repair could copy the value of the wrong
+    /// key.
     async fn ask<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T, StoreError> {
         self.asked += 1;
         let (mut echo, mut beside) = (redis::cmd("ECHO"), self.connection.clone());
@@ -116,7 +121,8 @@ impl LocalStore {
         redis::from_redis_value(reply).map_err(|_| StoreError::BadReply)
     }
 
-    /// Makes a store that follows its engine a primary, so that it takes writes.
+    /// If the store is replicating from its engine's feed, promotes the store to a primary, so that
+    /// it accepts writes.
     pub(super) async fn leave_feed(&mut self) -> Result<(), StoreError> {
         let info: String = self.ask(&redis::cmd("INFO")).await?;
         if facts::follows_feed(&Info::parse(&info)) {
@@ -136,13 +142,15 @@ impl LocalStore {
         Ok(())
     }
 
-    /// The key that stands for the definitions of the indexes, if the store has search.
+    /// The pseudo-key under which the index definitions are compared, if the store has the search
+    /// module.
     pub(super) fn key_of_indexes(&self) -> Option<Key> {
         let key = Key(Database::ZERO.qualify(INDEXES).encode().into());
         self.has_search.then_some(key)
     }
 
-    /// Scans one database after the other. Beyond database 0, a cursor has the form `database:cursor`.
+    /// Returns the next batch of keys, scanning one database after another. For databases other
+    /// than 0, a cursor has the form `database:cursor`.
     pub(super) async fn keys(
         &mut self,
         cursor: &str,
@@ -178,7 +186,8 @@ impl LocalStore {
         })
     }
 
-    /// Selects the database of the first key. The call ends before the first key of another database.
+    /// Selects the database of the first key, and builds a script call for the leading keys that
+    /// are in that database.
     async fn script(&mut self, source: &str, keys: &[Key]) -> Result<Cmd, StoreError> {
         let keys = by_database(keys).next().unwrap_or_default();
         self.select(keys.first().map_or(Database::ZERO, database_of))
@@ -204,8 +213,9 @@ impl LocalStore {
             .collect())
     }
 
-    /// Votes on as many of the first keys as fit into one short call, which may be none. A call that
-    /// `resumes` continues where the last call ended.
+    /// Returns the votes on as many leading keys as one short script call can read. A large key
+    /// takes several calls, so the result may be empty. With `resumes`, the call continues where
+    /// the previous call stopped.
     pub(super) async fn votes_in_pieces(
         &mut self,
         keys: &[Key],
@@ -262,10 +272,12 @@ impl LocalStore {
         ))
     }
 
-    /// Votes on at least the first of these keys, with the digests that all releases know.
+    /// Returns the votes on the leading keys, at least one, reading each key in a single step. Uses
+    /// the digests that the sidecars of all releases know.
     pub(super) async fn votes_at_once(&mut self, keys: &[Key]) -> Result<Vec<KeyVote>, StoreError> {
         if self.value_readers.is_some() {
-            // Such a store is never merged, so its keys can wait until all sidecars read pieces.
+            // This kind of store (Kvrocks) can be read only in pieces. It never takes part in a
+            // merge, so its keys can be skipped until all sidecars support reading in pieces.
             return Ok(vec![KeyVote::Unknown; keys.len()]);
         }
         let script = self.script(&VOTES, keys).await?;

@@ -1,7 +1,7 @@
-//! Leads a merge: before this node serves, it takes the values that it lacks from the other replicas.
+//! Leads a merge: before this node serves, it copies its missing values from the other replicas.
 //!
-//! No replica takes writes and clients are waiting, so a merge looks at each key once and never rests.
-//! For the same reason it reads no key in pieces.
+//! During a merge no replica accepts writes, and clients are waiting. So a merge checks each key
+//! only once, does not throttle itself, and reads each key in a single step instead of in pieces.
 
 use dynomite_api::contract::{Broken, COMPARE_KEYS_MAX, CompareTally, Key, Merge};
 use dynomite_lifecycle::{Verdict, merge_source, verdict};
@@ -12,11 +12,11 @@ use super::replicas::Replicas;
 use super::round::meet;
 use super::{Assignment, Comparer};
 
-/// How often a merge starts over when requests fail.
+/// How many times a merge is attempted when requests fail.
 const ATTEMPTS: u32 = 3;
 
 impl Comparer {
-    /// Merges, and begins again after a failed request.
+    /// Runs the merge, and restarts it after a failed request.
     pub(super) async fn merge(&self, work: &Assignment, merge: Merge) -> Result<(), Broken> {
         // Fail at once if the local store cannot be compared, so that clients do not wait for the
         // other replicas.

@@ -8,11 +8,15 @@
 //!     └──────── POST /v1/compare: mend? ────────────────▶ checks again, repairs its own store
 //! ```
 //!
-//! A node answers and repairs only while it holds the order for the round. It writes only to its
-//! own store, and only after it has checked the keys itself. An attacker who controls one node can
-//! therefore make the other nodes check keys, and nothing more. With one order for the token,
-//! a node writes through the token's leader instead. If a store cannot rewrite keys, or a key is too
-//! large for that, the node is only reported as outvoted, and the operator renews it.
+//! Each replica casts a *vote* on each key: a digest of its value, or that the key is absent. One
+//! node leads a *round* of comparison, on an order from the operator.
+//!
+//! A node answers and repairs only while it has the operator's order for that round. It writes only
+//! to its own store, and only after it has checked the keys itself. An attacker who controls one
+//! node can therefore make the other nodes check keys, and nothing more. In leader-based
+//! replication ("one order"), a node writes through the token's leader instead. If the store cannot
+//! rewrite keys, or a key is too large for that, the node is only reported as outvoted, and the
+//! operator then has it copy all data from another replica.
 
 mod key_names;
 mod key_watch;
@@ -56,7 +60,7 @@ pub struct Comparer {
     site: Arc<Site>,
     client: PeerClient,
     state: Mutex<Rounds>,
-    /// Known from the first order on.
+    /// The kind of store. Set when the first order for a comparison arrives.
     kind: OnceLock<StoreKind>,
     /// The lock lets only one request at a time reach the store.
     own: tokio::sync::Mutex<Option<LocalStore>>,
@@ -70,16 +74,18 @@ struct Rounds {
     merge: Option<CompareRound>,
     left: u64,
     repaired_here: u64,
-    /// The start of the proof whose data was outvoted. A copy brings another proof.
+    /// Set when the other replicas have outvoted this node's data: the start time of the proof that
+    /// the node had then. A full copy creates a new proof, so the value then stops matching.
     outvoted: Option<Timestamp>,
-    /// The term in which this node began its last comparison that left no difference.
+    /// The Raft term in which this node began its latest comparison that left no difference.
     equal_in: Option<Term>,
     /// Why the last repair of this round failed.
     failure: String,
 }
 
 impl Rounds {
-    /// The last round of the order's kind. Merges do not count as regular comparisons.
+    /// The latest round of the same kind as `order`. Merges are tracked separately from regular
+    /// comparisons.
     fn round(&mut self, order: &CompareOrder) -> &mut Option<CompareRound> {
         if order.merge.is_some() {
             &mut self.merge
@@ -89,19 +95,22 @@ impl Rounds {
     }
 }
 
-/// An order for this node, with the node's identity.
+/// The operator's order to compare or merge, together with this node's identity and state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Assignment {
     order: CompareOrder,
     own: String,
     cluster_uid: String,
     token: dynomite_api::Token,
-    /// Whether the token has one order, so that repairs must go through the engine.
+    /// Whether the token has a leader and a replicated log, so that repairs must go through the
+    /// engine.
     is_ordered: bool,
-    /// Whether this is the first group. Other groups may have keys of databases 1 to 15 from an earlier
-    /// restore. No client sees those keys, and their repair would overwrite the first group's keys.
+    /// Whether this node's token is the ring's first group, which holds databases 1 to 15. Other
+    /// groups may still have keys in those databases from an earlier restore. No client sees those
+    /// keys, and repairing them would overwrite the first group's keys.
     has_databases: bool,
     proof_since: Option<Timestamp>,
+    /// Whether this node has only a partial copy: see
     /// [`Proof::is_partial`](dynomite_api::contract::Proof::is_partial).
     is_partial: bool,
     settle: Duration,
@@ -110,7 +119,7 @@ struct Assignment {
 /// Why a replica's question was not answered, or a key was not repaired.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CompareError {
-    /// A failure that would also end a round.
+    /// A failure of the kind that aborts a whole round.
     #[error("{}", .0.message)]
     Round(Broken),
     #[error(transparent)]
@@ -151,7 +160,7 @@ impl From<Broken> for CompareError {
 
 pub(crate) enum CompareReply {
     Json(Bytes),
-    /// A value as the store dumps it.
+    /// A value in the store's `DUMP` format.
     Value(Bytes),
 }
 
@@ -221,7 +230,8 @@ impl Comparer {
         (order.pod_uid == self.site.pod_uid).then_some(order)
     }
 
-    /// The node's current work: a comparison while it serves, a merge while it has no proof.
+    /// The comparison or merge that this node takes part in, if any. A comparison needs a node that
+    /// serves, and a merge needs a node without a proof.
     fn work(&self, view: &SidecarView) -> Option<Assignment> {
         let desired = view.desired.as_deref()?;
         let order = self.order(Some(desired))?;
@@ -250,7 +260,7 @@ impl Comparer {
         })
     }
 
-    /// Follows the orders in the desired document until the driver ends.
+    /// Leads the rounds that the desired document assigns to this node, until the driver exits.
     pub(crate) async fn attend(self: Arc<Self>, mut view: watch::Receiver<SidecarView>) {
         loop {
             let work = self.work(&view.borrow_and_update());
@@ -267,7 +277,7 @@ impl Comparer {
                     let term = term_of(&view.borrow().report);
                     let goes_on = |view: &SidecarView| self.work(view).as_ref() == Some(&work);
                     let withdrawn = async {
-                        // An error means that the driver has ended.
+                        // An error means that the driver has exited.
                         let _ = view.wait_for(|view| !goes_on(view)).await;
                     };
                     self.begins(&work);
@@ -395,7 +405,8 @@ impl BorrowedStore<'_> {
     }
 }
 
-/// The store's votes as the node casts them. A partial copy does not vote against a key that it lacks.
+/// Adjusts the store's votes before they are sent. A node with a partial copy abstains on a missing
+/// key, instead of voting that the key is absent.
 fn cast(mut votes: Vec<KeyVote>, is_partial: bool) -> Vec<KeyVote> {
     for vote in votes.iter_mut().filter(|it| **it == KeyVote::Absent) {
         *vote = dynomite_lifecycle::vote_without_key(is_partial);
@@ -403,7 +414,8 @@ fn cast(mut votes: Vec<KeyVote>, is_partial: bool) -> Vec<KeyVote> {
     votes
 }
 
-/// Repairs and merges dump a key and write it again, as a move between tokens does.
+/// Whether this kind of store can repair single keys. Repairs and merges use `DUMP` and `RESTORE`,
+/// so they need the same ability as resharding.
 fn rewrites_keys(kind: StoreKind) -> bool {
     kind.has(Ability::Resharding)
 }

@@ -1,5 +1,6 @@
-//! Repairs a key by copying the winning value into the store. While its token has one order, a
-//! follower's store is read-only. So the leader writes the winning value, and all replicas repeat that.
+//! Repairs a key by copying the winning value into the store. In leader-based replication, a
+//! follower's store is read-only. So the leader writes the winning value, and the write replicates
+//! to all followers.
 
 use std::slice;
 use std::time::Duration;
@@ -18,16 +19,17 @@ use super::round::REST_LEAST;
 use super::{Assignment, CompareError, Comparer, rewrites_keys};
 use crate::engine_rest;
 
-/// How often a replica is asked to repair the same keys.
+/// How many times a replica is asked to repair the same keys.
 const REPAIR_TRIES: u32 = 3;
 
 const REPAIR_PAUSE: Duration = Duration::from_secs(1);
 
-/// How often a difference must be seen again before it costs a whole copy. A busy lock may differ in
-/// the same way a few times by chance.
+/// How many times a difference must be seen again before the node requests a full copy. A
+/// frequently written key, such as a lock, may show the same difference a few times by chance.
 const CONFIRMATIONS: usize = 32;
 
-/// Reading a heavier value takes long enough without further confirmations.
+/// A value with a greater weight (size) is confirmed only once, because a single read of it already
+/// takes long enough.
 const CONFIRMED_WEIGHT_MAX: usize = 64 << 10;
 
 impl Comparer {
@@ -79,7 +81,8 @@ impl Comparer {
         Ok(())
     }
 
-    /// The losers by majority are the wrong replicas to ask if their leader has the original.
+    /// Decides again which replicas are wrong, taking the leader into account. If the leader has
+    /// the original value, its followers need the repair, even if they are the majority.
     async fn choose_losers(
         replicas: &mut Replicas<'_>,
         difference: &mut Difference,
@@ -103,7 +106,7 @@ impl Comparer {
         })
     }
 
-    /// Logs a cause once for all keys that fail for it in a row.
+    /// Logs why a repair failed. Consecutive failures with the same cause are logged only once.
     pub(super) fn log_failure(&self, why: &CompareError) {
         let why = why.to_string();
         if std::mem::replace(&mut self.state().failure, why.clone()) != why {
@@ -151,7 +154,7 @@ impl Comparer {
         done
     }
 
-    /// Whether the key was repaired. An error means that a needed repair did not happen.
+    /// Returns whether the key was repaired. An error means that a needed repair did not happen.
     async fn repair_key(
         &self,
         replicas: &mut Replicas<'_>,
@@ -162,7 +165,8 @@ impl Comparer {
         if before.len() != replicas.count() {
             return Err(CompareError::NotAllowed);
         }
-        // The watch begins first, so that it covers all that the decision rests on.
+        // Start the `WATCH` first, so that it detects any write after the reads on which the
+        // decision is based.
         let watch = if replicas.are_ordered {
             KeyWatch::at_leader(&self.site, key).await?
         } else {
@@ -210,7 +214,8 @@ impl Comparer {
         Ok(true)
     }
 
-    /// Reports this node as outvoted if the difference lasts. An error means that the key still differs.
+    /// Rechecks the difference. If it persists, marks this node as outvoted, so that the operator
+    /// orders a full copy. An error means that the key still differs.
     async fn ask_for_copy(
         &self,
         replicas: &mut Replicas<'_>,
@@ -242,7 +247,8 @@ impl Comparer {
         Err(CompareError::NeedsCopy)
     }
 
-    /// Fails unless the local store still has the value of this vote, and can carry it in one step.
+    /// Fails unless the local store still has the value that `vote` describes, and that value is
+    /// small enough to be dumped in one step.
     pub(super) async fn check_unchanged(
         &self,
         key: &Key,
@@ -264,7 +270,8 @@ impl Comparer {
         }
     }
 
-    /// Gives the watched key another replica's value.
+    /// Replaces the watched key's value with another replica's value, or deletes the key if that
+    /// replica does not have it.
     pub(super) async fn take_value(
         replicas: &mut Replicas<'_>,
         watch: KeyWatch<'_>,

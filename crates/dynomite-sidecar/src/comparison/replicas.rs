@@ -15,13 +15,14 @@ use super::{Assignment, CompareError, Comparer, broken, key_names};
 use crate::driver_channels::ReplicationAsk;
 use crate::peer_client::CompareLink;
 
-/// The pause after a piece, as a multiple of the time that the piece took.
+/// The delay after reading one piece of a large key, as a multiple of the time that the read took.
 const PIECE_REST: u32 = 3;
 
-/// The weight of values that even a slow replica checks in a second.
+/// The total weight (size) of values that even a slow replica can check in one second.
 const WEIGHT_PER_SECOND: u64 = 128 << 10;
 
-/// The time for reading values again, before their repair.
+/// The extra time that a repair request gets, because the replica reads the values again before it
+/// repairs them.
 fn work_of(ask: &CompareAsk) -> Duration {
     let CompareAsk::Mend { keys } = ask else {
         return Duration::ZERO;
@@ -41,13 +42,14 @@ pub(super) struct Replicas<'a> {
     is_partial: bool,
     /// Whether databases 1 to 15 are compared too.
     pub(super) all_databases: bool,
-    /// In the order of the replicas; `None` for this node.
+    /// The name of each replica and the link to it, in the order in which the operator lists them.
+    /// The link is `None` for this node.
     links: Vec<(String, Option<CompareLink>)>,
     /// This node's index in `links`.
     pub(super) own: Option<usize>,
-    /// Whether their token has one order.
+    /// Whether the token uses leader-based replication.
     pub(super) are_ordered: bool,
-    /// The start of this node's proof.
+    /// The time since which this node has had its current proof.
     pub(super) proof_since: Option<Timestamp>,
 }
 
@@ -160,7 +162,9 @@ impl<'a> Replicas<'a> {
         for at in 0..self.count() {
             let of_replica = self.votes_of(at, keys).await?;
             for (of_key, vote) in votes.iter_mut().zip(of_replica) {
-                // Only the leader evicts, and its followers must then lack the key too.
+                // A store that evicts keys normally abstains on a missing key. With a leader, only
+                // the leader evicts and the followers repeat its evictions, so the key counts as
+                // absent.
                 let counts = self.are_ordered && self.in_pieces && vote == KeyVote::Abstains;
                 of_key.push(if counts { KeyVote::Absent } else { vote });
             }
@@ -168,7 +172,8 @@ impl<'a> Replicas<'a> {
         Ok(votes)
     }
 
-    /// Each replica's part in the order. Earlier sidecars cannot tell theirs.
+    /// Asks each replica for its role and term, and whether it has written `key` as the leader.
+    /// Sidecars of older releases cannot report this, and get the default.
     pub(super) async fn leadership(&mut self, key: &Key) -> Result<Vec<Leadership>, CompareError> {
         let mut all = vec![Leadership::default(); self.count()];
         if !self.are_ordered {

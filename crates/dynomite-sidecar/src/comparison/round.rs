@@ -9,8 +9,8 @@ use tokio::time::Instant;
 use super::replicas::Replicas;
 use super::{Assignment, Comparer, local_store};
 
-/// After a step the comparison pauses this many times as long as the step took. It thus uses a
-/// tenth of the time of store and sidecar.
+/// After each step, the comparison sleeps this many times as long as the step took. So it keeps the
+/// store and the sidecar busy for only a tenth of the time.
 const REST: u32 = 9;
 
 pub(super) const REST_LEAST: Duration = Duration::from_millis(5);
@@ -18,13 +18,14 @@ pub(super) const REST_LEAST: Duration = Duration::from_millis(5);
 /// How long the other replicas may take to receive the order for the round.
 const MEETING: Duration = Duration::from_secs(30);
 
-/// Pause between two checks whether a replica has the order.
+/// Interval between checks whether a replica has received the order.
 const MEETING_LOOK: Duration = Duration::from_millis(200);
 
 /// Keys that are rechecked in one batch.
 const SECOND_LOOKS: usize = 64;
 
-/// The longest pause between two steps. A very slow step was waiting, not working.
+/// The longest delay between two steps. A very slow step has spent its time waiting, not working,
+/// so it needs no proportional delay.
 pub(super) const LONGEST_REST: Duration = Duration::from_secs(1);
 
 impl Comparer {
@@ -154,9 +155,9 @@ impl Comparer {
     }
 }
 
-/// Waits until every other replica has the order for the round. The operator sends desired
-/// documents one after the other. Returns whether all replicas can read keys in pieces.
-/// Databases 1 to 15 take part only if every replica knows them.
+/// Waits until every other replica has the order for the round, because the operator sends the
+/// desired documents one at a time. Returns whether all replicas can read large keys in pieces.
+/// Databases 1 to 15 are compared only if every replica supports them.
 pub(super) async fn meet(replicas: &mut Replicas<'_>, work: &Assignment) -> Result<bool, Broken> {
     let (mut read_pieces, mut all_databases) = (true, work.has_databases);
     let deadline = Instant::now() + MEETING;

@@ -50,7 +50,7 @@ struct Replica<S = Store> {
     _directory: TempDir,
 }
 
-/// The replicas of a token, in the order in which their values count.
+/// The replicas of a token, in the order of precedence of their values.
 struct TestReplicas<S = Store>(Vec<Replica<S>>);
 
 impl TestReplicas {
@@ -62,7 +62,7 @@ impl TestReplicas {
         Self(stores.into_iter().enumerate().map(replica).collect())
     }
 
-    /// The same data in each, in different encodings.
+    /// Replicas that all have the same data, in different encodings.
     fn filled(server: &Path, count: usize) -> Self {
         let more = |at: usize| if at == 1 { &OTHER_ENCODINGS[..] } else { &[] };
         let stores: Vec<Store> = (0..count)
@@ -74,7 +74,7 @@ impl TestReplicas {
 }
 
 impl<S> TestReplicas<S> {
-    /// Orders one more comparison of all, led by the first.
+    /// Orders a new comparison on all replicas, led by the first replica.
     fn order(&self, round: u64, repair: bool) {
         let order = CompareOrder {
             pod_uid: "uid".to_owned(),
@@ -232,7 +232,7 @@ fn run(store: &Store, line: &str) {
     let _: redis::Value = store.ask(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
 }
 
-/// Runs a command so many times, with `i` counting from 1. `words` are the arguments in Lua.
+/// Runs a command `times` times, with `i` counting from 1. `words` are the arguments in Lua.
 fn repeat(store: &Store, key: &str, times: usize, words: &str) {
     let script = format!("local k = KEYS[1] for i = 1, {times} do redis.call({words}) end");
     let _: redis::Value = store.ask(&[b"EVAL", script.as_bytes(), b"1", key.as_bytes()]);
@@ -463,7 +463,7 @@ async fn nobody_is_answered_outside_a_comparison() {
             ("other", 7, keys(), false),
             ("cluster", 6, keys(), false),
             ("cluster", 7, many, false),
-            // This order repairs nothing.
+            // This round was ordered without repairs, so a repair request is rejected.
             ("cluster", 7, repair(), false),
         ] {
             let view = replica.view.subscribe();
@@ -518,7 +518,8 @@ async fn a_merge_brings_the_leader_what_it_missed_and_changes_no_other_store() {
         for at in [1, 2] {
             databases::ask(&replicas, at, 16, "SET missed 2");
         }
-        // The first store was a follower. Its feed does not answer any more.
+        // The first store is still configured as a follower, of an engine feed that does not
+        // respond.
         let host = fixture::own_loopback();
         let _feed = std::net::TcpListener::bind((host, PORT_STORE_FEED)).expect("a free address");
         replicas.at(

@@ -1,9 +1,11 @@
-//! Limits the donor's replication stream: lets all of it through, or stops it at an exact offset.
+//! The *gate* sits in the replication stream from the donor to the local store. It lets the whole
+//! stream through, or stops it at an exact offset for the *cut*: the cutover from copying to live
+//! writes.
 //!
 //! Offsets count bytes with Redis, and records with Kvrocks.
 //!
-//! Bytes that reached the store cannot be taken back. A limit therefore also applies to later
-//! connections, because a store reconnects automatically if its link breaks during a cut.
+//! Bytes that have reached the store cannot be taken back. So a limit also applies to later
+//! connections, because the store reconnects automatically if its link breaks during a cut.
 
 use std::sync::Arc;
 
@@ -11,15 +13,15 @@ use tokio::sync::watch;
 
 use super::primary::Primary;
 
-/// A replication id and an offset in it.
+/// A replication id, and an offset in the stream that has this id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Position {
     history: String,
     offset: u64,
 }
 
-/// How far a store that copies files has come with its current donor. A late request of an earlier
-/// attempt cannot skip a step.
+/// For a store that copies files (Kvrocks): the stage of its full copy from the current donor. The
+/// stages advance only in order, so a late request of an earlier attempt cannot skip a stage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum FileCopy {
     #[default]
@@ -41,7 +43,7 @@ struct GateState {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Copied {
     pub done: u64,
-    /// Bytes in all, where the donor knows it beforehand.
+    /// The total size in bytes, if the donor announces it.
     pub(crate) total: Option<u64>,
     /// The number of full copies begun, including this one.
     pub begun: u64,
@@ -69,7 +71,7 @@ pub(crate) enum GateError {
     Gone,
 }
 
-/// The gate through which donors' streams come; there is one in each sidecar.
+/// Controls how much of a donor's replication stream reaches the store. Each sidecar has one gate.
 #[derive(Debug, Default)]
 pub struct Gate {
     state: watch::Sender<GateState>,
@@ -77,8 +79,8 @@ pub struct Gate {
 }
 
 impl Gate {
-    /// Serves this data to the store instead of a donor's stream; `None` switches back. Ends the
-    /// current stream.
+    /// Serves the store from this simulated primary instead of from a donor; `None` switches back
+    /// to the donor. Closes the current stream.
     pub fn plays(&self, play: Option<Arc<dyn Primary>>) {
         self.play.send_if_modified(|now| {
             let differs = play.is_some() || now.is_some();
@@ -87,12 +89,12 @@ impl Gate {
         });
     }
 
-    /// Watches the data that replaces a donor's stream.
+    /// Subscribes to changes of the simulated primary that [`plays`](Self::plays) sets.
     pub(crate) fn playing(&self) -> watch::Receiver<Option<Arc<dyn Primary>>> {
         self.play.subscribe()
     }
 
-    /// Lets nothing more through, from where the stream is now.
+    /// Pauses the stream at its current offset.
     pub(crate) fn pause(&self) -> Result<(), GateError> {
         let mut outcome = Err(GateError::NoStream);
         self.state.send_modify(|state| {
@@ -109,9 +111,9 @@ impl Gate {
         self.state.send_modify(|state| state.limit = None);
     }
 
-    /// Lets the paused stream through up to an offset, and returns when the last byte goes to the
-    /// store. Fails if the stream is not paused, has another history, is already past the offset,
-    /// or breaks.
+    /// Lets the paused stream through up to an offset, and returns when the last byte is passed to
+    /// the store. Fails if the stream is not paused, has another replication id, is already past
+    /// the offset, or breaks.
     pub(crate) async fn let_through(&self, history: &str, offset: u64) -> Result<(), GateError> {
         let mut seen = self.state.subscribe();
         let mut outcome = Ok(());
@@ -130,7 +132,8 @@ impl Gate {
         }
     }
 
-    /// Makes a store that copies files begin again, because its donor or its data may change.
+    /// Forces a store that copies files to restart its full copy, because its donor or its own data
+    /// may change.
     pub(crate) fn forget_copy(&self) {
         self.state
             .send_modify(|state| state.files = FileCopy::Unknown);
@@ -141,7 +144,7 @@ impl Gate {
         self.state.borrow().copied
     }
 
-    /// A connection that may carry a stream.
+    /// Registers a new connection from the store, which may later carry the replication stream.
     pub(crate) fn connect(&self) -> Passage<'_> {
         let mut id = 0;
         self.state.send_modify(|state| {
@@ -219,7 +222,8 @@ impl Passage<'_> {
         outcome
     }
 
-    /// Returns whether the store must be refused, because it has yet to ask for its donor's files.
+    /// Returns whether the store's request must be rejected, because the store has not begun to
+    /// fetch its donor's files yet. Records that a full copy was demanded.
     pub(crate) fn demand_files(&self) -> bool {
         self.gate.state.send_if_modified(|state| {
             let lacks = state.files != FileCopy::Begun;
@@ -230,7 +234,8 @@ impl Passage<'_> {
         })
     }
 
-    /// Starts a full copy of about `bytes` in files. Its stream comes later, on another connection.
+    /// Starts a full copy that consists of files, about `bytes` in total. The replication stream
+    /// follows later, on another connection.
     pub(crate) fn begins_files(&self, bytes: u64) -> Result<(), GateError> {
         let mut outcome = Err(GateError::CopyDuringCut);
         self.gate.state.send_modify(|state| {
@@ -274,7 +279,7 @@ impl Passage<'_> {
     pub(crate) fn copied(&self, bytes: u64) {
         self.gate.state.send_if_modified(|state| {
             state.copied.done += bytes;
-            // Nobody waits for this.
+            // No task waits for this counter, so do not notify the watchers.
             false
         });
     }

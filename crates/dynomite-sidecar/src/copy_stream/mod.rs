@@ -1,4 +1,5 @@
-//! The stream through which a store gets a copy, whatever its kind and wherever the copy comes from.
+//! The replication stream through which a store receives a full copy, for any kind of store and any
+//! source of data.
 
 mod gate;
 mod primary;

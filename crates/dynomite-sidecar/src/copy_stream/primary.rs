@@ -1,4 +1,5 @@
-//! What the tunnel serves in place of a donor: one full copy from the volume or a bucket.
+//! A simulated primary, which the tunnel serves in place of a donor. It sends one full copy from
+//! the volume or a bucket.
 
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -21,7 +22,7 @@ pub trait Primary: Send + Sync + fmt::Debug {
     async fn serve(&self, store: TcpStream, gate: &Gate) -> Result<(), Ended>;
 }
 
-/// The data of a copy, from its beginning.
+/// An opened source: its length, and a reader at its first byte.
 pub struct Opened {
     pub(crate) length: u64,
     pub(crate) data: Pin<Box<dyn AsyncRead + Send>>,

@@ -1,4 +1,5 @@
-//! Joins two streams, and shows the bytes of one direction to a counter or a filter.
+//! Pipes two streams into each other, and passes the bytes of one direction to a counter or a
+//! filter.
 
 use std::io;
 use std::pin::Pin;
@@ -7,11 +8,11 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The buffer of the direction that carries the data, bytes: large, because a
-/// whole store passes through it.
+/// Buffer size in bytes for the direction that carries the data. It is large, because all data of a
+/// store passes through it.
 pub(crate) const DATA_BUFFER: usize = 256 * 1024;
 
-/// The buffer of the other direction, bytes: it carries acknowledgements.
+/// Buffer size in bytes for the other direction, which carries only acknowledgements.
 pub(crate) const REPLY_BUFFER: usize = 8 * 1024;
 
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -37,7 +38,8 @@ where
     Ok(())
 }
 
-/// A stream that fails a read when `show` refuses the bytes.
+/// A stream that passes all bytes read to the callback `show`. The read fails if the callback
+/// rejects the bytes.
 #[derive(Debug)]
 pub(crate) struct Tapped<S, F> {
     stream: S,

@@ -12,11 +12,13 @@ use tokio::time::timeout;
 use zstd::stream::raw::{CParameter, DParameter, Decoder, Operation as _};
 use zstd::stream::write::Encoder;
 
-/// A window of 32 KiB. A node has two channels for each remote replica, and each has its own buffers.
+/// A zstd window of 32 KiB. It is small because a node has two channels for each remote replica,
+/// and each channel has its own buffers.
 const WINDOW_LOG: u32 = 15;
 const BUFFER: usize = 1 << WINDOW_LOG;
 const LEVEL: i32 = 1;
-/// Engines hang up after half of this silence, but a blocked write would hide that.
+/// Timeout for a channel that carries no data. The engines disconnect after half this time, but the
+/// sidecar would not notice that while it is blocked in a write.
 const SILENCE: Duration = Duration::from_secs(10);
 
 /// Opens this node's end of a channel to `datacenter`.
@@ -49,7 +51,7 @@ async fn compress(
     let mut plain = Vec::with_capacity(BUFFER);
     while engine.read_buf(&mut plain).await? > 0 {
         encoder.write_all(&plain)?;
-        // A client may wait for these bytes.
+        // Flush at once, because a client may be waiting for these bytes.
         encoder.flush()?;
         remote.write_all(encoder.get_ref()).await?;
         remote.flush().await?;
@@ -72,7 +74,7 @@ async fn expand(
             let step = decoder.run_on_buffers(rest, &mut plain)?;
             rest = &rest[step.bytes_read..];
             timeout(SILENCE, engine.write_all(&plain[..step.bytes_written])).await??;
-            // After a full buffer, the decoder may hold more.
+            // If the output buffer was filled, the decoder may have more output.
             if rest.is_empty() && step.bytes_written < plain.len() {
                 break;
             }

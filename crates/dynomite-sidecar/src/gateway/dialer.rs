@@ -15,7 +15,8 @@ use crate::copy_stream::Tapped;
 use crate::driver_channels::SidecarView;
 use crate::peer_client::PeerClient;
 
-/// The shortest time between the beginnings of two attempts. A channel that has lasted is redialled at once.
+/// The minimum interval between the starts of two connection attempts. A channel that was open for
+/// longer is reconnected at once.
 const REDIAL: Duration = Duration::from_secs(1);
 /// The time between two checks that a linked ring still accepts new connections.
 const TRUST_CHECK: Duration = Duration::from_secs(5);
@@ -42,10 +43,10 @@ impl LinkErrors {
     }
 }
 
-/// By datacenter.
+/// The errors of each linked datacenter, by its name.
 type Errors = BTreeMap<String, LinkErrors>;
 
-/// Clones share the errors.
+/// Opens the channels to linked datacenters, and records their errors. Clones share the errors.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialer {
     /// The engine's feed address.
@@ -61,7 +62,8 @@ impl Dialer {
         }
     }
 
-    /// An error for each datacenter in which no replica is reached, or would be reached again.
+    /// An error for each datacenter in which no replica is reachable, or in which a new connection
+    /// would be rejected.
     pub(crate) fn errors(&self) -> BTreeMap<String, String> {
         let all = self.lock();
         all.iter()
@@ -69,7 +71,7 @@ impl Dialer {
             .collect()
     }
 
-    /// Follows the document's links until the driver ends.
+    /// Keeps the channels in line with the links in the desired document, until the driver exits.
     pub(crate) async fn attend(self, client: PeerClient, mut view: watch::Receiver<SidecarView>) {
         loop {
             let desired = view.borrow().desired.clone();
@@ -100,13 +102,16 @@ impl Dialer {
         }
     }
 
-    /// Open channels outlast a new CA on either side, so only a new connection shows that the link is doomed.
+    /// Periodically opens a new connection to check the certificates. Open channels keep working
+    /// after either side changes its CA, so only a new connection shows that the link would fail at
+    /// the next reconnect.
     async fn check_trust(self, client: PeerClient, link: DatacenterLink) {
         loop {
             tokio::time::sleep(TRUST_CHECK).await;
             let mut error = client.distrust(&link).await;
             if error.is_some() {
-                // A pod that stops hangs up in the same way, but only once.
+                // Check twice: a pod that is shutting down closes the connection in the same way,
+                // but only once.
                 error = client.distrust(&link).await;
             }
             if let Some(errors) = self.lock().get_mut(&link.datacenter) {
@@ -168,7 +173,8 @@ impl Dialer {
     }
 }
 
-/// An engine without a home would hang up at once.
+/// The links that need channels. There are none while no home datacenter is set, because the engine
+/// would then close each channel at once.
 fn wanted(desired: Option<&NodeDesired>) -> &[DatacenterLink] {
     desired
         .filter(|it| it.log.home.is_some())

@@ -1,5 +1,5 @@
-//! Reads the first TLS message at the mutual-TLS port. It then completes the handshake, or relays the
-//! connection to the replica that another datacenter wants.
+//! Reads the TLS `ClientHello` at the mutual-TLS port. Then either completes the handshake, or
+//! relays the connection to the replica that a caller from another datacenter asks for.
 
 use std::io;
 use std::sync::Arc;
@@ -19,17 +19,18 @@ use crate::connection_limits::RELAYS;
 use crate::peer_client::connect_to_peer;
 use crate::peer_client::route::{Replica, Route};
 
-/// Precedes a relayed connection, which is never relayed again: nodes with different documents would
-/// pass it back and forth. No TLS record begins with this byte.
+/// The byte that marks a relayed connection. Such a connection is never relayed again, because
+/// nodes with different desired documents could pass it back and forth. No TLS record begins with
+/// this byte.
 const RELAYED: u8 = b'>';
-/// The largest first message, bytes.
+/// Size limit for the `ClientHello`, in bytes.
 const HELLO_LIMIT: usize = 16 * 1024;
-/// The buffer of each direction of a relay, bytes.
+/// Buffer size for each direction of a relay, in bytes.
 const RELAY_BUFFER: usize = 32 * 1024;
-/// After this silence the kernel checks whether the other end still exists.
+/// Idle time after which the kernel sends TCP keepalive probes.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 
-/// Clones share the limit on relays.
+/// Accepts or relays the connections of the mutual-TLS port. Clones share the limit on relays.
 #[derive(Clone, Debug)]
 pub(crate) struct Entrance {
     /// The mutual-TLS port of the other nodes.
@@ -45,8 +46,9 @@ impl Entrance {
         }
     }
 
-    /// The connection, with the link whose CA has vouched for the caller, if the ring's own CA has not.
-    /// `None` if this node has nothing to answer.
+    /// Completes the handshake and returns the connection. If the caller is from a linked
+    /// datacenter, also returns the link whose CA signed its certificate. Returns `None` if the
+    /// connection was relayed, or was closed without any data.
     pub(crate) async fn admit(
         &self,
         mut stream: TcpStream,
@@ -55,7 +57,7 @@ impl Entrance {
     ) -> anyhow::Result<Option<(TlsStream<TcpStream>, Option<DatacenterLink>)>> {
         let mut first = [0];
         if !matches!(stream.peek(&mut first).await, Ok(1)) {
-            // A load balancer checks the port.
+            // A connection without data is a load balancer's health check.
             return Ok(None);
         }
         let is_relayed = first == [RELAYED];
@@ -93,7 +95,9 @@ impl Entrance {
         Ok(Some((stream, link)))
     }
 
-    /// The relay gets its own task and limit, because all its callers may have one load balancer's address.
+    /// Relays the connection in a task of its own, under a separate limit. The port's limit per
+    /// address would not fit, because all relayed callers may have the address of one load
+    /// balancer.
     fn relay(&self, mut caller: TcpStream, hello: &[u8], peer: &Peer) -> anyhow::Result<()> {
         let slot = self
             .relays
@@ -118,7 +122,7 @@ impl Entrance {
     }
 }
 
-/// The first message, and all bytes that were read.
+/// Returns the parsed `ClientHello`, and all bytes that were read.
 async fn read_hello(stream: &mut TcpStream) -> anyhow::Result<(Accepted, Vec<u8>)> {
     let mut acceptor = Acceptor::default();
     let mut bytes = Vec::with_capacity(2048);
@@ -141,7 +145,8 @@ fn keep_alive(stream: &TcpStream) -> io::Result<()> {
     SockRef::from(stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))
 }
 
-/// Copies both ways until either end closes, so a caller that the replica has refused keeps no relay.
+/// Copies both ways until either end closes. So a caller that the replica has rejected cannot keep
+/// a relay slot occupied.
 async fn join(caller: &mut TcpStream, replica: &mut TcpStream) -> io::Result<u64> {
     let ((from_caller, mut to_caller), (from_replica, mut to_replica)) =
         (caller.split(), replica.split());

@@ -6,8 +6,9 @@
 //!              └──────────── mutual TLS, `channel` ────────────┘
 //! ```
 //!
-//! The first TLS message names the wanted replica (`peer_client::route`), so the sidecar in the middle decrypts
-//! nothing. Both sides dial, so two replicas mostly keep a channel when a relaying pod restarts.
+//! The TLS `ClientHello` says which replica the caller wants (`peer_client::route`), so the sidecar
+//! in the middle does not need to decrypt anything. Each side opens its own channel, so two
+//! replicas usually still have one channel when a relaying pod restarts.
 
 pub(crate) mod channel;
 mod dialer;

@@ -3,18 +3,20 @@
 use std::fs;
 use std::path::Path;
 
-/// A counter that cannot be read stays at zero, so it never shows a change.
+/// The cgroup's counters of memory and CPU pressure. A counter that cannot be read stays at zero,
+/// so it never shows a change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct CgroupCounters {
-    /// Processes that the kernel has killed for memory.
+    /// The number of processes that were OOM-killed.
     pub(super) memory_kills: u64,
-    /// How often `memory.high` has held a process back.
+    /// How many times `memory.high` has throttled a process.
     pub(super) memory_throttles: u64,
-    /// For how many microseconds some process has waited for memory.
+    /// The total time, in microseconds, for which at least one process was stalled waiting for
+    /// memory.
     pub(super) memory_stall: u64,
-    /// Periods of the CPU limit in which the container wanted to run.
+    /// The number of CPU quota periods in which the container was runnable.
     pub(super) periods: u64,
-    /// Periods in which the container has used up its CPU limit.
+    /// The number of periods in which the container used up its CPU quota, and was throttled.
     pub(super) throttled_periods: u64,
 }
 

@@ -12,10 +12,10 @@ use tokio::sync::mpsc;
 use super::messages::{Command, Lines, Message, encode};
 use crate::driver_channels::Input;
 
-/// Pause between two attempts to connect.
+/// Interval between attempts to connect.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Commands that may queue for a launcher that does not read.
+/// How many commands may queue while the launcher is not reading.
 const COMMAND_QUEUE: usize = 16;
 
 #[derive(Clone, Debug)]
@@ -25,8 +25,8 @@ pub struct LauncherClient {
 }
 
 impl LauncherClient {
-    /// Connects in the background and sends the launcher's events to `inputs`. Ends when the
-    /// receiver of `inputs` or the last clone of the client is dropped.
+    /// Connects in the background and sends the launcher's events to `inputs`. The background task
+    /// exits when the receiver of `inputs` or the last clone of the client is dropped.
     pub fn spawn(process: ProcessName, socket: PathBuf, inputs: mpsc::Sender<Input>) -> Self {
         let (commands, orders) = mpsc::channel(COMMAND_QUEUE);
         let link = Reconnector { process, inputs };
@@ -53,9 +53,9 @@ impl LauncherClient {
 }
 
 enum Disconnect {
-    /// The launcher is gone; another may come.
+    /// The connection to the launcher was lost. A new launcher may start later.
     Lost,
-    /// The driver or the client is gone.
+    /// The driver has exited, or the client was dropped.
     Done,
 }
 
@@ -121,7 +121,7 @@ impl Reconnector {
         }
     }
 
-    /// False when the driver is gone.
+    /// Forwards a launcher's message to the driver. Returns `false` if the driver has exited.
     async fn pass_on(&self, message: Message) -> bool {
         let started = |pid: i32, incarnation, starts| ProcessEvent::Started {
             pid: pid.unsigned_abs(),
@@ -157,7 +157,7 @@ impl Reconnector {
         true
     }
 
-    /// False when the driver is gone.
+    /// Sends one event to the driver. Returns `false` if the driver has exited.
     async fn tell(&self, event: ProcessEvent) -> bool {
         self.inputs
             .send(Input::Process(self.process, event))
@@ -236,7 +236,7 @@ mod tests {
             .await
             .unwrap();
         assert_eq!(next(&mut inputs).await, ProcessEvent::Terminating);
-        // Invalid input ends the connection.
+        // Invalid input closes the connection.
         launcher.write_all(b"nonsense\n").await.unwrap();
         assert_eq!(next(&mut inputs).await, ProcessEvent::LauncherGone);
     }

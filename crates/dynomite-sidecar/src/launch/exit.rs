@@ -1,5 +1,5 @@
-//! How a program's exit is explained: its status or signal, and the line of its output that tells
-//! the cause. All output is forwarded to the launcher's output.
+//! Describes why a program has exited: its status or signal, and the line of its output that shows
+//! the cause. Also forwards all of the program's output to the launcher's output.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -19,14 +19,16 @@ const LINES: usize = 64;
 /// How much of a line is kept, bytes.
 const LINE_LENGTH: usize = 300;
 
-/// A longer line is passed on in pieces, because the launcher shares its program's memory limit.
+/// A longer line is forwarded in pieces of this size, because the launcher's memory counts towards
+/// its program's memory limit.
 const PIECE: u64 = 64 << 10;
 
-/// When a stream of writes breaks, Kvrocks logs their keys and values after these words.
+/// When replication fails, Kvrocks logs the keys and values of the write batch after one of these
+/// markers.
 const BEFORE_DATA: [&str; 3] = [". batches: 0x", ". batch: 0x", "write batch 0x"];
 
-/// How long to wait for the pipe to close after the program has ended. A child of the program may
-/// keep it open for ever.
+/// How long to wait for the output pipe to close after the program has exited. A child of the
+/// program may keep the pipe open for ever.
 const LAST_WORDS: Duration = Duration::from_millis(500);
 
 /// The exit status of a Rust program after a panic.
@@ -35,7 +37,7 @@ const PANIC: i32 = 101;
 /// The exit statuses for a wrong command line, and for a program that cannot be run.
 const NOT_STARTED: [i32; 3] = [64, 126, 127];
 
-/// With these words, our engine and Kvrocks refuse to start.
+/// The prefixes of the lines with which our engine and Kvrocks report that they refuse to start.
 const BEFORE_START: [&str; 2] = ["dynomite: ", "Failed to load config"];
 
 #[derive(Debug, Default)]
@@ -50,8 +52,9 @@ pub(super) struct ProgramOutput {
 }
 
 impl ProgramOutput {
-    /// Forwards all that is written to the returned pipe to this process' output. The file `failed_write` is
-    /// created when a store logs one, because its `INFO` may show that for only a moment.
+    /// Forwards everything that is written to the returned pipe to this process's output. Creates
+    /// the file `failed_write` when the store logs a failed disk write, because the store's `INFO`
+    /// may show that failure only for a moment.
     pub(super) fn listen(failed_write: PathBuf) -> io::Result<(Self, PipeWriter)> {
         let (reader, writer) = io::pipe()?;
         let output = Self::default();
@@ -95,7 +98,8 @@ impl ProgramOutput {
         changed.notify_all();
     }
 
-    /// What the output says about the cause of the exit. It reaches probes and the status.
+    /// What the output says about the cause of the exit. This text appears in probe responses and
+    /// in the status.
     pub(super) fn last_words(&self, exit: Exit) -> Option<String> {
         let (tail, changed) = &*self.tail;
         let tail = tail.lock().unwrap_or_else(PoisonError::into_inner);
@@ -106,8 +110,10 @@ impl ProgramOutput {
     }
 }
 
-/// A store's log can quote keys and values anywhere, above all in a crash report. So a line is
-/// repeated whole only if the program has refused to start, and had no data.
+/// Picks the cause of the exit from the last lines of output. A store's log can quote keys and
+/// values anywhere, above all in a crash report. So a line is quoted in full only if the program
+/// refused to start, and thus had no data. Otherwise it is reduced to a `Gist`, a summary without
+/// user data.
 fn explanation(lines: &VecDeque<Hidden>, exit: Exit) -> Option<String> {
     let find = |holds: fn(&str) -> bool| lines.iter().map(Hidden::reveal).find(|it| holds(it));
     let gist = |line| Some(Gist::of_text(line)).filter(|it| !it.is_empty());
@@ -117,18 +123,20 @@ fn explanation(lines: &VecDeque<Hidden>, exit: Exit) -> Option<String> {
     if let Some(damage) = find(log::cannot_load) {
         return gist(damage).map(|it| it.to_string());
     }
-    // A program does not see a signal coming, so its last line names no cause.
+    // If a signal has killed the program, its last line says nothing about the cause.
     let Exit::Code(code) = exit else { return None };
     let last = lines.back()?.reveal();
     if code == PANIC {
-        // This line has only the place in the source.
+        // This line has only the source location, and not the panic message, which may contain
+        // data.
         return find(|line| line.contains(" panicked at ")).map(str::to_owned);
     }
     let rejected = lines
         .iter()
         .find_map(|it| log::rejected_setting(it.reveal()));
     match rejected {
-        // The value is left out, because a mistyped name may hide that it is a password.
+        // Leave out the setting's value: if the name is mistyped, the value may be a password
+        // without being recognised as one.
         Some(name) if log::rejected_setting(last).is_some() => Some(log::rejection(name)),
         Some(name) => Some(format!("{} {last}", log::rejection(name))),
         None if NOT_STARTED.contains(&code)
@@ -140,7 +148,8 @@ fn explanation(lines: &VecDeque<Hidden>, exit: Exit) -> Option<String> {
     }
 }
 
-/// Reads a line without the users' data, which readers of a log may not be allowed to see.
+/// Reads a line, and cuts off any user data in it, which readers of the log may not be allowed to
+/// see.
 fn read_line(reader: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<usize> {
     let length = reader.take(PIECE).read_until(b'\n', line)?;
     let text = line.utf8_chunks().next().map_or("", |chunk| chunk.valid());
@@ -171,7 +180,7 @@ impl Exit {
         }
     }
 
-    /// The code a shell would give.
+    /// The exit code as a shell would report it.
     pub(super) fn code(self) -> u8 {
         let code = match self {
             Self::Code(code) => code,
@@ -180,7 +189,8 @@ impl Exit {
         u8::try_from(code).unwrap_or(u8::MAX)
     }
 
-    /// Describes the exit. A SIGKILL gets its cause, unless the launcher itself `has_killed` the program.
+    /// Describes the exit. For a SIGKILL, adds the known or suspected cause (out of memory), unless
+    /// the launcher itself `has_killed` the program.
     pub(super) fn words(self, has_killed: bool, lacked_memory: bool) -> String {
         match self {
             Self::Code(code) => format!("exit status {code}"),
@@ -338,7 +348,8 @@ mod tests {
                 let said = last_words_over(&server, directory.path(), &[]);
                 assert!(log::cannot_load(&said), "{server:?}: {said}");
             }
-            // The writes since the last rewrite. Stores before Redis 7 have a single file.
+            // The incremental AOF, with the writes since the last rewrite. Stores before Redis 7
+            // have a single AOF instead, and are skipped.
             let logs = store.directory().join("appendonlydir");
             let log = logs.join("appendonly.aof.1.incr.aof");
             if !log.exists() {

@@ -1,12 +1,13 @@
-//! Tells a hung sidecar from a slow sidecar. Both miss their heartbeat.
+//! Distinguishes a hung sidecar from a slow sidecar. Both miss their heartbeat.
 //!
-//! | the silent sidecar | counts as hung |
+//! | the unresponsive sidecar | counts as hung |
 //! |---|---|
 //! | sleeps, or is stopped | after [`PATIENCE`] checks, and twice as many after each kill |
 //! | waits for a disk, or is starting | after [`LONGEST_PATIENCE`] checks |
-//! | computes, or waits for a processor | after it has used [`PROCESSOR_LIMIT`] |
+//! | runs, or waits for a CPU | after it has used [`PROCESSOR_LIMIT`] of CPU time |
 //!
-//! Checks are counted instead of time, because a frozen machine neither beats nor checks.
+//! The limits count checks instead of elapsed time. If the whole machine freezes, the checks stop
+//! along with the heartbeats, so the sidecar is not blamed.
 
 use std::fs;
 use std::io::{self, Read, Write};
@@ -18,30 +19,36 @@ use tokio::sync::oneshot;
 
 use super::thread_stat::stat_field;
 
-/// Time from a request for a beat to the first check, which sends the next request.
+/// Time from a heartbeat request to the first check for the reply. That check also sends the next
+/// request.
 pub(super) const BEAT: Duration = Duration::from_millis(200);
-/// Time between further checks for an overdue beat.
+/// Interval between further checks while a heartbeat is overdue.
 const RECHECK: Duration = Duration::from_millis(100);
 
-/// These checks and a restart take less time than a probe's timeout.
+/// How many checks an idle sidecar may miss. These checks plus a restart take less time than a
+/// probe's timeout.
 pub(super) const PATIENCE: u32 = 8;
 pub(super) const LONGEST_PATIENCE: u32 = 300;
-/// After this many beats, which take a minute, earlier kills no longer count.
+/// After this many heartbeats, which take a minute, the limit that earlier kills have raised is
+/// reset.
 const STEADY_BEATS: u32 = 300;
-/// No step of a sidecar takes this much processor time, so a silent sidecar is in an endless loop.
+/// No step of a sidecar needs this much CPU time, so a sidecar that uses it without a heartbeat is
+/// in an endless loop.
 const PROCESSOR_LIMIT: Duration = Duration::from_secs(3);
 
-/// What a silent sidecar does.
+/// What the sidecar's process is doing while it misses its heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Activity {
-    /// With the processor time that the sidecar has used since its start.
+    /// Running, or waiting for a CPU. Holds the CPU time that the sidecar has used since it
+    /// started.
     Runnable(Duration),
     AwaitsDisk,
     Idle,
 }
 
 impl Activity {
-    /// All threads count, because the main thread may wait for a lock that a starved thread holds.
+    /// Looks at all threads, because the main thread may be waiting for a lock that a CPU-starved
+    /// thread holds.
     fn of(pid: i32) -> Option<Self> {
         let mut activity = Self::Idle;
         for thread in fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten() {
@@ -52,7 +59,8 @@ impl Activity {
                     return Some(Self::Runnable(all.processor_time()));
                 }
                 Some("D") => activity = Self::AwaitsDisk,
-                // A stop holds for all threads, even if one has yet to return from the disk.
+                // A stop signal applies to all threads, even if one thread is still waiting for the
+                // disk.
                 Some("T") => return Some(Self::Idle),
                 _ => {}
             }
@@ -61,7 +69,7 @@ impl Activity {
     }
 }
 
-/// The checks since the last beat.
+/// What the checks since the last heartbeat have found.
 #[derive(Default)]
 struct Silence {
     idle: u32,
@@ -85,8 +93,9 @@ impl Heartbeat {
         }
     }
 
-    /// Reports a hung sidecar, with the patience for its successor. A sleeping thread wakes half as
-    /// often as a timer of the runtime.
+    /// Starts a thread that checks the heartbeat. If the sidecar hangs, the returned receiver gets
+    /// the number of checks that the next sidecar may miss. A sleeping thread is used because it
+    /// wakes half as often as a timer of the async runtime.
     pub(super) fn watch(
         mut self,
         mut stream: UnixStream,
@@ -102,12 +111,13 @@ impl Heartbeat {
                 } else if self.miss(Activity::of(pid).unwrap_or(Activity::Idle)) {
                     break;
                 }
-                // The request comes last, because it makes the sidecar runnable. If the socket is
-                // full, the sidecar has enough requests to read.
+                // Send the request after the check, because the request wakes the sidecar, which
+                // would then look runnable. If the socket is full, the sidecar has enough requests
+                // to read.
                 let _ = stream.write(&[0]);
                 std::thread::sleep(if has_beaten { BEAT } else { RECHECK });
             }
-            // Nobody listens if the sidecar has ended.
+            // The receiver is dropped if the sidecar has already exited.
             let _ = report.send(self.next_patience());
         })?;
         Ok(hung)
@@ -121,7 +131,7 @@ impl Heartbeat {
         }
     }
 
-    /// Counts a check without a beat, and returns whether the sidecar hangs.
+    /// Counts a check that found no heartbeat, and returns whether the sidecar is hung.
     fn miss(&mut self, activity: Activity) -> bool {
         let silence = &mut self.silence;
         match activity {
@@ -153,7 +163,8 @@ impl Heartbeat {
 mod tests {
     use super::*;
 
-    /// The number of the check that finds the sidecar hung, within an hour of silence.
+    /// The number of the check that finds the sidecar hung, if one does within an hour without
+    /// heartbeats.
     fn hung_at(heartbeat: &mut Heartbeat, activity: impl Fn(u32) -> Activity) -> Option<u32> {
         (1..36_000).find(|check| heartbeat.miss(activity(*check)))
     }

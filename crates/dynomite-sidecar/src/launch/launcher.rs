@@ -1,4 +1,5 @@
-//! The launcher of the store and of the engine: [`Machine`] with a socket, signals and a child.
+//! The launcher of the store and of the engine. Connects the state machine, [`Machine`], to a
+//! socket, signals and a child process.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -24,10 +25,11 @@ use super::{process, thread_stat};
 use crate::memory_limit;
 use crate::site::failed_write_note;
 
-/// Connections at a time: the running sidecar, one that has just crashed, and a person who debugs.
+/// Limit on open connections: enough for the running sidecar, a sidecar that has just crashed, and
+/// an administrator who is debugging.
 const CONNECTIONS: usize = 8;
 
-/// How many commands may wait; more block their sender.
+/// How many commands may queue before their sender is blocked.
 const COMMAND_QUEUE: usize = 16;
 
 /// Saved to a file, so that the counts continue after a container restart.
@@ -48,23 +50,23 @@ struct Connection {
 }
 
 impl Connection {
-    /// Returns `false` if the sidecar does not read; it then counts as disconnected.
+    /// Returns `false` if the sidecar is not reading. The sidecar then counts as disconnected.
     fn send(&self, message: &Message) -> bool {
         let line = encode(message);
         matches!(self.stream.try_write(&line), Ok(sent) if sent == line.len())
     }
 }
 
-/// Which program to launch, and where its socket goes.
+/// Which program to launch, and where to create the launcher's socket.
 #[derive(Clone, Debug)]
 pub(crate) struct Options {
-    /// The launcher's name, which names its socket.
+    /// The launcher's name, which is also the file name of its socket.
     pub(crate) name: String,
     pub(crate) sockets: PathBuf,
-    /// The program, found by `PATH` when it holds no slash.
+    /// The program. It is looked up in `PATH` if it contains no slash.
     pub(crate) program: PathBuf,
     pub(crate) args: Vec<OsString>,
-    /// How long a terminating launcher waits for the sidecar's order.
+    /// How long a terminating launcher waits for the sidecar's stop command.
     pub(crate) grace: Duration,
 }
 
@@ -83,7 +85,7 @@ struct Launcher {
     exit: bool,
 }
 
-/// Runs a launcher until it is terminated and its program has ended.
+/// Runs a launcher until it has received SIGTERM and its program has exited.
 pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let mut ends = process::EndSignals::listen()?;
     let mut children = signal(SignalKind::child())?;
@@ -198,14 +200,15 @@ impl Launcher {
     fn reap(&mut self) {
         let pid = self.machine.status().running.map(|running| running.pid);
         if let Some(exit) = process::reap(pid) {
-            // Leftover children of the program must not touch the data.
+            // Kill any leftover children of the program, so that they cannot touch the data.
             pid.into_iter().for_each(process::kill);
             let mut how = exit.words(self.has_killed, self.meter.end_run());
             let words = self
                 .output
                 .take()
                 .and_then(|output| output.last_words(exit));
-            // The advice for a SIGKILL must end the text.
+            // Append nothing after a SIGKILL: the note about memory must stay at the end of the
+            // text, where other code looks for it.
             if let Some(words) = words.filter(|_| !self.ordered && exit != Exit::Signal(9)) {
                 how = format!("{how}: {words}");
             }
@@ -255,7 +258,8 @@ impl Launcher {
     }
 
     fn send_stat(&self, caller: &UnixStream) {
-        // Any thread of the engine may serve.
+        // Any thread of the engine may serve requests, so send the `stat` file of the whole
+        // process.
         let files = |pid| {
             if self.options.name == ProcessName::Engine.name() {
                 vec![process_stat_path(pid).into()]
@@ -276,7 +280,7 @@ impl Launcher {
             starts: status.starts,
             last_exit: status.last_exit,
         };
-        // Only counts are at stake, so the launcher continues.
+        // Only the counters would be lost, so the launcher continues.
         if let Err(error) = fs::write(record_path(&self.options), encode(&record)) {
             tracing::warn!(%error, "the launcher's counts were not saved");
         }

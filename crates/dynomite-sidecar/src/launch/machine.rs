@@ -13,18 +13,20 @@
 //! ```
 //!
 //! SIGTERM to the launcher (`Terminate`) sets *terminating*. The launcher then starts nothing, and
-//! keeps a running program until the sidecar orders the stop. This hold ends when no sidecar has
-//! been connected for [`ORPHAN_AFTER`], or when the container's grace period is over.
+//! keeps its program running until the sidecar orders the stop. This wait, the *hold*, also ends
+//! when no sidecar has been connected for [`ORPHAN_AFTER`], or when the container's grace period is
+//! over.
 
 use std::time::Duration;
 
 use super::messages::{Command, Message, Running, Status};
 
-/// How long a terminating launcher waits for a sidecar that is not connected:
-/// longer than a crashed sidecar needs to come back, far shorter than a pod's grace.
+/// How long a terminating launcher waits for a sidecar that is not connected. It is longer than a
+/// crashed sidecar needs to restart, and far shorter than a pod's grace period.
 pub(super) const ORPHAN_AFTER: Duration = Duration::from_secs(5);
 
-/// The least time between SIGTERM and SIGKILL when the launcher stops a program without an order.
+/// The minimum time between SIGTERM and SIGKILL when the launcher stops a program without a command
+/// from the sidecar.
 pub(super) const KILL_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +42,7 @@ pub(super) enum Event {
     SpawnFailed {
         why: String,
     },
-    /// The program has ended; `how` is for people.
+    /// The program has exited. `how` is a human-readable description.
     Exited {
         how: String,
     },
@@ -57,7 +59,7 @@ pub(super) enum Effect {
     Term {
         pid: i32,
     },
-    /// SIGKILL to the program and all it started.
+    /// SIGKILL to the program and all its child processes.
     Kill {
         pid: i32,
     },
@@ -86,7 +88,7 @@ pub(super) struct Machine {
     starts: u64,
     last_exit: String,
     sidecars: usize,
-    /// When the last sidecar left, or the launcher began.
+    /// When the last sidecar disconnected, or else when the launcher started.
     alone_since: Duration,
     terminating_since: Option<Duration>,
 }
@@ -240,12 +242,12 @@ impl Machine {
         match &mut self.state {
             State::Holding => Vec::new(),
             State::Running(_) => {
-                // A slow store may need the whole grace period for its last save.
+                // A slow store may need the whole grace period to save its data.
                 let grace_ends = self.terminating_since.unwrap_or(now) + self.grace;
                 self.stop(grace_ends.max(now + KILL_AFTER))
             }
             State::Stopping { running, kill_at } => {
-                // Once is enough: nothing survives SIGKILL.
+                // Send SIGKILL only once, since no process survives it.
                 *kill_at = None;
                 vec![Effect::Kill { pid: running.pid }]
             }
@@ -371,7 +373,8 @@ mod tests {
 
     #[test]
     fn the_hold_ends_by_grace_or_by_absence() {
-        // (further events at 10 s besides SIGTERM, second of the stop, second of the kill)
+        // Each case: the events that arrive with SIGTERM at 10 s, the time of the stop, and the
+        // time of the kill, in seconds.
         let cases: [(&[Event], u64, u64); 3] = [
             (&[], 35, 45),
             (&[Event::Disconnected], 15, 35),

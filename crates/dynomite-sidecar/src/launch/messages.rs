@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The longest line either side accepts, in bytes; a longer one ends the connection.
+/// The longest line that either side accepts, in bytes. A longer line closes the connection.
 pub(crate) const LINE_LIMIT: usize = 4096;
 
 /// A command from the sidecar to a launcher.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "command", rename_all = "lowercase", deny_unknown_fields)]
 pub(crate) enum Command {
-    /// Start the program, unless it runs.
+    /// Start the program, unless it is already running.
     Start,
-    /// SIGTERM, and SIGKILL when it has not ended after the grace.
+    /// Send SIGTERM, and then SIGKILL if the program has not exited after the grace period.
     Stop {
         grace_ms: u64,
     },
@@ -21,7 +21,7 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// A stop with this grace; fractions of a millisecond are dropped.
+    /// A stop command with this grace period, rounded down to milliseconds.
     pub(crate) fn stop(grace: Duration) -> Self {
         Self::Stop {
             grace_ms: u64::try_from(grace.as_millis()).unwrap_or(u64::MAX),
@@ -38,38 +38,38 @@ pub(crate) enum Message {
         pid: i32,
         /// Identifies this run of the program; unique within the pod.
         incarnation: String,
-        /// How often it has been started in this pod, this time included.
+        /// How many times the program has been started in this pod, including this time.
         starts: u64,
     },
-    /// The program has ended, or could not be started.
+    /// The program has exited, or could not be started.
     Exited { how: String },
     /// The container is terminating. The launcher keeps its program until it gets a stop order.
     Terminating,
     Refused {
-        /// Why, and what to do instead.
+        /// Why the command was refused, and what to do instead.
         why: String,
     },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Status {
-    /// The process id and the incarnation, while it runs.
+    /// The program's process id and incarnation, while it is running.
     pub(crate) running: Option<Running>,
-    /// How often it has been started in this pod.
+    /// How many times the program has been started in this pod.
     pub(crate) starts: u64,
-    /// Its last exit, described for people; empty if it never ended.
+    /// A human-readable description of the program's last exit. Empty if it has never exited.
     pub(crate) last_exit: String,
     pub(crate) terminating: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Running {
-    /// Its process id in the launcher's container.
+    /// The program's process id in the launcher's container.
     pub(crate) pid: i32,
     pub(crate) incarnation: String,
 }
 
-/// One line, newline included.
+/// Encodes a message as one line of JSON, including the newline.
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     // Cannot fail for the types of this protocol.
     let mut line = serde_json::to_vec(value).unwrap_or_default();
@@ -77,7 +77,7 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     line
 }
 
-/// Collects bytes and hands out whole lines.
+/// Buffers received bytes, and splits them into complete lines.
 #[derive(Debug, Default)]
 pub(crate) struct Lines {
     buffer: Vec<u8>,
@@ -92,7 +92,7 @@ impl Lines {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// The next whole line without its newline, if one has arrived.
+    /// The next complete line without its newline, if one has arrived.
     pub(crate) fn next_line(&mut self) -> Result<Option<Vec<u8>>, LineTooLong> {
         match self.buffer.iter().position(|&byte| byte == b'\n') {
             Some(end) if end <= LINE_LIMIT => {

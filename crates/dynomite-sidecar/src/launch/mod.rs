@@ -54,13 +54,14 @@ pub use client::LauncherClient;
 pub(crate) use process::EndSignals;
 pub use shared_volume::prepare;
 
-/// The name of the launcher that runs the sidecar. It takes no program.
+/// The name of the launcher that runs the sidecar. This launcher needs no program argument.
 const SIDECAR: &str = Container::Sidecar.name();
 
-/// `dynomite-sidecar launch`
+/// The arguments of `dynomite-sidecar launch`.
 #[derive(Args, Clone, Debug)]
 pub struct Arguments {
-    /// The launcher's name: `sidecar`, or the sidecar's name for the program
+    /// The launcher's name: `sidecar`, or the name by which the sidecar knows the program (`store`,
+    /// for example)
     #[arg(value_parser = name)]
     pub(crate) name: String,
     /// The directory that all containers of the pod share
@@ -70,11 +71,11 @@ pub struct Arguments {
     /// termination grace period
     #[arg(long, default_value_t = 25)]
     pub(crate) grace: u64,
-    /// Treat the end of the parent process as SIGTERM, so that no node outlives its supervisor
+    /// Treat the exit of the parent process as SIGTERM, so that no node outlives its supervisor
     #[arg(long)]
     pub(crate) end_with_parent: bool,
-    /// A module for the store, as NAME or NAME=FILE. Without a file, it is taken from where the
-    /// store's vendor puts it
+    /// A module for the store to load, as NAME or NAME=FILE. Without a file, the module is loaded
+    /// from the default path of the store's vendor
     #[arg(long = "module")]
     pub(crate) modules: Vec<ModuleFile>,
     /// The program and its arguments, where `@FILE` stands for the lines of that file; for
@@ -94,7 +95,8 @@ fn name(text: &str) -> anyhow::Result<String> {
     Ok(text.to_owned())
 }
 
-/// Only the store's container can see which vendor's file exists. If none does, the store says so.
+/// The store's arguments for loading a module. The module's path depends on the vendor, and only
+/// the store's container can see which path exists. If none exists, the store reports the error.
 fn load_options(module: &ModuleFile) -> Vec<OsString> {
     let paths = module.paths();
     let found = paths.iter().find(|it| Path::new(it).exists());
@@ -105,7 +107,8 @@ fn load_options(module: &ModuleFile) -> Vec<OsString> {
         .collect()
 }
 
-/// Runs the launcher. `plain_port` finds that port in the arguments of `run`.
+/// Runs the launcher. `plain_port` extracts the address of the plain HTTP port from the arguments
+/// of `run`.
 pub async fn main(
     arguments: Arguments,
     plain_port: fn(&[OsString]) -> anyhow::Result<SocketAddr>,

@@ -33,7 +33,7 @@ pub(super) fn spawn_captured(
     failed_write: PathBuf,
 ) -> io::Result<(i32, ProgramOutput)> {
     let (output, writer) = ProgramOutput::listen(failed_write)?;
-    // The write end is dropped with the command, so the pipe closes when the program ends.
+    // The write end is dropped with the command, so the pipe closes when the program exits.
     let mut command = std::process::Command::new(program);
     command.stdin(Stdio::null());
     command.stdout(writer.try_clone()?).stderr(writer);
@@ -80,11 +80,12 @@ pub(super) fn kill(pid: i32) {
 
 /// Makes this process the parent of orphaned descendants, as PID 1 always is.
 pub(super) fn adopt_orphans() {
-    // Any process id enables it. A kernel without subreapers leaves orphans to PID 1.
+    // Any process id as the argument enables the subreaper flag. On a kernel without subreapers,
+    // orphans go to PID 1.
     let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
 }
 
-/// Reaps all ended children, and returns the exit of `pid` if it is one of them.
+/// Reaps all children that have exited, and returns the exit status of `pid` if it is among them.
 pub(super) fn reap(pid: Option<i32>) -> Option<Exit> {
     let mut found = None;
     while let Ok(Some((ended, status))) = rustix::process::wait(WaitOptions::NOHANG) {
@@ -95,7 +96,7 @@ pub(super) fn reap(pid: Option<i32>) -> Option<Exit> {
     found
 }
 
-/// SIGTERM and SIGINT, which both ask this process to end.
+/// SIGTERM and SIGINT, which both ask this process to shut down.
 pub(crate) struct EndSignals([unix::Signal; 2]);
 
 impl EndSignals {

@@ -18,7 +18,8 @@ pub fn prepare(run_dir: &Path, binary: &Path) -> anyhow::Result<()> {
     make_private_dir(&run_dir.join("private"))?;
     make_private_dir(&sockets_dir(run_dir))?;
     let target = run_dir.join("bin/dynomite-sidecar");
-    // A container that restarts finds its copy, and the volume may have no room for a second one.
+    // A restarted container reuses the existing copy, because the volume may not have space for a
+    // second copy.
     if are_equal(binary, &target).unwrap_or(false) {
         return Ok(());
     }
@@ -44,7 +45,7 @@ fn are_equal(one: &Path, other: &Path) -> io::Result<bool> {
     }
 }
 
-/// Makes a directory that only this user can enter.
+/// Creates a directory that only this user can access.
 pub(super) fn make_private_dir(path: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(path).with_context(|| format!("cannot make {}", path.display()))?;
     fs::set_permissions(path, fs::Permissions::from_mode(0o700))
@@ -69,7 +70,7 @@ mod tests {
                 0o755
             );
         }
-        // A second copy of the same program could not be written now.
+        // Block the temporary path, so that any attempt to copy the same program again would fail.
         fs::create_dir(volume.path().join("bin/.dynomite-sidecar")).unwrap();
         prepare(volume.path(), &source).unwrap();
         for name in ["private", "launch"] {

@@ -1,7 +1,7 @@
-//! Whether a launcher's program lacks processor time or memory.
+//! Detects whether a launcher's program is short of CPU time or memory.
 //!
-//! Only the launcher sees its program and its cgroup, so it leaves the result in a file for the
-//! sidecar. The waits come from `/proc`, because cgroup v1 has no figures of pressure.
+//! Only the launcher can see its program and its cgroup, so it writes the result to a file for the
+//! sidecar. The CPU wait times come from `/proc`, because cgroup v1 has no pressure statistics.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,16 +18,19 @@ use crate::rhythm;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// A program that waits for the disk this often in a second to get its own pages back is thrashing.
+/// A program with more major page faults per second than this is thrashing.
 const FAULTS_PER_SECOND: u64 = 50;
-/// A container that only sheds its cache meets `memory.high` too, but its program then hardly waits.
+/// Throttling by `memory.high` counts as a shortage only if the program was stalled for more than
+/// this fraction (1/4) of the time. A container that merely drops its page cache reaches
+/// `memory.high` too, but hardly stalls.
 const THROTTLED_SHARE: u32 = 4;
-/// The place of the major page faults in a `stat` file, after the program's name.
+/// The index of the major page faults in a `stat` file, counted from the field after the program's
+/// name.
 const MAJOR_FAULTS: usize = 9;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Reading {
-    /// How long the serving thread was runnable without a processor.
+    /// How long the serving thread was runnable but waiting for a CPU.
     waited: Duration,
     major_faults: u64,
     cgroup: CgroupCounters,
@@ -70,7 +73,7 @@ impl Reading {
 pub(super) struct ShortageMeter {
     file: PathBuf,
     last: Option<(Reading, Instant)>,
-    /// The container's kills for memory before the program started.
+    /// The container's count of OOM kills before the program started.
     memory_kills: u64,
 }
 
@@ -83,14 +86,15 @@ impl ShortageMeter {
         }
     }
 
-    /// The timer for [`Self::publish`]. A launcher that was starved does not catch up on its ticks.
+    /// The timer for [`Self::publish`]. If the launcher was starved of CPU, the missed ticks are
+    /// not made up.
     pub(super) fn timer() -> Interval {
         let mut timer = tokio::time::interval(INTERVAL);
         timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         timer
     }
 
-    /// Publishes what the program has lacked since the last call.
+    /// Writes to the file which resource, if any, the program was short of since the last call.
     pub(super) fn publish(&mut self, pid: Option<i32>) {
         let reading = pid.and_then(Reading::of);
         let last = std::mem::replace(&mut self.last, reading.map(|it| (it, Instant::now())));
@@ -103,8 +107,8 @@ impl ShortageMeter {
         }
     }
 
-    /// Call this when the program has ended. Returns whether the kernel has killed a process of the
-    /// container for memory while the program ran.
+    /// Call this when the program has exited. Returns whether a process of the container was
+    /// OOM-killed while the program ran.
     pub(super) fn end_run(&mut self) -> bool {
         self.last = None;
         let kills = CgroupCounters::read().memory_kills;
@@ -120,12 +124,12 @@ fn read(file: &Path) -> Option<Shortage> {
     serde_json::from_slice(&fs::read(file).ok()?).ok()?
 }
 
-/// Passes the launchers' results to the driver, until the driver ends.
+/// Passes the launchers' results to the driver, until the driver exits.
 pub async fn attend(sockets: PathBuf, events: mpsc::Sender<Event>) {
     while !events.is_closed() {
         for container in Container::ALL {
             if let Some(shortage) = read(&path(&sockets, container.name())) {
-                // The loop ends if the driver is gone.
+                // A failed send means that the driver has exited, and the loop then ends.
                 let _ = events.send(Event::Shortage(container, shortage)).await;
             }
         }

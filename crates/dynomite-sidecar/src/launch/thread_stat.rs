@@ -1,5 +1,5 @@
-//! Shows the other containers whether a launcher's program uses its processor. They cannot see the
-//! program's process themselves.
+//! Lets the other containers see whether a launcher's program is using the CPU. They cannot see the
+//! program's process themselves, so the launcher passes them its `stat` files from `/proc`.
 
 use std::fs::{self, File};
 use std::io::{self, IoSlice, IoSliceMut, Read};
@@ -19,8 +19,9 @@ use tokio::net::UnixStream;
 
 use crate::site::Site;
 
-/// Sends the text of the first `stat` file, and attaches all of them open. The caller keeps the
-/// files, because it cannot wait for a launcher that is throttled together with its program.
+/// Sends the text of the first `stat` file, and attaches open descriptors of all the files. The
+/// caller keeps the descriptors and rereads them, because it cannot wait for a launcher that is
+/// throttled together with its program.
 pub(crate) fn send(caller: &UnixStream, paths: &[PathBuf]) -> io::Result<()> {
     let stats: Vec<_> = paths.iter().map(File::open).collect::<io::Result<_>>()?;
     let mut text = Vec::new();
@@ -54,7 +55,8 @@ pub(super) fn serving_thread(pid: i32) -> PathBuf {
     worker.map_or_else(|| stat_path(pid).into(), |thread| thread.join("stat"))
 }
 
-/// The files that show whether a store works. Only a main thread waits for other threads.
+/// The `stat` files that show whether a store is busy. If the main thread serves the requests, the
+/// file of the whole process is added, because that thread may be waiting for other threads.
 pub(crate) fn of_store(pid: i32) -> Vec<PathBuf> {
     let mut files = vec![serving_thread(pid)];
     if files[0] == *stat_path(pid) {
@@ -63,7 +65,7 @@ pub(crate) fn of_store(pid: i32) -> Vec<PathBuf> {
     files
 }
 
-/// A field of a `stat` file, counted from the state, which follows the program's name.
+/// A field of a `stat` file. Index 0 is the process state, which follows the program's name.
 pub(super) fn stat_field(stat: &str, index: usize) -> Option<&str> {
     stat.rsplit(')').next()?.split_ascii_whitespace().nth(index)
 }
@@ -71,9 +73,9 @@ pub(super) fn stat_field(stat: &str, index: usize) -> Option<&str> {
 /// The sidecar's view of a program in another container.
 pub(crate) struct StatReader {
     socket: PathBuf,
-    /// The connection on which the launcher has yet to answer.
+    /// The connection of the pending request, which the launcher has not answered yet.
     request: Option<UnixStream>,
-    /// The serving thread, and perhaps the whole process.
+    /// The `stat` file of the serving thread, optionally followed by that of the whole process.
     files: Vec<File>,
 }
 
@@ -86,8 +88,9 @@ impl StatReader {
         }
     }
 
-    /// Reads the last file that the launcher has sent, and asks again, because the program may have
-    /// restarted. It never waits for the launcher, which is starved whenever its program is.
+    /// Reads the files that the launcher sent last, and requests new files, because the program may
+    /// have restarted. Never waits for the launcher, which is starved of CPU whenever its program
+    /// is.
     pub(crate) async fn sample(&mut self) -> Option<ThreadSample> {
         self.receive();
         if self.request.is_none() {

@@ -41,8 +41,8 @@ use crate::site::sockets_dir;
 /// A driver that has not updated its view for this long counts as hung.
 const DRIVER_LIMIT: Duration = Duration::from_secs(30);
 
-/// The first pause before a restart. It doubles up to [`LONGEST_PAUSE`], which is shorter than the
-/// time between two readiness probes.
+/// The initial backoff before a restart. It doubles up to [`LONGEST_PAUSE`], which is shorter than
+/// the interval between two readiness probes.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
@@ -68,7 +68,7 @@ pub(super) async fn run(
     supervise(&binary, &command, &launcher, meter, children, ends).await
 }
 
-/// Restarts a program whenever it ends, until it ends after SIGTERM.
+/// Restarts a program whenever it exits, until it exits after SIGTERM.
 async fn supervise(
     program: &Path,
     args: &[OsString],
@@ -126,7 +126,7 @@ async fn supervise(
     }
 }
 
-/// The pause that follows the pause `last`, after the sidecar ran for `ran`.
+/// The next restart backoff, given the previous backoff `last` and how long the sidecar `ran`.
 fn next_pause(last: Duration, ran: Duration) -> Duration {
     if ran >= STEADY_AFTER {
         return Duration::ZERO;
@@ -145,7 +145,8 @@ impl PortHolder {
         Ok(Self { listener })
     }
 
-    /// Standard input and output for the next sidecar, and the receiver of its beats.
+    /// Standard input and output for the next sidecar, and the socket on which its heartbeats
+    /// arrive.
     fn next(&self) -> io::Result<(OwnedFd, OwnedFd, UnixStream)> {
         let (here, there) = UnixStream::pair()?;
         here.set_nonblocking(true)?;
@@ -161,17 +162,17 @@ pub(crate) fn listener() -> io::Result<TcpListener> {
     TcpListener::from_std(listener)
 }
 
-/// The heartbeat socket that the launcher passed as standard output. Sends the first beat.
+/// The heartbeat socket that the launcher passed as standard output. Sends the first heartbeat.
 pub(crate) fn heart() -> io::Result<tokio::net::UnixStream> {
     let given = io::stdout().as_fd().try_clone_to_owned()?;
     let stream = UnixStream::from(given);
-    // The first beat: from here on the launcher expects them.
+    // After this first heartbeat, the launcher expects heartbeats regularly.
     (&stream).write_all(&[0])?;
     stream.set_nonblocking(true)?;
     tokio::net::UnixStream::from_std(stream)
 }
 
-/// Beats for as long as the driver lives.
+/// Answers the launcher's heartbeat requests for as long as the driver keeps updating its view.
 pub(crate) async fn beat(mut heart: tokio::net::UnixStream, view: watch::Receiver<SidecarView>) {
     let mut shown = (view.borrow().report.at, Instant::now());
     let mut requests = [0; LONGEST_PATIENCE as usize];
@@ -181,7 +182,7 @@ pub(crate) async fn beat(mut heart: tokio::net::UnixStream, view: watch::Receive
             shown = (at, Instant::now());
         }
         if view.has_changed().is_ok() && shown.1.elapsed() < DRIVER_LIMIT {
-            // If the socket is full, the launcher has enough beats to read.
+            // If the socket is full, the launcher has enough heartbeats to read.
             let _ = heart.try_write(&[0]);
         }
     }
@@ -217,7 +218,8 @@ mod tests {
         here.set_nonblocking(true).unwrap();
         let beats = async || {
             (&here).write_all(&[0]).unwrap();
-            // The paused clock jumps ahead while the runtime is still finding the request.
+            // Sleep twice, because tokio's paused clock can jump ahead before the runtime has
+            // noticed the request.
             for _ in 0..2 {
                 tokio::time::sleep(BEAT).await;
             }

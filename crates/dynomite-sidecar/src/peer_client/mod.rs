@@ -39,7 +39,8 @@ use crate::http::BoxError;
 pub(crate) const HEADER_NODE: &str = "dynomite-node";
 pub(crate) const HEADER_TOKEN: &str = "dynomite-token";
 pub(crate) const HEADER_CLUSTER: &str = "dynomite-cluster-uid";
-/// The donor's node name: intended in the request, actual in the response.
+/// The donor's node name. In a request it is the donor that the caller wants, and in a response the
+/// node that has answered.
 pub(crate) const HEADER_DONOR: &str = "dynomite-donor";
 
 /// Timeout for opening a replication stream, from the first packet to the donor's answer.
@@ -47,23 +48,24 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Timeout for a cut. It is short, because writes are held meanwhile.
+/// Timeout for reading the donor's cutover point. It is short, because writes are held meanwhile.
 const CUT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The same for a donor in another datacenter. No client waits for this node meanwhile.
+/// Timeout for reading the cutover point of a donor in another datacenter. It can be longer,
+/// because no client waits for this node meanwhile.
 const REMOTE_CUT_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Timeout for a report. It is shorter than a peer's wait for a copy, and long enough to try a
 /// second address.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// How long another replica may take with one question of a comparison.
+/// Timeout for one request of a comparison to another replica.
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The largest cut or ring map that is read, bytes: enough for some thousand coordinators.
+/// Size limit in bytes for a cutover point or a ring map: enough for a few thousand coordinators.
 const CUT_LIMIT: usize = 4 * 1024 * 1024;
 
-/// The largest refusal that is read, bytes.
+/// Size limit in bytes for the body of an error response.
 const REFUSAL_LIMIT: usize = 64 * 1024;
 
 /// A byte stream to a donor's store.
@@ -101,7 +103,7 @@ pub(crate) enum PeerError {
         node: String,
         named: Option<HeaderValue>,
     },
-    /// The peer's own text.
+    /// The peer has rejected the request with this message.
     #[error("{0}")]
     Refused(String),
     #[error("the donor answered {0}")]
@@ -114,7 +116,7 @@ pub(crate) enum PeerError {
 #[derive(Clone, Debug)]
 pub struct PeerClient {
     credentials: Certificates,
-    /// The document whose links lead to other datacenters.
+    /// The desired document, whose links give the addresses and CAs of other datacenters.
     desired: Option<Arc<NodeDesired>>,
 }
 
@@ -132,10 +134,10 @@ impl PeerClient {
         }
     }
 
-    /// Opens a stream to the store of `donor`, on behalf of `ask`.
+    /// Opens a replication stream to the store of `donor`. `ask` is this node's identity.
     ///
     /// The certificate must be valid for the donor's host name, whichever address is dialled, and
-    /// the donor must name itself as `donor.name`.
+    /// the donor must identify itself as `donor.name`.
     pub(crate) async fn replicate(
         &self,
         donor: &Donor,
@@ -144,7 +146,8 @@ impl PeerClient {
         within(OPEN_TIMEOUT, &donor.name, self.open(donor, ask)).await
     }
 
-    /// Reads a cut of the donor's store, on behalf of `ask`.
+    /// Reads a cutover point from the donor: its store's replication offset, and the writes that
+    /// this offset includes. `ask` is this node's identity.
     pub(crate) async fn cut(
         &self,
         donor: &Donor,
@@ -179,7 +182,7 @@ impl PeerClient {
         within(REPORT_TIMEOUT, &node.name, self.get(&endpoint, PATH_REPORT)).await
     }
 
-    /// `port` is the port of the peer's sidecar.
+    /// Reads the report of a peer. `port` is the port of the peer's sidecar.
     pub(crate) async fn report_of(&self, peer: &Peer, port: u16) -> Result<NodeReport, PeerError> {
         self.get(&Endpoint::of_peer(peer, port), PATH_REPORT).await
     }
@@ -226,7 +229,8 @@ impl PeerClient {
             return Err(refusal(response).await);
         }
         let named = response.headers().get(HEADER_DONOR);
-        // The name of a remote donor is only a label.
+        // The name of a donor in another datacenter is only a label, not its node name, so it
+        // cannot be checked.
         if donor.remote.is_none()
             && named.is_none_or(|name| name.as_bytes() != donor.name.as_bytes())
         {
@@ -239,7 +243,8 @@ impl PeerClient {
         Ok(TokioIo::new(upgraded))
     }
 
-    /// A link to another replica, on behalf of `ask`. The first request opens the connection.
+    /// A link to another replica for a comparison. `ask` is this node's identity. The first request
+    /// opens the connection.
     pub(crate) fn link(&self, to: Donor, ask: ReplicationAsk) -> CompareLink {
         CompareLink {
             client: self.clone(),
@@ -288,7 +293,8 @@ pub(crate) struct CompareLink {
 }
 
 impl CompareLink {
-    /// The replica gets the time for its `work` beyond the usual timeout.
+    /// Sends one request. `work` is the extra time that the replica needs for it, and is added to
+    /// the usual timeout.
     pub(crate) async fn ask(
         &mut self,
         question: Bytes,
@@ -364,8 +370,8 @@ async fn within<T>(
     })?
 }
 
-/// Tries the address that the operator last saw, then the host name. The name finds a moved node
-/// while the operator is down.
+/// Tries the address that the operator last saw, then the host name. The DNS lookup finds a node
+/// whose address has changed while the operator is down.
 async fn connect(to: &Endpoint<'_>) -> Result<TcpStream, PeerError> {
     let known = to.address.map(str::parse::<IpAddr>);
     if let Some(Ok(address)) = known

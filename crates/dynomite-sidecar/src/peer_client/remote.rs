@@ -23,14 +23,15 @@ use tokio_rustls::client::TlsStream;
 use super::{Endpoint, PeerClient, PeerError, refusal, within};
 use crate::peer_client::route::Route;
 
-/// The gateway also leads to pods that are down, and the next attempt mostly finds another pod.
+/// Connection attempts per request. The gateway may route to a pod that is down, and the next
+/// attempt usually reaches another pod.
 const ATTEMPTS: usize = 3;
 /// Timeout for the two round trips of one attempt.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Timeout for opening a channel, with all attempts.
 const CHANNEL_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// Counts the attempts, so that the addresses of a gateway take turns.
+/// A counter for round-robin over the addresses of a gateway.
 static TURN: AtomicUsize = AtomicUsize::new(0);
 
 #[derive(Debug, thiserror::Error)]
@@ -58,7 +59,7 @@ pub(crate) enum LinkError {
 }
 
 impl PeerClient {
-    /// A client that also reaches the datacenters of this document.
+    /// A client that can also reach the linked datacenters of this desired document.
     pub(crate) fn with_links(&self, desired: Option<Arc<NodeDesired>>) -> Self {
         Self {
             credentials: self.credentials.clone(),
@@ -74,7 +75,8 @@ impl PeerClient {
                 .header(UPGRADE, UPGRADE_CHANNEL)
                 .body(Empty::new())?;
             let mut sender = self.reach(&Endpoint::of(replica)).await?;
-            // In TLS 1.3, a client learns only now that its certificate was refused.
+            // In TLS 1.3, a client learns only at its first request that its certificate was
+            // rejected.
             let response = sender
                 .send_request(request)
                 .await
@@ -144,7 +146,8 @@ impl PeerClient {
     }
 }
 
-/// The gateway's addresses, without those that lead to the pod or its machine.
+/// Resolves the gateway's addresses. In a pod, drops addresses that would lead back to the pod or
+/// to its machine.
 async fn resolve(
     link: &DatacenterLink,
     desired: &NodeDesired,
@@ -154,7 +157,8 @@ async fn resolve(
         host: link.host.clone(),
         source,
     })?;
-    // Outside Kubernetes a person writes the document, and rings may share a machine.
+    // Outside Kubernetes local addresses are allowed: the user writes the desired document, and
+    // several rings may share a machine.
     let is_pod = !desired.node.pod_uid.is_empty();
     Ok(found
         .filter(|at| !(is_pod && is_unreachable(&at.ip())))

@@ -1,5 +1,6 @@
-//! Which replica a node of another datacenter wants. It travels as the application protocol (ALPN) of
-//! the TLS handshake, because the server name must fit the nodes' certificate.
+//! Which replica a node of another datacenter wants to reach. The route is sent as the application
+//! protocol (ALPN) of the TLS handshake. The server name (SNI) cannot carry it, because that name
+//! must match the nodes' certificate.
 
 use std::fmt;
 
@@ -13,7 +14,7 @@ pub(crate) struct Route {
     /// The caller's datacenter, which selects the CA that must have signed its certificate.
     pub(crate) from: String,
     pub(crate) token: Token,
-    /// The replica's place among the token's racks, in alphabetical order.
+    /// The index of the replica's rack among the token's racks, in alphabetical order.
     pub(crate) index: usize,
 }
 
@@ -35,7 +36,7 @@ impl Route {
         })
     }
 
-    /// The wanted node, which is always one of the document's own datacenter.
+    /// Finds the requested replica, which is always in this node's own datacenter.
     pub(crate) fn replica<'a>(&self, desired: &'a NodeDesired) -> Option<Replica<'a>> {
         let own = &desired.node;
         let peers = desired

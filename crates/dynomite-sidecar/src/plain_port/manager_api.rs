@@ -55,7 +55,7 @@ pub(super) const PATHS: [(&str, Admin); 7] = [
     ("info", Admin::Info),
 ];
 
-/// Where the old REST paths begin, in lower case.
+/// The path prefixes of the manager's REST API, in lower case.
 const ADMIN_PREFIXES: [&str; 2] = ["/rest/v1/admin/", "/v1/admin/"];
 
 pub(super) struct RingFacts<'a> {
@@ -63,11 +63,12 @@ pub(super) struct RingFacts<'a> {
     pub(super) report: &'a NodeReport,
     /// The other nodes, with their addresses as they are known now.
     pub(super) seeds: Vec<Seed>,
-    /// This node's own address, if it knows it.
+    /// This node's own address, if it is known.
     pub(super) address: Option<IpAddr>,
-    /// Where clients connect, on every node.
+    /// The client port, which is the same on every node.
     pub(super) client_port: u16,
-    /// Where the engine is to feed its store.
+    /// The address at which the engine offers its *feed*: the stream of writes that a follower's
+    /// store replicates.
     pub(super) feed: SocketAddr,
 }
 
@@ -83,7 +84,7 @@ impl RingFacts<'_> {
     }
 }
 
-/// One node in `cluster_describe`; the manager wrote every field as text.
+/// One node in `cluster_describe`. Every field is a string, as in Dynomite-manager's output.
 #[derive(Serialize)]
 struct Described {
     token: String,
@@ -144,18 +145,21 @@ fn hashtag<'a>(ring: &'a RingFacts<'_>) -> Option<&'a str> {
     tag.map(String::as_str)
 }
 
-/// One line without a newline, because Netflix's engine parses the whole body.
+/// The seed list, as one line without a trailing newline, because Netflix's engine parses the whole
+/// body.
 fn seeds(ring: &RingFacts<'_>) -> Answer {
     let seeds: Vec<String> = ring.seeds.iter().map(ToString::to_string).collect();
     let mut answer = http::text(StatusCode::OK, "text/plain; charset=utf-8", seeds.join("|"));
-    // Sent with the peers, so that an engine always has a matching pair.
+    // The quorum racks are sent in the same response as the peers, so that the engine's two lists
+    // always match.
     let racks = &ring.desired.quorum_racks;
     if let Ok(racks) = HeaderValue::from_str(&racks.join("|"))
         && !racks.is_empty()
     {
         answer.headers_mut().insert(QUORUM_RACKS_HEADER, racks);
     }
-    // The feed is named without a desired order too: the engine needs it until the order has ended.
+    // The feed address is sent even if leader-based replication is not desired: the engine needs it
+    // until it has left that mode.
     let is_draining = ring.report.phase == NodePhase::Draining;
     let order = (ring.desired.desired_order_at(is_draining)).map(|it| it.to_string());
     let rescale = ring.report.rescale.as_ref().map(|it| json!(it).to_string());
@@ -203,7 +207,7 @@ fn cluster_describe(ring: &RingFacts<'_>) -> Vec<Described> {
             peer_port: seed.port.to_string(),
             rack: seed.rack.clone(),
             ip: seed.host.clone(),
-            // A rack is a zone, as it was for the manager.
+            // Report the rack as the zone, as Dynomite-manager did.
             zone: seed.rack.clone(),
             dc: seed.datacenter.clone(),
             hashtag: hashtag(ring).map(str::to_owned),
@@ -248,13 +252,14 @@ fn last_run(run: Option<LastRun>) -> Value {
     }
 }
 
-/// The name of the kind with a capital, because the manager's scripts compare it with `Redis`.
+/// The capitalised name of the store's kind, because scripts for Dynomite-manager compare it with
+/// `Redis`.
 fn storage_engine(kind: StoreKind) -> String {
     let (first, rest) = kind.name().split_at(1);
     first.to_ascii_uppercase() + rest
 }
 
-/// The warm-up's status in the manager's terms, and since when it holds.
+/// The warm-up's status in Dynomite-manager's terms, and the time at which that status began.
 fn warm_up(report: &NodeReport) -> (&'static str, Timestamp) {
     if let Some(progress) = &report.warm_up {
         ("pending", progress.started_at)

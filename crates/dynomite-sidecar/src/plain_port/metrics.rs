@@ -1,4 +1,4 @@
-//! The node's facts for Prometheus.
+//! The node's Prometheus metrics.
 
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,7 +36,8 @@ const STATES: [EngineState; 5] = [
     EngineState::Other,
 ];
 
-/// Renders the current metrics. An unknown fact gets no sample, because zero would be wrong.
+/// Renders the current metrics. A metric whose value is unknown gets no sample, because zero would
+/// be wrong.
 pub(super) fn text(view: &SidecarView, traffic: &Traffic, now: Instant) -> String {
     let mut page = Page(Registry::with_prefix("dynomite"));
     page.node(view, now);
@@ -47,7 +48,7 @@ pub(super) fn text(view: &SidecarView, traffic: &Traffic, now: Instant) -> Strin
     page.comparison(view);
     let mut text = String::new();
     if encode(&mut text, &page.0).is_err() {
-        // Writing to a string cannot fail; a comment says so if it does.
+        // Writing to a string cannot fail. If it does anyway, mark the page as incomplete.
         let _ = writeln!(text, "# incomplete");
     }
     exposition::classic(&text)
@@ -123,7 +124,8 @@ impl Page {
             (labels, u64::from(finding.remedies))
         });
         self.family("node_finding_remedies", help, findings);
-        // After a power cut, the operator may stay away although all nodes have started again.
+        // If the operator has never called, count from the sidecar's start: after a power cut, the
+        // operator may stay down although all nodes have restarted.
         let heard = view.operator_heard_at.unwrap_or(view.started_at);
         let silence = now.saturating_duration_since(heard).as_secs();
         self.seconds(

@@ -1,7 +1,7 @@
 //! The plain port: probes, metrics, seeds, and the read-only part of Dynomite-manager's REST API.
 //!
-//! This port has no TLS, and its bearer tokens are optional. So it changes nothing: it allows only
-//! GET and refuses the manager's mutating paths. It answers `get_seeds` only to the pod's containers.
+//! This port has no TLS, and its bearer tokens are optional. So it is read-only: it allows only GET
+//! and refuses the manager's mutating paths. It answers `get_seeds` only to the pod's containers.
 
 mod forwarded_metrics;
 mod manager_api;
@@ -38,7 +38,8 @@ use resolver::Resolver;
 /// How long a restarted sidecar delays a "not ready" answer, because the node may have been ready
 /// all along. This plus the time to detect a hung sidecar is less than the probe's timeout.
 const TAKE_UP: Duration = Duration::from_millis(900);
-/// The further delay while a slow sidecar takes over a node that has a proof.
+/// The additional delay of a "not ready" answer if the node has a proof, and the restarted sidecar
+/// is slow to confirm that the node serves.
 const SLOW_TAKE_UP: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +49,7 @@ enum PlainRoute {
     Live,
     Metrics,
     Admin(Admin),
-    /// An old path that changes something.
+    /// A path of Dynomite-manager's API that changes state.
     Mutating,
 }
 
@@ -96,7 +97,7 @@ impl PlainServer {
         }
     }
 
-    /// Serves for as long as the task lives.
+    /// Serves the port until the task is cancelled.
     pub(crate) async fn run(self, listener: TcpListener) {
         let listener = LimitedListener::new(listener, PLAIN, PLAIN_EACH).preferring_new();
         let serve = |stream, from| {
@@ -176,7 +177,7 @@ impl PlainServer {
         if path == PATH_READY {
             let mut view = self.view.clone();
             let ready = view.wait_for(|view| view.ready);
-            // The caller reads the view again for its answer.
+            // The result is ignored, because the caller reads the view again to build its response.
             let _ = tokio::time::timeout_at(self.taken_up, ready).await;
             let decided = view.wait_for(|view| view.ready || !is_opening(&view.report));
             let _ = tokio::time::timeout_at(self.taken_up + SLOW_TAKE_UP, decided).await;
@@ -196,32 +197,35 @@ impl PlainServer {
     fn readiness(&self) -> Answer {
         let ready = self.view.borrow().ready;
         if !ready {
-            // The driver waits until kubelet has seen "not ready". If the queue is full, the next
-            // probe tells it.
+            // Tell the driver, which waits until the kubelet has seen "not ready". If the queue is
+            // full, the next probe tells the driver.
             let _ = self.inputs.try_send(Input::NotReadySeen);
         }
         self.probe(ready)
     }
 
     fn liveness(&self) -> Answer {
-        // Without a driver the view never changes, so its `live` would be stale.
+        // If the driver has exited, the view never changes again, so its `live` flag would be
+        // stale.
         let driven = self.view.has_changed().is_ok();
         self.probe(driven && self.view.borrow().live)
     }
 
-    /// The answer to a request that lacks the token of its route.
+    /// Returns an error response if the request does not have the bearer token that its route
+    /// requires.
     fn refusal<B>(&self, request: &Request<B>, from: SocketAddr) -> Option<Answer> {
         let view = self.view.borrow();
         let route = PlainRoute::of(request.uri().path())?;
         let Some(desired) = &view.desired else {
-            // Only the document says whether a token is needed.
+            // Without a desired document it is unknown whether a bearer token is required, so serve
+            // only the probes.
             return matches!(route, PlainRoute::Metrics | PlainRoute::Admin(_)).then(ring_unknown);
         };
         let access = desired.access.as_ref()?;
         let needed = match route {
             PlainRoute::Startup | PlainRoute::Ready | PlainRoute::Live => &None,
             PlainRoute::Metrics => &access.metrics_token,
-            // The engine has no token.
+            // The engine has no bearer token.
             PlainRoute::Admin(Admin::Seeds) if is_own_container(from) => &None,
             PlainRoute::Admin(_) | PlainRoute::Mutating => &access.description_token,
         };
@@ -229,9 +233,10 @@ impl PlainServer {
     }
 }
 
-/// Istio's proxy passes every caller on from 127.0.0.6, so not every loopback address counts.
+/// Whether the caller is a container of this pod. Not every loopback address counts, because
+/// Istio's proxy forwards all outside callers from 127.0.0.6.
 fn is_own_container(from: SocketAddr) -> bool {
-    // Behind a dual-stack listener IPv4 comes as a mapped address.
+    // On a dual-stack listener, an IPv4 client appears with an IPv4-mapped IPv6 address.
     let address = from.ip().to_canonical();
     address == std::net::Ipv4Addr::LOCALHOST || address == std::net::Ipv6Addr::LOCALHOST
 }
@@ -251,12 +256,12 @@ fn ring_unknown() -> Answer {
     )
 }
 
-/// The answer 401, unless the request has the token with this hash.
+/// Returns a 401 response, unless the request has the bearer token with this hash.
 fn refusal(hash: &Hidden, headers: &HeaderMap) -> Option<Answer> {
     let given = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
     let given = given.and_then(|given| given.split_at_checked("Bearer ".len()));
     let token = given.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "));
-    // The time that a comparison of hashes takes tells nothing about the token.
+    // Comparing hashes is safe against timing attacks: the time reveals nothing about the token.
     if token.is_some_and(|(_, token)| password_hash(token) == hash.reveal()) {
         return None;
     }

@@ -1,14 +1,15 @@
-//! The part of the node's report that everybody may read.
+//! The part of the node's report that is public on the plain port.
 //!
-//! A new field of the report stays off the open port until it is listed here.
+//! A new field of the report is not served on the plain port until it is listed here.
 
 use dynomite_api::contract::NodeReport;
 use serde_json::{Value, json};
 
-/// In place of a list of fields: an object whose names and texts are all harmless.
+/// Used in place of a list of fields, for an object whose keys and values are all safe to publish.
 const ALL: &str = "*";
 
-/// The open fields of each object, by its path. An object without a row gives only its numbers.
+/// The public fields of each object, by the object's path. An object that is not listed loses all
+/// its string fields.
 #[rustfmt::skip]
 const FIELDS: &[(&str, &str)] = &[
     ("", "node podUid version features at desired phase since reason message ready proof unproven \
@@ -56,7 +57,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("/lastWarmUp", "reason message at"),
     ("/snapshot", "backup attempt startedAt bytes storedBytes state"),
     ("/snapshot/state", "kind reason message retry entry"),
-    // The backup's own status has this entry of its manifest too.
+    // This manifest entry is safe to publish, because the backup's own status shows it too.
     ("/snapshot/state/entry", ALL),
     ("/archive", "chain isDrained failure"),
     ("/archive/chain", "name last until idleUntil"),
@@ -109,7 +110,7 @@ fn has_text(value: &Value) -> bool {
 mod tests {
     use super::*;
 
-    /// A report of the last release before the list, with every field.
+    /// A report with every field, from the last release that did not filter its report.
     fn released() -> Value {
         serde_json::from_str(include_str!("released_report.json")).unwrap()
     }
@@ -152,7 +153,8 @@ mod tests {
         assert_eq!(open["engine"]["order"]["knowsDatabases"], true);
     }
 
-    /// Without an operator, `dynomite-local` and the other nodes read them here.
+    /// These fields must be public: without an operator, `dynomite-local` and the other nodes read
+    /// them from the plain port.
     #[test]
     fn the_writes_at_risk_and_the_losses_are_open() {
         let mut report = released();

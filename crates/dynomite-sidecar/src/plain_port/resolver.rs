@@ -12,17 +12,18 @@ use tokio::task::JoinSet;
 
 use crate::driver_channels::SidecarView;
 
-/// How long the operator's addresses are preferred: several of its rounds. A pod that moves appears
-/// in a new document within one round.
+/// How long after the operator's last call its addresses are preferred over DNS. This covers
+/// several reconciliations, and a pod's new address arrives in a new document within one.
 const OPERATOR_FRESH: Duration = Duration::from_secs(30);
 
-/// Time between two rounds of lookups, and so about the age of an engine's seeds.
+/// Interval between two rounds of DNS lookups, and so roughly the age of the addresses in an
+/// engine's seeds.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Look-ups at a time; each occupies a thread.
+/// Limit on concurrent DNS lookups. Each lookup occupies a thread.
 const LOOKUPS: usize = 4;
 
-/// How long one look-up is waited for.
+/// Timeout for one DNS lookup.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether the operator's addresses are recent enough to be preferred.
@@ -68,7 +69,7 @@ pub(super) struct Resolver {
 }
 
 impl Resolver {
-    /// Looks peers up in the background, for as long as a clone lives.
+    /// Resolves the peers' host names in the background, until the last clone is dropped.
     pub(super) fn spawn(view: watch::Receiver<SidecarView>) -> Self {
         let resolver = Self {
             known: Arc::default(),
@@ -84,7 +85,7 @@ impl Resolver {
         resolver
     }
 
-    /// The last address of every peer that was ever found.
+    /// The last known address of each peer, by host name.
     pub(super) fn known(&self) -> HashMap<String, IpAddr> {
         self.known
             .read()
@@ -98,7 +99,8 @@ async fn round(view: &watch::Receiver<SidecarView>, known: &RwLock<HashMap<Strin
     let peers = desired.as_ref().map_or(&[][..], |desired| &desired.peers);
     let operator_fresh = is_operator_fresh(&view.borrow());
     if operator_fresh {
-        // Otherwise an earlier look-up would come back into use when the operator falls silent.
+        // Cache the operator's addresses too. Otherwise the stale result of an earlier lookup would
+        // be used again when the operator stops calling.
         let told = |peer: &Peer| Some((peer.host.clone(), peer.address.as_ref()?.parse().ok()?));
         let mut known = known.write().unwrap_or_else(PoisonError::into_inner);
         known.extend(peers.iter().filter_map(told));
@@ -149,7 +151,7 @@ mod tests {
     fn the_best_address_is_taken_and_no_peer_is_lost() {
         let (seen, found) = (Some("10.0.0.1"), Some("10.0.0.2"));
         let name = "ring-dc1-b-1.ring-nodes.default.svc.cluster.local";
-        // (operator heard lately, address in the document, address found by name) -> host
+        // (operator has called recently, address in the document, address from DNS) -> host
         let cases = [
             (true, seen, found, "10.0.0.1"),
             (true, seen, None, "10.0.0.1"),

@@ -170,7 +170,7 @@ async fn a_slow_sidecar_gets_longer_to_take_over_a_node_with_a_proof() {
     assert_eq!(begun.elapsed(), TAKE_UP + SLOW_TAKE_UP);
 }
 
-/// An engine that takes connections and answers `page`, or nothing at all.
+/// A fake engine that accepts connections and responds with `page`, or never responds.
 fn engine(page: Option<&'static str>) -> u16 {
     let listener = http::listen(IpAddr::V4(Ipv4Addr::LOCALHOST), 0).unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -305,7 +305,7 @@ async fn an_old_engine_gets_its_seeds_over_http_1_0() {
     let request = "GET /REST/v1/admin/get_seeds HTTP/1.0\r\nHost: 127.0.0.1\r\nUser-Agent: HTMLGET 1.0\r\n\r\n";
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = String::new();
-    // Up to the end: the server closes the connection.
+    // Read to EOF, which shows that the server closes the connection.
     stream.read_to_string(&mut answer).await.unwrap();
     assert!(answer.contains("200 OK\r\n"), "{answer}");
     let (_, body) = answer.split_once("\r\n\r\n").unwrap();

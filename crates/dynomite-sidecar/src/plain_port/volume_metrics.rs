@@ -8,7 +8,8 @@ use tokio::sync::Semaphore;
 
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// A network volume may hang. It then holds one thread, and not one for each scrape.
+/// Allows one measurement at a time. If a network volume hangs, it then blocks only one thread, and
+/// not one thread per scrape.
 static MEASURING: Semaphore = Semaphore::const_new(1);
 
 /// The metrics, unless the volume cannot be measured in time.

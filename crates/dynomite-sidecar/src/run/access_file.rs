@@ -16,14 +16,15 @@ use super::disk::DiskError;
 use crate::certificates::PemFiles;
 use crate::site::Site;
 
-/// How long an engine goes on showing its earlier certificate after the CA has changed. Its peers
-/// learn the new CA from their own kubelets, at worst after two minutes.
+/// How long the engine keeps presenting its previous certificate after the CA has changed. Each
+/// peer gets the new CA from its own kubelet, which can take up to two minutes.
 const PEERS_LEARN: Duration = Duration::from_mins(3);
 
-/// Keeps the files as the node's document and certificates say.
+/// Keeps the engine's access files in sync with the node's desired document and certificates.
 #[derive(Debug, Default)]
 pub(super) struct AccessFiles {
-    /// The identity that the engine shows, and since when there is one of a newer CA.
+    /// The certificate that the engine presents. If a certificate from a newer CA is waiting to
+    /// replace it, also the time at which that certificate appeared.
     shown: Option<(Arc<PemFiles>, Option<Instant>)>,
     written: Option<AccessFile>,
     /// The document and the certificates of the last successful refresh.
@@ -94,7 +95,7 @@ impl AccessFiles {
             if let Some(identity) = identity {
                 write_private(&site.authorities(), identity.authorities.as_bytes())?;
             }
-            // Strings and switches always serialise.
+            // Strings and booleans always serialise.
             write_private(
                 &site.access_file(),
                 &serde_json::to_vec(&file).unwrap_or_default(),
@@ -104,10 +105,13 @@ impl AccessFiles {
         Ok(())
     }
 
-    /// Trust comes first: a certificate of a new CA is shown only once the peers know that CA.
+    /// Chooses the certificate that the engine presents. A certificate from a new CA is used only
+    /// after the peers have had time to learn that CA.
     fn choose(&mut self, newest: &Arc<PemFiles>, now: Instant) -> Arc<PemFiles> {
         let (shown, since) = self.shown.get_or_insert_with(|| (Arc::clone(newest), None));
-        // The newest CA stands first. Without the earlier CA, peers would refuse its certificate.
+        // The newest CA comes first in the bundle, so a previous CA at a later position means a
+        // rotation. If the previous CA is not in the bundle at all, switch at once: peers would
+        // reject the previous certificate.
         let earlier = shown
             .authorities
             .split("-----END")
@@ -121,7 +125,7 @@ impl AccessFiles {
     }
 }
 
-/// Replaces a file at once. Only the pod's user and group may read it.
+/// Replaces a file atomically. Only the pod's user and group may read it.
 fn write_private(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
     let write = || -> io::Result<()> {
         let fresh = path.with_extension("new");

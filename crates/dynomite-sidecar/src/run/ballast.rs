@@ -1,7 +1,9 @@
-//! A file that only takes room, and gives it back when the volume is full.
+//! The *ballast*: a file that only reserves disk space, and is deleted to free that space when the
+//! volume is full.
 //!
-//! The ring stops growing before that, but other programs may share the volume. With this room, the store saves its
-//! last writes, and the node can save its proof and serve reads.
+//! The ring rejects writes that add data before the volume is full, but other programs may share
+//! the volume and fill it. With the freed space, the store can save its last writes, and the node
+//! can save its proof and serve reads.
 
 use std::fs::{self, File};
 
@@ -13,7 +15,8 @@ use crate::site::Site;
 
 const MOST_BYTES: u64 = 4 << 20;
 
-/// Errors are ignored, because a node works without ballast.
+/// Deletes the ballast if the volume is full, and creates it if there is plenty of space. Errors
+/// are ignored, because a node works without ballast.
 pub(super) fn adjust(site: &Site, used: VolumeUse) {
     let (path, reserve) = (
         site.data_dir.join(".dynomite/ballast"),

@@ -1,4 +1,5 @@
-//! The timeout of a health check, which also finds out whether the silent process works.
+//! The timeout of a health check. On a timeout, it also finds out whether the unresponsive process
+//! is busy or idle.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -9,16 +10,17 @@ use tokio::time::Instant;
 use crate::launch::thread_stat::StatReader;
 use crate::site::Site;
 
-/// The longest pause between two samples of a silent process.
+/// The longest interval between two CPU samples of an unresponsive process.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Extra time for a process that was busy during the last check. Otherwise a process that is always
-/// a little late would never be heard. With more, the lifecycle's last observation could expire.
+/// a little late would never pass a check. It cannot be much longer, or the lifecycle's last
+/// observation of the process could expire.
 const OVERTIME: Duration = Duration::from_secs(2);
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Timeout {
-    /// The process has computed or waited for a processor, and has used this much processor time.
+    /// The process was running or waiting for a CPU, and has used this much CPU time.
     Busy(Duration),
     Idle,
 }
@@ -36,8 +38,9 @@ impl CheckTimer {
         }
     }
 
-    /// Waits for a check. A prompt answer costs no sample. Pauses are counted instead of time, so
-    /// that a starved sidecar does not blame its own delay on the process.
+    /// Waits for a check, and samples the process only if the answer is slow. The timeout counts
+    /// sleep intervals instead of elapsed time, so that a CPU-starved sidecar does not blame its
+    /// own delay on the process.
     pub(super) async fn wait<T>(
         &mut self,
         timeout: Duration,

@@ -15,7 +15,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::driver_channels::{Input, SidecarView};
 use crate::site::Site;
 
-/// A local ring waits this long for its grant at each start.
+/// How often the file is polled. It is short because each start of a local ring waits up to this
+/// long for the permission to serve, which arrives in the file.
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// Watches the file and sends its document to the driver.
@@ -64,7 +65,8 @@ impl DesiredFile {
             Ok(text) => text,
             Err(error) => return ReadOutcome::Refused(format!("it cannot be read: {error}")),
         };
-        // A document may have fields of later releases, so a mistyped name is no error.
+        // Only warn about an unknown field. It may be a typo, but it may also be a field of a later
+        // release.
         let unknown = |field: serde_ignored::Path<'_>| {
             tracing::warn!(%field, "the desired document has an unknown field, which is ignored");
         };
@@ -84,7 +86,7 @@ impl DesiredFile {
         if let Err(remedy) = add_sync_settings(&mut desired) {
             return ReadOutcome::Refused(format!("log.isDurable needs {remedy}"));
         }
-        // The operator would replace the same harmful settings.
+        // Override the same harmful settings that the operator would override.
         let effective = EffectiveSettings::of(&desired.store);
         for explanation in &effective.explanations {
             tracing::warn!(explanation, "a setting does not apply as it is written");
@@ -106,13 +108,15 @@ impl DesiredFile {
         }
     }
 
-    /// Numbers the document as the successor of the current document; `None` if both are equal.
+    /// Gives the document the next generation after the current document. Returns `None` if the two
+    /// documents are equal.
     fn following(&self, mut desired: NodeDesired) -> Option<NodeDesired> {
         desired.node.pod_uid.clone_from(&self.site.pod_uid);
         if let Some(held) = &self.view.borrow().desired {
             desired.generation = held.generation;
             desired.cluster_generation = desired.cluster_generation.max(held.cluster_generation);
-            // The digest would miss a change of the order, the log or the users.
+            // Compare the whole documents: their digest would miss a change of the replication
+            // mode, the log settings or the users.
             if desired == **held {
                 return None;
             }
@@ -124,7 +128,8 @@ impl DesiredFile {
     }
 }
 
-/// Does the operator's part for a durable ring. An error names what the document lacks.
+/// Adds the store's fsync settings for a durable ring, as the operator would. An error says what
+/// the document must have.
 fn add_sync_settings(desired: &mut NodeDesired) -> Result<(), String> {
     if !desired.log.is_durable {
         return Ok(());

@@ -17,8 +17,9 @@ use crate::engine_conf::engine_conf;
 use crate::site::Site;
 use crate::store::{self, Store};
 
-/// In a rescaled ring, the record and the desired document are saved as `[4, content]`. An earlier
-/// sidecar cannot parse that. It would ignore a new field, and route by the wrong tokens.
+/// In a rescaled ring, the record and the desired document are saved as `[4, content]`, so that a
+/// sidecar of an older release fails to parse them. With just a new field, that sidecar would
+/// ignore the field and route by the wrong tokens.
 const RESCALED_FORMAT: u32 = 4;
 
 #[derive(Debug, thiserror::Error)]
@@ -73,7 +74,7 @@ pub(super) fn record_path(site: &Site) -> PathBuf {
     memory(site).join("record.json")
 }
 
-/// The desired document the node held before.
+/// Loads the desired document that the node saved last.
 pub(super) fn load_desired(site: &Site) -> Option<NodeDesired> {
     load(&desired_path(site))
 }
@@ -127,14 +128,15 @@ pub(super) fn save_record(site: &Site, record: &Record) -> io::Result<()> {
 fn save<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
     let bytes = serde_json::to_vec_pretty(value).map_err(io::Error::other)?;
     let fresh = path.with_extension("new");
-    // The desired document holds keys. Kubelet gives the volume's files to the pod's group.
+    // The desired document contains secret keys, so other users get no access. The kubelet assigns
+    // the volume's files to the pod's group.
     let mut options = File::options();
     let options = options.write(true).create(true).truncate(true).mode(0o660);
     let mut file = options.open(&fresh)?;
     file.write_all(&bytes)?;
     file.sync_all()?;
     fs::rename(&fresh, path)?;
-    // The new name is on disk only once its directory is.
+    // The rename is durable only after the directory is synced.
     match path.parent() {
         Some(directory) => File::open(directory)?.sync_all(),
         None => Ok(()),
@@ -191,8 +193,8 @@ pub(super) fn render(site: &Site, desired: &NodeDesired) -> Result<(), DiskError
     Ok(())
 }
 
-/// Removes `outlived` files: those that were left on the volume while the store ran without
-/// persistence. Otherwise returns when the files were last written.
+/// If `outlived` is set, removes the store's files: they are stale, because the store has since run
+/// without persistence. Otherwise returns when the files were last written.
 pub(super) fn before_store_starts(
     site: &Site,
     store: &dyn Store,

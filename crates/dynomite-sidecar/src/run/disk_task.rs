@@ -43,7 +43,8 @@ pub async fn attend(
         let request = match next.take() {
             Some(request) => Some(request),
             None if failed.is_none() => requests.recv().await,
-            // An idle node saves no further record, and would never learn that its volume works again.
+            // Retry a failed save on a timer. An idle node saves no further record, so it would
+            // otherwise never notice that its volume works again.
             None => match tokio::time::timeout(RETRY, requests.recv()).await {
                 Ok(request) => request,
                 Err(_) => failed.take().map(WriteRequest::Save),
@@ -57,12 +58,13 @@ pub async fn attend(
                 continue;
             }
             WriteRequest::LastSave(sender) => {
-                // The caller may have gone away.
+                // The caller may have stopped waiting.
                 let _ = sender.send(last.clone());
                 continue;
             }
             WriteRequest::Save(mut record) => {
-                // Records arrive every second. A slower disk gets only the newest.
+                // Records arrive every second. If the disk is slower than that, save only the
+                // newest queued record.
                 while next.is_none() {
                     match requests.try_recv() {
                         Ok(WriteRequest::Save(newer)) => record = newer,
@@ -74,12 +76,14 @@ pub async fn attend(
             }
             WriteRequest::Record(id, record) => (Some(id), record),
         };
-        // The operator sends no document twice, and an older one may hold a revoked password.
+        // Retry a failed save of the desired document. The operator does not send it again, and the
+        // older document on disk may contain a revoked password.
         if let Some(desired) = unsaved.take() {
             unsaved = save_desired(&site, desired).await;
         }
         let report = view.borrow().report.clone();
-        // The lifecycle does not rely on a record whose command has failed, so that record is not tried again.
+        // Do not retry a record that was saved for a lifecycle command: the lifecycle is told of
+        // the failure, and does not rely on that record.
         let again = id.is_none().then(|| record.clone());
         let at = Arc::clone(&site);
         let save = move || {

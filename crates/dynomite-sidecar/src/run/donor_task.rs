@@ -39,11 +39,13 @@ pub(crate) struct PeerAccess {
 #[derive(Clone, Debug)]
 pub(super) enum DonorCommand {
     Read,
-    /// Read a cut: the donor's offset, with the writes that its engine had received.
+    /// Read a cutover point: the donor's replication offset, with the writes that its engine had
+    /// received at that offset.
     Cut,
     /// Ask the peers whether they know this node's address.
     Peers,
-    /// Copy the donor key by key, for the warm-up attempt with this start.
+    /// Copy the donor key by key (memcached). `began` is the start time of the warm-up attempt, and
+    /// identifies it.
     Fill {
         began: jiff::Timestamp,
     },
@@ -54,7 +56,7 @@ pub(super) enum DonorCommand {
     },
 }
 
-/// Carries commands out one after the other, until the driver ends.
+/// Carries out commands one at a time, until the driver exits.
 pub async fn attend(
     site: Arc<Site>,
     reach: PeerAccess,
@@ -120,7 +122,8 @@ async fn read(
             add_writes(&mut sight, client, view).await;
             Event::Donor(id, sight)
         }
-        // Without the report the copy could replace files that must be kept.
+        // Do not copy without the donor's report: the report decides whether this node's files must
+        // be kept before the copy replaces them.
         Ok(Err(error)) => Event::Failed(id, format!("its report could not be read: {error}")),
         Err(_) => Event::Failed(id, "the donor's sidecar did not answer".to_owned()),
     }
@@ -132,13 +135,15 @@ fn begins_copy(view: &SidecarView) -> bool {
 }
 
 fn begins_warm_up(view: &SidecarView) -> bool {
-    // A node that resumes reports no warm-up.
+    // A node that is about to resume from its own files reports no warm-up, so check for that case
+    // separately.
     let may_resume = view.report.unproven.is_some() && view.report.warm_up.is_none();
     may_resume || begins_copy(view)
 }
 
-/// Adds when the donor's unproven data was accepted, and its position, which matter before a warm-up begins. Also
-/// identifies a store that has no id of its own.
+/// Adds facts from the donor's report that matter before a warm-up begins: its log position, and
+/// when its data was accepted without a proof. For a store that has no run id of its own, also
+/// derives an id from the report.
 async fn add_report(
     mut sight: DonorObservation,
     client: &PeerClient,
@@ -153,27 +158,31 @@ async fn add_report(
     let Some(donor) = donor else {
         return Ok(sight);
     };
-    // The donor has just answered at the same port, so a failure is most likely one lost connection.
+    // Retry once. The donor has just answered at the same port, so a failure is most likely a
+    // single lost connection.
     let report = match client.report(&donor).await {
         Ok(report) => report,
         Err(_) => client.report(&donor).await?,
     };
     let (proof, engine) = (&report.proof, report.engine.as_ref());
     sight.order = engine.and_then(|it| it.order.clone()).map(Box::new);
-    // Older sidecars report only their own acceptance.
+    // Sidecars of older releases do not report `accepted`. They only show whether they accepted
+    // their own data.
     let own = proof
         .since
         .filter(|_| proof.kind == ProofKind::AcceptedLocal);
     sight.accepted = proof.accepted.or(own);
     if sight.run_id.is_empty() {
-        // A restart, a copy and a restore each end the proof.
+        // The start of the proof can serve as a run id, because a restart, a copy and a restore
+        // each lead to a new proof.
         sight.run_id = format!("proven at {}", proof.since.unwrap_or_default());
     }
     sight.reports.push(report);
     Ok(sight)
 }
 
-/// Adds which writes all donors have. A node of a classical ring chooses its donor by that.
+/// Adds the reports of all donors, with the writes that each has received. A node of a classical
+/// (leaderless) ring chooses its donor by those writes.
 async fn add_writes(
     sight: &mut DonorObservation,
     client: &PeerClient,
@@ -187,7 +196,8 @@ async fn add_writes(
         return;
     };
     let received = known.engine.as_ref().and_then(|it| it.received.as_ref());
-    // A ring that asks for leaders may still be classical.
+    // A ring that is configured for leader-based replication may not have switched from classical
+    // mode yet.
     let is_classical =
         received.is_some_and(|it| desired.order.is_classical() || it.position.is_none());
     if !is_classical || desired.store.kind.is_cache() {
@@ -197,15 +207,16 @@ async fn add_writes(
     let asked = asked.map(|it| current_report(client, it, known));
     let answers = futures::future::join_all(asked).await;
     let mut reports: Vec<_> = answers.into_iter().flatten().collect();
-    // The donor may have left the document since the attempt began.
+    // The donor may have been removed from the desired document since the attempt began.
     if reports.iter().all(|it| it.node != known.node) {
         reports.push(known.clone());
     }
     sight.reports = reports;
 }
 
-/// A donor's report with its writes of this moment. Those of its last health check may be older
-/// than this node's account.
+/// Fetches a donor's report, with the writes that it has received up to this moment. The report
+/// alone has the writes as of the donor's last health check, which may be older than this node's
+/// record of its own writes.
 async fn current_report(
     client: &PeerClient,
     donor: &Donor,
@@ -228,15 +239,15 @@ async fn current_report(
     Some(report)
 }
 
-/// The hosts in this datacenter that are unreachable, or have an engine that lacks this node's
-/// address.
+/// The hosts in this datacenter that are unreachable, or whose engine does not know this node's
+/// address yet.
 async fn unaware(
     site: &Site,
     client: &PeerClient,
     view: &watch::Receiver<SidecarView>,
 ) -> Vec<String> {
     let desired = view.borrow().desired.clone();
-    // A node without a pod address is found by a stable name.
+    // A node without a pod address has a stable name, so its peers have no new address to learn.
     let (Some(desired), Some(own)) = (desired, site.address) else {
         return Vec::new();
     };
@@ -265,12 +276,12 @@ async fn unaware(
             }
         }
     };
-    // A peer that has not answered by then counts as unaware.
+    // A peer that has not answered by the timeout stays in the list.
     let _ = tokio::time::timeout(PEERS_TIMEOUT, asking).await;
     names
 }
 
-/// The peer's host, if its engine knows the address.
+/// Returns the peer's host if its engine knows the address `own`.
 async fn knows(client: PeerClient, peer: Peer, port: u16, own: IpAddr) -> Option<String> {
     let asked = tokio::time::timeout(PEER_TIMEOUT, client.ring(&peer, port)).await;
     let ring = asked.ok()?.ok()?;

@@ -25,16 +25,17 @@ use crate::store::answer;
 pub(super) enum EngineCommand {
     State(EngineState),
     Consistency(ReadWriteConsistency),
-    /// Set the request timeout, milliseconds.
+    /// Set the request timeout, in milliseconds.
     Timeout(u32),
-    /// Check that the captured writes continue from the donor's received writes.
+    /// Check that the live writes that the engine has captured during the warm-up continue without
+    /// a gap from the writes that the donor had received.
     CheckCapture(Box<Received>),
-    /// Adopt the donor's received writes, and release the captured writes that follow them.
+    /// Count the donor's writes as received, and apply the captured writes that come after them.
     CommitCapture(Box<Received>),
     Resume,
 }
 
-/// Polls the engine and carries out commands, until the driver ends.
+/// Polls the engine and carries out commands, until the driver exits.
 pub async fn attend(site: Arc<Site>, mut inbox: Inbox<EngineCommand>, events: mpsc::Sender<Event>) {
     let mut reader = InfoReader::default();
     let mut timer = CheckTimer::new(&site, ProcessName::Engine);
@@ -92,7 +93,7 @@ async fn see(reader: &mut InfoReader, admin: SocketAddr) -> Result<EngineInfo, E
     Ok(read_info(&info, state))
 }
 
-/// `State: NORMAL`.
+/// Parses a state such as `State: NORMAL`.
 fn parse_state(text: &str) -> EngineState {
     let word = text.rsplit(':').next().unwrap_or_default().trim();
     match word.to_ascii_uppercase().as_str() {
@@ -104,8 +105,8 @@ fn parse_state(text: &str) -> EngineState {
     }
 }
 
-/// Missing fields get defaults, because Netflix's engine reports less than ours. A new field
-/// must be among our engine's `health_fields`.
+/// Parses `/info`. Missing fields get defaults, because Netflix's engine reports fewer fields than
+/// ours. If you read a new field here, also add it to our engine's `health_fields`.
 fn read_info(info: &Value, state: EngineState) -> EngineInfo {
     let text = |name: &str| {
         let value = info.get(name).and_then(Value::as_str);
@@ -147,7 +148,7 @@ fn field<T: DeserializeOwned>(info: &Value, name: &str) -> Option<T> {
     T::deserialize(info.get(name)?).ok()
 }
 
-/// The part of `/info` that is about the engine's one pool, whatever its name.
+/// The part of `/info` that describes the engine's only server pool, whatever that pool is called.
 fn pool(info: &Value) -> Option<&Map<String, Value>> {
     info.as_object()?
         .values()
@@ -167,7 +168,8 @@ async fn obey(site: &Site, command: EngineCommand) -> Result<(), EngineError> {
                 EngineState::Other => return Err(EngineError::NoSuchState),
             };
             get(admin, &format!("/state/{word}")).await?;
-            // Only our engine reports an incarnation, and it needs no push.
+            // Only Netflix's engine needs the no-op write of `push`. It is recognised by reporting
+            // no incarnation.
             if state == EngineState::Resuming
                 && InfoReader::default().read(admin).await?["incarnation"].is_null()
             {
@@ -224,7 +226,7 @@ async fn push(peer: SocketAddr) -> io::Result<()> {
     while !answer.ends_with(b"\r\n:0\r\n") {
         let is_over = stream.read_buf(&mut answer).await? == 0 || answer.len() > ANSWER_LIMIT;
         if is_over {
-            // The peer protocol's header ends with the first line.
+            // Skip the header of the peer protocol, which ends with the first line.
             let start = answer
                 .iter()
                 .position(|it| *it == b'\n')
@@ -264,7 +266,8 @@ async fn ping(site: &Site, pace: Pace) -> PingAnswer {
     }
 }
 
-/// An engine that wants a password or TLS has a socket for its own node.
+/// Sends one PING. An engine that requires a password or TLS has a Unix socket for its own node's
+/// processes, so try that first.
 async fn ping_once(site: &Site, request: &[u8]) -> io::Result<Hidden<Vec<u8>>> {
     match UnixStream::connect(site.engine_socket()).await {
         Ok(stream) => ping_over(stream, request).await,
@@ -276,7 +279,8 @@ async fn ping_over(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     request: &[u8],
 ) -> io::Result<Hidden<Vec<u8>>> {
-    /// No answer is longer. Unread bytes would reset the connection, which the engine counts as an error.
+    /// Large enough for any reply. Closing with unread bytes would reset the connection, which the
+    /// engine counts as an error.
     const ANSWER_LIMIT: usize = 4096;
     stream.write_all(request).await?;
     let mut line = Vec::new();
@@ -314,8 +318,8 @@ mod tests {
         }
     }
 
-    /// A server that answers each connection once, by the first table entry that occurs in the
-    /// request.
+    /// A server that answers one request per connection, with the first table entry whose key
+    /// occurs in the request.
     async fn answering(table: &'static [(&'static str, &'static str)]) -> (SocketAddr, Requests) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("has an address");

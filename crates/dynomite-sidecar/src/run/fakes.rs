@@ -17,11 +17,11 @@ use crate::site::Site;
 /// The state of the pod, which tests read and change.
 #[derive(Default)]
 pub(super) struct Pod {
-    /// How often the store was started; its `run_id` follows from it.
+    /// How many times the store was started. Its `run_id` is derived from this number.
     pub(super) store_starts: u64,
-    /// The same for the engine.
+    /// How many times the engine was started.
     pub(super) engine_starts: u64,
-    /// How often the engine was asked for `/info`.
+    /// How many times the engine was asked for `/info`.
     pub(super) engine_checks: u32,
     pub(super) store_runs: bool,
     pub(super) engine_runs: bool,
@@ -30,15 +30,15 @@ pub(super) struct Pod {
     pub(super) used_memory: u64,
     /// The error that the store replies to PING; empty for PONG.
     pub(super) complaint: String,
-    /// How often the engine's client port has forwarded that error.
+    /// How many times the engine's client port has forwarded that error.
     pub(super) complained: u32,
     /// The error that the donor's store replies to PING.
     pub(super) donor_complaint: String,
     pub(super) settings: BTreeMap<String, String>,
     pub(super) engine_state: String,
-    /// The timeout the engine was told, milliseconds.
+    /// The request timeout that was set on the engine, in milliseconds.
     pub(super) engine_timeout: String,
-    /// The states the engine was told, in order.
+    /// The states that were set on the engine, in order.
     pub(super) engine_told: Vec<String>,
     store_task: Option<JoinHandle<()>>,
 }
@@ -84,7 +84,7 @@ impl Fakes {
         self.pod.lock().expect("no test panicked with it")
     }
 
-    /// The store dies, data and all.
+    /// Kills the store, which loses its data.
     pub(super) fn kill_store(&self) {
         {
             let mut pod = self.pod();
@@ -100,7 +100,7 @@ impl Fakes {
     }
 
     fn tell(&self, name: ProcessName, message: Message) {
-        // Without a receiver, no sidecar is connected.
+        // The send fails if no sidecar is connected, which is fine.
         let _ = self.told.send((name, message));
         self.changed.notify_waiters();
     }
@@ -196,7 +196,7 @@ impl Fakes {
         }
     }
 
-    /// The engine's REST.
+    /// The engine's REST port.
     async fn engine(self: Arc<Self>, listener: TcpListener) {
         while let Ok((stream, _)) = listener.accept().await {
             let mut stream = BufReader::new(stream);
@@ -280,12 +280,12 @@ impl Fakes {
     }
 }
 
-/// One incarnation of the store, until its task is aborted.
+/// One run of the store, until its task is aborted.
 async fn store(path: PathBuf, pod: Arc<Mutex<Pod>>) {
     // Like Redis, remove a leftover socket file.
     let _ = std::fs::remove_file(&path);
     let listener = UnixListener::bind(path).expect("can listen");
-    // Dropped with the task, so that its connections end with the store.
+    // Dropped with the task, so that the connections close when the store is killed.
     let mut connections = tokio::task::JoinSet::new();
     while let Ok((stream, _)) = listener.accept().await {
         connections.spawn(converse(stream, Arc::clone(&pod)));
@@ -379,7 +379,7 @@ async fn answer_bulk<S: AsyncRead + AsyncWrite + Unpin>(
     stream.get_mut().write_all(answer.as_bytes()).await
 }
 
-/// The words of one command; `None` when the connection has ended.
+/// Reads the arguments of one command. Returns `None` when the connection is closed.
 async fn read_command<S: AsyncRead + Unpin>(stream: &mut BufReader<S>) -> Option<Vec<String>> {
     let count: usize = read_line(stream).await?.strip_prefix('*')?.parse().ok()?;
     let mut words = Vec::new();

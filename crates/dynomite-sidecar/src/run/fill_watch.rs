@@ -1,4 +1,6 @@
-//! Runs the fill of a store for one warm-up attempt, and keeps its donor and its engine in step.
+//! Runs the *fill* of one warm-up attempt: the key-by-key copy for a store without a replication
+//! stream (memcached). Checks meanwhile that the donor and this node's engine have received the
+//! same writes.
 
 use std::io;
 use std::time::Duration;
@@ -16,7 +18,8 @@ use crate::site::Site;
 use crate::store::{FillWatch, answer};
 use crate::{engine_rest, tunnel};
 
-/// How long the donor may lack a write that this node has, or either engine may fail to answer.
+/// How long the donor may lag behind a write that this node has, and how long either engine may be
+/// unreachable, before the fill fails.
 const LAG_LIMIT: Duration = Duration::from_secs(10);
 const LAG_PAUSE: Duration = Duration::from_millis(20);
 
@@ -38,7 +41,8 @@ impl RunningFill<'_> {
                 .is_none_or(|it| it.started_at != began)
         };
         tokio::select! {
-            // A late command must not empty a store that serves by now.
+            // Check first whether the warm-up is over: a late command must not empty a store that
+            // is already serving.
             biased;
             _ = view.wait_for(is_over) => Event::Failed(self.id, "the warm-up has ended".to_owned()),
             outcome = self.fill() => answer(self.id, outcome),
@@ -46,7 +50,8 @@ impl RunningFill<'_> {
     }
 
     async fn fill(&self) -> io::Result<()> {
-        // The engine never sees the stamps of copied items. It must not take a late write for a newer one.
+        // The engine never sees the timestamps of the copied items. Give it the donor's cutover
+        // offset as a lower bound, so that it does not mistake a delayed write for a newer one.
         let floor = format!("/capture/floor/{}", patiently(|| self.cut()).await?.offset);
         engine_rest::get(self.site.admin(), &floor)
             .await
@@ -64,7 +69,8 @@ impl RunningFill<'_> {
         }
     }
 
-    /// A cut names only writes that the donor's store has executed.
+    /// Reads a cutover point from the donor. It includes only writes that the donor's store has
+    /// executed.
     async fn cut(&self) -> io::Result<Box<CutPoint>> {
         let wanted = tunnel::wanted(&self.view.borrow());
         let (donor, ask) = wanted.ok_or_else(|| io::Error::other("it is no longer a donor"))?;
@@ -88,7 +94,7 @@ impl FillWatch for RunningFill<'_> {
     }
 
     async fn report(&self, progress: FillProgress) {
-        // An error means that the driver is gone, and the node with it.
+        // A failed send means that the driver has exited, and the node is shutting down.
         let _ = self.events.send(Event::Filling(self.id, progress)).await;
     }
 }
@@ -119,7 +125,8 @@ where
     }
 }
 
-/// One lost connection should not cost a whole copy.
+/// Retries `attempt` for up to `LAG_LIMIT`, so that a single lost connection does not force a new
+/// full copy.
 async fn patiently<T, F: Future<Output = io::Result<T>>>(attempt: impl Fn() -> F) -> io::Result<T> {
     let began = Instant::now();
     loop {

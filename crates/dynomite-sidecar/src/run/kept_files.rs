@@ -1,7 +1,8 @@
-//! Keeps a store's old files for a while, because the copy that replaced them may lack some writes.
+//! Keeps a store's old files for a while, because they may contain writes that are missing from the
+//! copy that replaced them.
 //!
-//! A set lies in `kept-aside/<time>` on the data volume. To read it, start a store in
-//! a copy of that directory.
+//! Each set of files is stored in `kept-aside/<time>` on the data volume. To read a set, start a
+//! store in a copy of that directory.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -14,7 +15,7 @@ use super::disk::DiskError;
 use crate::site::Site;
 use crate::volume::{bytes_below, make_room};
 
-/// How long they are kept.
+/// How long the files are kept.
 const KEPT: SignedDuration = SignedDuration::from_hours(7 * 24);
 const NAME: &str = "%Y%m%dT%H%M%SZ";
 
@@ -26,8 +27,8 @@ pub(super) fn set_path(site: &Site, now: Timestamp) -> PathBuf {
     directory(site).join(now.strftime(NAME).to_string())
 }
 
-/// Moves the store's files aside, and replaces any older set. Fails if the volume has no room for a
-/// copy beside them.
+/// Moves the store's files aside, and replaces any older set. Fails if the volume does not have
+/// enough free space for a new copy beside them.
 pub(super) fn keep(site: &Site, now: Timestamp) -> Result<(), DiskError> {
     let (aside, store) = (directory(site), site.store_dir());
     let failed = |source| DiskError::Move {
@@ -36,7 +37,7 @@ pub(super) fn keep(site: &Site, now: Timestamp) -> Result<(), DiskError> {
     };
 
     let (own, older) = (bytes_below(&store), bytes_below(&aside));
-    // A rewrite needs room for two append-only files.
+    // Twice the size, because an AOF rewrite needs space for two append-only files.
     let needed = own.saturating_mul(2);
     let free = make_room(site, needed.saturating_sub(older)).map_err(failed)?;
     if free.saturating_add(older) < needed {
@@ -54,14 +55,14 @@ pub(super) fn keep(site: &Site, now: Timestamp) -> Result<(), DiskError> {
         return Err(DiskError::NoRoom { needed, free });
     }
     moved.map_err(failed)?;
-    // The older set goes only now, or a failed move would lose both.
+    // Delete the older set only after the move, or a failed move would lose both sets.
     let sets = fs::read_dir(&aside).into_iter().flatten().flatten();
     for older in sets.map(|it| it.path()).filter(|it| *it != set) {
         if let Err(error) = remove(&older) {
             tracing::error!(path = %older.display(), %error, "cannot remove kept files");
         }
     }
-    // A second try would replace the set with an empty directory, so this is no failure.
+    // Do not report this as a failure: a retry would replace the kept set with an empty directory.
     if let Err(error) = fs::create_dir_all(&store) {
         tracing::error!(path = %store.display(), %error, "cannot create the store's directory");
     }

@@ -2,7 +2,7 @@
 //!
 //! - [`driver`] runs the lifecycle. Its tasks are [`store_task`], [`engine_task`], [`donor_task`],
 //!   [`start_task`], [`volume_task`] and [`disk_task`]; [`tasks`] and [`check_timer`] have what they share.
-//! - [`fill_watch`]: the copy of a store without a replication stream.
+//! - [`fill_watch`]: the key-by-key copy for a store without a replication stream.
 //! - [`disk`], [`access_file`], [`ballast`], [`kept_files`],
 //!   [`unloadable_files`], [`unreadable_record`]: the files that the driver writes and moves.
 //! - [`desired_file`]: the desired document of a node without an operator.
@@ -48,27 +48,27 @@ use crate::peer_client::PeerClient;
 use crate::site::{PodArguments, Ports, Site};
 use crate::{comparison, http, plain_port, secure_port, snapshot, tunnel};
 
-/// `dynomite-sidecar run`
+/// The arguments of `dynomite-sidecar run`.
 #[derive(Args, Clone, Debug)]
 pub struct Arguments {
     #[command(flatten)]
     pod: PodArguments,
-    /// Take the desired document from this file (JSON or YAML) and follow its
-    /// changes, for a node without an operator
+    /// Read the desired document from this file (JSON or YAML) and watch it for changes, for a node
+    /// without an operator
     #[arg(long)]
     desired: Option<PathBuf>,
     #[command(flatten)]
     ports: Ports,
-    /// Set by the launcher: standard input is the plain port's listener, and standard output takes
-    /// the heartbeat
+    /// Set by the launcher: standard input is the plain port's listener, and standard output is the
+    /// heartbeat socket
     #[arg(long, hide = true)]
     beneath_launcher: bool,
-    /// Set by the launcher: the kernel has killed the previous sidecar for its memory
+    /// Set by the launcher: the previous sidecar process was OOM-killed
     #[arg(long, hide = true)]
     after_out_of_memory: bool,
 }
 
-/// The arguments alone, as the launcher passes them on.
+/// Parses the arguments of `run` without the subcommand, as the launcher passes them on.
 #[derive(Debug, Parser)]
 struct Alone {
     #[command(flatten)]
@@ -91,8 +91,8 @@ impl Arguments {
     }
 }
 
-/// Runs the sidecar until the node has left the ring. `serve_tools` starts what the program offers beside
-/// the sidecar's own work.
+/// Runs the sidecar until the node has left the ring. `serve_tools` starts the program's additional
+/// services, such as the socket for the kubectl plugin.
 pub async fn main(
     arguments: Arguments,
     serve_tools: impl FnOnce(&Arc<snapshot::SnapshotService>, watch::Receiver<SidecarView>),

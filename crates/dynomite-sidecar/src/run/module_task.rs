@@ -1,4 +1,4 @@
-//! The task that searches the store for keys of the modules that are to leave it.
+//! The task that searches the store for keys of the modules that are about to be removed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,8 @@ use crate::site::Site;
 use crate::store::redis::modules::in_use;
 
 const SHORTEST_PAUSE: Duration = Duration::from_secs(2);
-/// A module may wait for days, so its searches take only a small share of the time.
+/// After a search, the task sleeps this many times as long as the search took. The removal of a
+/// module may be pending for days, so the searches must use only a small share of the time.
 const PAUSE_FACTOR: u32 = 10;
 
 fn leaving(view: &SidecarView) -> Modules {
@@ -22,7 +23,7 @@ fn leaving(view: &SidecarView) -> Modules {
         .map_or(Modules::NONE, |it| it.leaving_modules)
 }
 
-/// Repeats the search until the driver ends. A search that has failed reports nothing.
+/// Repeats the search until the driver exits. A failed search reports nothing.
 pub(super) async fn attend(
     site: Arc<Site>,
     mut view: watch::Receiver<SidecarView>,

@@ -1,4 +1,5 @@
-//! The task that mends the store's files before each start. That takes too long for the driver's thread.
+//! The task that repairs the store's files before each start, which takes too long for the driver's
+//! thread.
 
 use std::fs::File;
 use std::sync::Arc;
@@ -14,11 +15,11 @@ use crate::store;
 
 pub(super) enum LaunchRequest {
     Start(Arc<NodeDesired>),
-    /// It takes the same way, so that it cannot overtake a start.
+    /// A stop goes through the same queue, so that it cannot overtake a start.
     Stop(Duration),
 }
 
-/// Passes the requests on to the store's launcher, until the driver ends.
+/// Forwards the requests to the store's launcher, until the driver exits.
 pub async fn attend(
     site: Arc<Site>,
     launcher: LauncherClient,
@@ -31,12 +32,13 @@ pub async fn attend(
             let (site, desired) = (Arc::clone(&site), Arc::clone(desired));
             let mended = tokio::task::spawn_blocking(move || mend(&site, &desired)).await;
             for event in mended.unwrap_or_default() {
-                // The loop ends if the driver is gone.
+                // A failed send means that the driver has exited, and the outer loop then ends.
                 let _ = events.send(event).await;
             }
             repeated = requests.len();
         }
-        // No store has run since the files were mended.
+        // Requests that were queued during the repair need no second repair, because no store has
+        // run since.
         let waiting = std::iter::from_fn(|| requests.try_recv().ok()).take(repeated);
         for request in std::iter::once(first).chain(waiting) {
             match request {
@@ -47,12 +49,14 @@ pub async fn attend(
     }
 }
 
-/// Returns what the lifecycle must know before the store starts.
+/// Repairs the store's files, and returns the events that the lifecycle must get before the store
+/// starts.
 fn mend(site: &Site, desired: &NodeDesired) -> Vec<Event> {
     let store = store::of(desired.store.kind);
     let mended = store.mend_files(site, desired).and_then(|unmended| {
         if desired.log.is_durable {
-            // The folders of the store and of the node's record may be new.
+            // Sync the data directory, because the subdirectories for the store and for the node's
+            // record may be newly created.
             File::open(&site.data_dir)?.sync_all()?;
         }
         Ok(unmended)
@@ -60,7 +64,8 @@ fn mend(site: &Site, desired: &NodeDesired) -> Vec<Event> {
     let unmended = mended.inspect_err(|error| {
         tracing::warn!(%error, "cannot prepare the store's files: check the data volume");
     });
-    // No store runs yet, so it will have loaded any flaw, even if the volume has taken no mark of that.
+    // The store is about to load these files. So report any flaw as loaded, even if the marker for
+    // that could not be written to the volume.
     let flaw = store
         .flaw(site)
         .unwrap_or_default()

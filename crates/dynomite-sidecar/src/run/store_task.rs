@@ -13,7 +13,7 @@ use crate::driver_channels::SidecarView;
 use crate::site::Site;
 use crate::store::{StoreClient, StoreCommand};
 
-/// Polls the store and carries out commands, until the driver ends.
+/// Polls the store and carries out commands, until the driver exits.
 pub async fn attend(
     site: Arc<Site>,
     gate: Arc<Gate>,
@@ -57,7 +57,8 @@ impl StoreTask {
         let client = self.client();
         let check = async {
             match client.observe().await {
-                // The client's own timeout cannot tell whether the store works.
+                // Ignore the client's own timeout, and wait for the check timer, which can tell a
+                // busy store from a hung store.
                 StoreObservation::Slow => std::future::pending().await,
                 StoreObservation::Facts(mut seen) if reads_position && !seen.facts.loading => {
                     seen.applied_position = client.applied_position().await;
@@ -82,8 +83,9 @@ impl StoreTask {
         self.client().obey(id, command).await
     }
 
-    /// The kind is known only with the first desired document. No store answers before that, so
-    /// no client of another kind stays.
+    /// The store's client, created on first use. The kind of store is unknown until the first
+    /// desired document arrives. But no store answers before then, and a client is dropped after
+    /// each failed check, so a client of the wrong kind is never kept.
     fn client(&mut self) -> &mut dyn StoreClient {
         let new = || {
             self.view

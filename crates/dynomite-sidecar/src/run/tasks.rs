@@ -1,4 +1,5 @@
-//! Shared by the tasks for store, engine and donor: their pace and their inbox.
+//! Shared by the tasks for the store, the engine and the donor: their polling interval and their
+//! queue of commands.
 
 use std::time::Duration;
 

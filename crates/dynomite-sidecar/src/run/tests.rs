@@ -28,11 +28,10 @@ use crate::secure_port::tests::Node;
 use crate::site::Site;
 use crate::snapshot::SnapshotService;
 
-/// Longer than anything takes here, also on a busy machine.
+/// A timeout that is longer than any step takes, even on a busy machine.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// A node with all its files in `directory`.
-/// A node under a running driver.
+/// A node with a running driver.
 struct DrivenNode {
     view: watch::Receiver<SidecarView>,
     inputs: mpsc::Sender<Input>,
@@ -86,7 +85,7 @@ impl DrivenNode {
         panic!("never: {what}; now {:#?}", self.view.borrow().report)
     }
 
-    /// The sidecar crashes.
+    /// Simulates a crash of the sidecar.
     async fn crash(self) {
         self.driver.abort();
         let _ = self.driver.await;
@@ -114,7 +113,8 @@ fn with_donor(site: &Site) -> (Node, NodeDesired) {
     (sidecar, desired)
 }
 
-/// The report says whether this node's files must be kept aside before the copy replaces them.
+/// The donor's report decides whether this node's files must be kept aside before the copy replaces
+/// them.
 #[tokio::test]
 async fn no_copy_begins_without_the_donors_report() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -140,7 +140,7 @@ async fn no_copy_begins_until_the_socket_is_withdrawn() {
     let mut node = DrivenNode::start(&site);
     node.desire(&desired).await.expect("is taken");
     let view = node.until("ready", |view| view.ready).await;
-    // A socket cannot be renamed to a directory.
+    // Make the withdrawal of the store's socket fail: a socket cannot be renamed onto a directory.
     std::fs::create_dir(site.store_private_socket()).expect("the path is free");
     (desired.generation, desired.grant) = (2, None);
     desired.distrust = Some(Distrust {
@@ -174,7 +174,7 @@ async fn a_waiting_node_polls_slowly_and_starts_without_delay() {
     let mut node = DrivenNode::start(&site);
     let mut desired = fixture::desired();
     desired.donors.clear();
-    // A step that waited for a health check would outlast the test.
+    // With this interval, the test times out if any step waits for a regular health check.
     desired.health.interval_ms = 3_600_000;
     node.desire(&desired).await.expect("is taken");
     let waits = |view: &SidecarView| view.report.awaiting.is_some() && view.report.engine.is_some();
@@ -223,14 +223,15 @@ async fn a_node_lives() {
     })
     .await;
 
-    // A new sidecar finds the node as it was.
+    // A restarted sidecar takes over the node in its previous state.
     node.crash().await;
     let mut node = DrivenNode::start(&site);
     let view = node.until("ready again", |view| view.ready).await;
     assert_eq!(view.report.proof.kind, ProofKind::Bootstrap);
     assert!(fakes.pod().engine_told.is_empty(), "nobody was disturbed");
 
-    // The store dies: out at once, and back only as a copy of the donor.
+    // The store is killed. The node becomes unready at once, and serves again only after it has
+    // copied the donor.
     fakes.kill_store();
     let view = node.until("out", |view| !view.ready).await;
     assert!(!view.donates);
@@ -242,13 +243,14 @@ async fn a_node_lives() {
     assert_eq!(view.report.proof.kind, ProofKind::WarmUp);
     assert_eq!(view.report.store.map(|store| store.keys), Some(3));
     let mut told = fakes.pod().engine_told.clone();
-    // A busy machine makes a cut too long: it is undone, and tried again.
+    // On a busy machine a cutover can take too long. It is then undone and retried, so skip such
+    // attempts.
     while told.starts_with(&["STANDBY", "WRITES_ONLY", "STANDBY"].map(str::to_owned)) {
         told.drain(..2);
     }
     assert_eq!(told, ["STANDBY", "WRITES_ONLY", "RESUMING", "NORMAL"]);
 
-    // It leaves, and both processes with it.
+    // The node leaves the ring, and stops both processes.
     node.inputs
         .send(Input::Terminate)
         .await
@@ -260,7 +262,7 @@ async fn a_node_lives() {
     assert!(!fakes.pod().store_runs && !fakes.pod().engine_runs);
 }
 
-/// The document of a single node, as a person writes it.
+/// The desired document of a single node, as a user would write it by hand.
 const WRITTEN_BY_HAND: &str = r#"
 cluster: {namespace: "", name: ring, uid: ring}
 clusterGeneration: 1
@@ -375,7 +377,7 @@ async fn a_process_that_a_person_stopped_stays_stopped_through_a_crash_of_the_si
         Ok(())
     ));
     let view = node.until("ready", |view| view.ready).await;
-    // Others may have written meanwhile.
+    // Other nodes may have accepted writes meanwhile, so the node has warmed up again.
     assert_eq!(view.report.proof.kind, ProofKind::WarmUp);
 }
 
@@ -444,7 +446,7 @@ impl Drop for StandsStill {
     }
 }
 
-// A driver that waits for the disk blocks its thread, and must not block this one.
+// A driver that waits for the disk blocks its thread, so the test needs a thread of its own.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_stands_still_hides_no_crash() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -496,7 +498,8 @@ async fn a_store_that_cannot_save_is_read_until_another_takes_writes() {
     };
     let heard = tokio::time::timeout(PATIENCE, heard).await;
     heard.expect("the client port is asked");
-    // Had it left meanwhile, it would wait for a probe to see that.
+    // If the node had gone out of service meanwhile, it would still be unready, waiting for a probe
+    // to notice.
     let view = node.view.borrow().clone();
     assert!(view.ready && view.donates);
     assert_eq!(view.report.proof.kind, ProofKind::Bootstrap);
@@ -548,7 +551,7 @@ async fn a_store_that_writes_no_files_does_not_start_until_old_files_are_gone() 
     desired.store.persistence = Persistence::None;
     node.desire(&desired).await.expect("is taken");
     node.until("ready", |view| view.ready).await;
-    // Even root cannot remove a file below a file.
+    // Make the removal fail: even root cannot remove a path whose parent is a regular file.
     std::fs::remove_dir(site.store_dir()).expect("is empty");
     std::fs::write(site.store_dir(), "").expect("can be written");
     fakes.kill_store();
@@ -613,11 +616,12 @@ async fn a_closed_node_stays_closed_until_it_is_told_to_open() {
     };
     let node = DrivenNode::start(&site);
     assert!(node.desire(&document(1, Some(closed))).await.is_ok());
-    // An older operator knows nothing of access.
+    // An operator of an older release sends no access settings, and the node keeps its current
+    // settings.
     assert!(node.desire(&document(2, None)).await.is_ok());
     assert_eq!(id_for_engine().as_deref(), Some("closed"));
 
-    // The next pod has only the volume.
+    // Simulate a new pod, which has only the files on the data volume.
     node.crash().await;
     std::fs::remove_file(site.access_file()).expect("it is there");
     std::fs::remove_file(site.engine_conf()).expect("it is there");

@@ -1,4 +1,5 @@
-//! Moves unloadable files aside when the lifecycle commands it, and refuses after too many sets.
+//! Moves files that the store cannot load aside when the lifecycle commands it. Refuses if too many
+//! sets of such files exist already.
 
 use std::fs;
 
@@ -7,8 +8,8 @@ use jiff::Timestamp;
 use super::disk::DiskError;
 use crate::site::Site;
 
-/// The most sets of unloadable files that are kept. They are never deleted, so a person must look
-/// at a volume that damages files repeatedly.
+/// The maximum number of sets of unloadable files. They are never deleted automatically, so an
+/// administrator must investigate a volume that corrupts files repeatedly.
 const SETS_ASIDE: usize = 3;
 
 /// Moves the store's files into a directory that is named after the time.

@@ -1,4 +1,4 @@
-//! The tasks that watch the data volume, and look after the store's files.
+//! The tasks that monitor the data volume, and sync and trim the store's files.
 
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,7 +16,7 @@ use crate::store::Store;
 use crate::volume::measure_share;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// After this long, a volume that has not answered counts as failing.
+/// A volume counts as failing if an operation on it has not returned after this long.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The tasks that use the volume.
@@ -32,7 +32,8 @@ pub(super) enum Writer {
 pub(super) struct Writes(Mutex<[Option<String>; 3]>);
 
 impl Writes {
-    /// A lack of room is no failure of the volume, and neither is a folder that is being moved.
+    /// Records the outcome of a task's use of the volume. A full disk does not count as a failure
+    /// of the volume. Nor does a missing directory, which may just be being moved.
     pub(super) fn note(&self, writer: Writer, error: Option<&io::Error>) {
         let excused = [
             ErrorKind::StorageFull,
@@ -49,7 +50,8 @@ impl Writes {
         errors.iter().flatten().next().cloned().map_or(Ok(()), Err)
     }
 
-    /// Does the work on another thread, and notes its failure. A hang is noted while it lasts.
+    /// Runs `work` on a blocking thread, and records its outcome. While the work hangs, that is
+    /// recorded as a failure.
     pub(super) async fn carry_out<T: Send + 'static>(
         &self,
         writer: Writer,
@@ -68,16 +70,17 @@ impl Writes {
     }
 }
 
-/// Reports on the volume until the driver ends.
+/// Reports the volume's usage and failures until the driver exits.
 pub async fn attend(
     site: Arc<Site>,
     mut view: watch::Receiver<SidecarView>,
     writes: Arc<Writes>,
     events: mpsc::Sender<Event>,
 ) {
-    // The loops end if the driver is gone.
+    // Failed sends are ignored, because both loops end when the driver exits.
     let measure = async {
-        // The first look comes with the document, so that the ballast is there before the node serves.
+        // Measure as soon as the desired document arrives, so that the ballast file exists before
+        // the node serves.
         let _ = view.wait_for(|it| it.desired.is_some()).await;
         let mut last = None;
         while !events.is_closed() {
@@ -119,7 +122,7 @@ fn look(site: &Site, store: &dyn Store, saves: bool) -> io::Result<(VolumeUse, E
     Ok((used, Event::Flaw(store.flaw(site)?)))
 }
 
-/// Repeats the store's upkeep until the driver ends.
+/// Runs the store's periodic file maintenance (syncing and trimming) until the driver exits.
 pub(super) async fn keep_up(
     site: Arc<Site>,
     mut view: watch::Receiver<SidecarView>,

@@ -10,7 +10,7 @@ use rustls::pki_types::CertificateDer;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CallerRole {
     Operator,
-    /// A person or a script.
+    /// An administrator or a script.
     Admin,
     Node,
     /// A node of a linked datacenter.
@@ -20,8 +20,9 @@ pub(crate) enum CallerRole {
 }
 
 impl CallerRole {
-    /// The identity in a verified certificate. A certificate needs exactly one common name to get a
-    /// role. The CA of a `link` vouches only for its nodes, never for an operator or a person.
+    /// The role of a verified certificate. A certificate needs exactly one common name to get a
+    /// role. The CA of a linked datacenter (`link`) is trusted only for that datacenter's nodes,
+    /// never for an operator or an administrator.
     pub(crate) fn of(certificate: &CertificateDer<'_>, link: Option<DatacenterLink>) -> Self {
         match (sole_common_name(certificate).as_deref(), link) {
             (Some(CN_OPERATOR), None) => Self::Operator,

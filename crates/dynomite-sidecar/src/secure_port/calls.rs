@@ -1,5 +1,6 @@
-//! The manager's REST calls that start and stop processes, and `backup`, `takesnapshot` and
-//! `restore`. The operator reads the last three from the report and answers them.
+//! Dynomite-manager's REST calls that start and stop processes, and its calls `backup`,
+//! `takesnapshot` and `restore`. The sidecar lists the last three in its report, and the operator
+//! answers them.
 //!
 //! These three exist only in memory, and only while their caller waits. A caller that disconnects
 //! cancels its call, so that the operator does not act on it later.
@@ -19,11 +20,11 @@ use super::handlers::SecureServer;
 use crate::driver_channels::Input;
 use crate::http::{self, Answer, Handled, failure, refusal};
 
-/// How long a caller waits. The operator polls a settled ring every five seconds, and creates the
-/// resource before it answers.
+/// How long a caller waits for the operator's answer. The operator polls a stable ring every five
+/// seconds, and creates the backup or restore resource before it answers.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The longest parameter value, bytes. The operator reads no more.
+/// The longest parameter value, in bytes. The operator would not read more.
 const VALUE_LIMIT: usize = 300;
 
 const DAY_END: (i8, i8, i8) = (23, 59, 59);
@@ -89,7 +90,7 @@ impl Calls {
         let place = waiting.calls.iter().position(|(c, _)| c.id == answer.id);
         if let Some(place) = place {
             let (_, caller) = waiting.calls.swap_remove(place);
-            // The caller may have gone this moment.
+            // The caller may have just disconnected.
             let _ = caller.send(answer.outcome);
         }
     }
@@ -152,7 +153,7 @@ fn restore(query: &str) -> Result<CallRequest, ParameterError> {
     Ok(CallRequest::Restore { from })
 }
 
-/// The end of a day in UTC. A restore by date takes the last backup of that day.
+/// The end of a day in UTC. A restore by date uses the last backup of that day.
 fn end_of(date: &str) -> Result<String, ParameterError> {
     let (hour, minute, second) = DAY_END;
     let day = Date::strptime("%Y%m%d", date).or_else(|_| date.parse());

@@ -5,7 +5,7 @@
 //! that it copies this node now. Neither check needs the operator. The second check repeats while
 //! the stream is open, so the permission ends with the warm-up.
 //!
-//! A linked datacenter is entitled to all data, so its permission lasts as long as its link.
+//! A linked datacenter is entitled to all data, so its permission lasts as long as the link exists.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -21,21 +21,23 @@ use super::handlers::SecureServer;
 use crate::driver_channels::ReplicationAsk;
 use crate::peer_client::{PeerClient, PeerError};
 
-/// Copies of the store at a time; each costs the store a child process or a
-/// buffer, so more would only slow each other down.
+/// Limit on concurrent copies of the store. Each copy costs the store a child process or a buffer,
+/// so more copies would only slow each other down.
 pub(super) const COPIES: usize = 4;
 
-/// A copy of files has up to four streams, and the stream before them may still be open. The one
-/// stream of a store that forks counts as that many.
+/// A copy of files (Kvrocks) uses up to four streams, and the preceding stream may still be open.
+/// For a store that forks (Redis), the single stream of a copy counts as this many streams.
 pub(super) const STREAMS_PER_COPY: u32 = 5;
 
-/// Failed checks in a row that end a stream. The peer's sidecar may only be restarting.
+/// A stream is closed after the peer was unreachable in this many consecutive checks. One failure
+/// is not enough, because the peer's sidecar may only be restarting.
 const SILENCES: u32 = 3;
 
 /// How often a copying peer must confirm that it still copies.
 pub(super) const ASKED_AGAIN: Duration = Duration::from_secs(10);
 
-/// The peer's name, for one of its open streams. The stream counts until this is dropped.
+/// A handle for one open stream, holding the peer's name. The stream counts as open until the
+/// handle is dropped.
 pub(super) type OpenStream = Arc<str>;
 
 #[derive(Clone, Debug, Default)]
@@ -77,7 +79,7 @@ fn replica(desired: &NodeDesired, name: &str) -> Option<Donor> {
     })
 }
 
-/// Whether a replica reports that it copies this node now.
+/// Whether a replica reports that it is copying this node now.
 async fn copies(client: &PeerClient, replica: &Donor, own: &str) -> Result<bool, PeerError> {
     let report = client.report(replica).await?;
     Ok(report.node == replica.name && report.copies.as_deref() == Some(own))

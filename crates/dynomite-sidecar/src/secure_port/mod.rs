@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `PUT /v1/desired` | operator | 200 with the report; 409 with the report and why |
 //! | `GET /v1/report` | operator, node | 200 with the report |
-//! | `GET /v1/cut` | node | 200 with a cut of the store; 409 and why; 501 if the engine does not number writes |
+//! | `GET /v1/cut` | node | 200 with a cutover point for a warm-up; 409 and why; 501 if the engine does not number writes |
 //! | `GET /v1/ring` | operator, node | 200 with the addresses in the engine's ring map |
 //! | `GET /v1/received` | operator, node | 200 with the numbered writes that the engine has received |
 //! | `PUT /v1/credentials` | operator | 200 with the report; the credentials are held in memory |
@@ -14,14 +14,14 @@
 //! | `GET /v1/channel`, `Upgrade: dynomite-channel` | remote node | 101, then the engine's bytes, compressed |
 //!
 //! A caller without a certificate from the cluster's CA fails the handshake. A caller with another
-//! common name gets 403. Addresses are reused and all nodes share one certificate, so a request for
-//! a copy names the caller, its token and its cluster, and the intended donor, in headers.
-//! The donor then checks back with the caller ([`copies`]).
+//! common name gets 403. IP addresses are reused and all nodes share one certificate, so neither
+//! identifies a node. A request for a copy therefore has headers with the caller's name, token and
+//! cluster, and with the intended donor. The donor then checks back with the caller ([`copies`]).
 //!
-//! A node of a linked datacenter shows a certificate from its own CA. It may also ask for a copy, a
-//! cut, and the proof in the report.
+//! A node of a linked datacenter presents a certificate from its own CA. Besides a channel, it may
+//! request a copy, a cutover point, and a report that contains only the proof.
 //!
-//! [`routes`] says who may call which path, and [`handlers`] answers.
+//! [`routes`] defines who may call which path, and [`handlers`] answers the requests.
 
 mod caller;
 mod calls;
@@ -54,12 +54,12 @@ pub struct Backends {
     pub comparer: Arc<Comparer>,
 }
 
-/// The places that the server uses.
+/// The addresses and the directory that the server uses.
 #[derive(Clone, Debug)]
 struct Addresses {
-    /// The engine's REST.
+    /// The engine's REST port.
     admin: SocketAddr,
-    /// The engine's end of channels.
+    /// The engine's address for channels from other datacenters.
     feed: SocketAddr,
     /// The mutual-TLS port of the other nodes.
     peers_port: u16,

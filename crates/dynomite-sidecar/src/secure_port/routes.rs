@@ -30,7 +30,7 @@ pub(super) enum SecureRoute {
     Bucket,
 }
 
-/// The old calls that stop and start processes, in lower case.
+/// Dynomite-manager's calls that stop and start processes, in lower case.
 const WORDS: [(&str, ProcessCall); 4] = [
     ("start", ProcessCall::StartEngine),
     ("stop", ProcessCall::StopEngine),

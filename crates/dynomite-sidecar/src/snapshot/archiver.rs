@@ -1,4 +1,5 @@
-//! Follows the order to archive the log, in rounds. [`ArchiveDuty`] decides what follows each round.
+//! Archives the log to the bucket, in rounds of uploads, while the operator orders that.
+//! [`ArchiveDuty`] decides what happens after each round.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,17 +23,18 @@ use super::other_archivers::{OtherArchivers, groups};
 use crate::driver_channels::SidecarView;
 use crate::job_failure::JobFailure;
 
-/// So many waiting bytes start a round early.
+/// A round starts early once this many bytes are waiting for upload.
 const EARLY_BYTES: u64 = 16 << 20;
-/// The pause between two looks at the backlog.
+/// Interval between two checks of the backlog's size.
 const LOOK: Duration = Duration::from_millis(250);
-/// The time for the last round, when the pod ends or another archive is ordered.
+/// Timeout for the final upload, when the pod shuts down or the operator orders another archive.
 const LAST_ROUND: Duration = Duration::from_secs(3);
 
-/// The further time when the order is withdrawn. After a switchover, no other ring archives the last writes.
+/// Extra time for the final upload when the order to archive is withdrawn. After a switchover of
+/// the home datacenter, no other ring would archive this ring's last writes.
 const LAST_ROUND_OF_HOME: Duration = Duration::from_secs(30);
 
-/// Starts the archiver. Once the driver has ended, the returned future waits for the last upload.
+/// Starts the archiver. Once the driver has exited, the returned future waits for the final upload.
 pub(crate) fn archive(
     snapshots: &Arc<SnapshotService>,
     view: watch::Receiver<SidecarView>,
@@ -53,7 +55,8 @@ pub(super) fn order_facts(view: &SidecarView) -> Option<&OrderFacts> {
     view.report.engine.as_ref()?.order.as_ref()
 }
 
-/// A change of the assignment cancels the round, which may hang in a bucket that is no longer wanted.
+/// What this node is to archive, and in which role. A change of the assignment cancels the current
+/// round, which may be stuck on a bucket that is not wanted any more.
 struct Assignment {
     order: ArchiveOrder,
     role: ArchiveRole,
@@ -94,7 +97,8 @@ struct Archiver {
     backlog: Backlog,
     writer: Option<ChainWriter>,
     others: OtherArchivers,
-    /// Remembered, because the store has ended before the last round.
+    /// The store's release. It is cached because the store has already exited when the final round
+    /// runs.
     release: Option<Release>,
 }
 
@@ -145,7 +149,7 @@ impl Archiver {
         }
     }
 
-    /// Never returns.
+    /// Runs rounds for this assignment until the future is dropped. Never returns.
     async fn serve(&mut self, task: &Assignment) {
         let interval = Duration::from_secs(task.order.interval_seconds.max(1).into());
         let (mut duty, start) = (ArchiveDuty::new(task.role, interval), Instant::now());
@@ -200,8 +204,9 @@ impl Archiver {
         }
     }
 
-    /// Returns when the head must be written: at once after an own write, and after `pause` if another group has
-    /// had a write since the last head.
+    /// Waits while this token has no writes, without rewriting the chain's head object. Returns
+    /// when the head must be written: at once after a write to this token, or after `pause` if
+    /// another token has had a write since the head was last written.
     async fn rest(
         &mut self,
         task: &Assignment,
@@ -233,8 +238,9 @@ impl Archiver {
         }
     }
 
-    /// Whether the leader's archive has moved since the last look. Its end then goes into the own report, so that
-    /// the operator knows it also while the leader restarts.
+    /// Whether the leader's archive has advanced since the last check. If so, this node copies the
+    /// archive's end into its own report, so that the operator knows it even while the leader
+    /// restarts.
     async fn sees_leader_work(&mut self, task: &Assignment) -> bool {
         let Some(desired) = self.view.borrow().desired.clone() else {
             return false;
@@ -317,7 +323,8 @@ impl Archiver {
             _ if position.history != 0 && position.history != head.last.history => Err(
                 Stop::broken("the log has begun again, as it does after a restore"),
             ),
-            // A slow or full volume keeps committed entries out of the backlog.
+            // Committed entries are missing from the backlog, which happens on a slow or full
+            // volume.
             Ok(_)
                 if task.role == ArchiveRole::Resting
                     && position.committed > head.last.entry.number =>
@@ -334,7 +341,8 @@ impl Archiver {
             .newest_stamp()
             .await
             .map_err(|it| Stop::from(it).1)?;
-        // The files of earlier histories and terms stay on the volume.
+        // Start only from an entry of the current history and term: backlog files of earlier
+        // histories and terms stay on the volume.
         let start = start.zip(self.position());
         let start =
             start.filter(|((at, _), now)| (now.history, now.term) == (at.history, at.entry.term));

@@ -16,17 +16,18 @@ use dynomite_protocol::order::{BACKLOG_FOLDER, LOG_FOLDER};
 use crate::memory_limit;
 use crate::site::Site;
 
-/// Only a file with one large write has more bytes.
+/// The usual upper size of a backlog file. A file is larger only if it contains one large write.
 const USUAL_FILE: u64 = 4 << 20;
-/// The sidecar's memory apart from large files, with the parts of two uploads.
+/// The memory that the sidecar needs besides large backlog files, including the buffers of two
+/// uploads.
 const OTHER_MEMORY: u64 = 96 << 20;
 
-/// Why the backlog gives no entries.
+/// Why the backlog could not supply the requested entries.
 pub(super) enum Missing {
     /// The backlog ends before the cursor.
     Behind,
     Gap,
-    /// The next file needs a memory limit of so many bytes.
+    /// Reading the next file needs a memory limit of this many bytes.
     Memory(u64),
     Unreadable(io::Error),
 }
@@ -40,7 +41,7 @@ impl From<io::Error> for Missing {
 /// The entries of one file.
 pub(super) struct Reading {
     pub(super) entries: Vec<ArchivedEntry>,
-    /// The memory that the entries keep.
+    /// The memory that the entries occupy.
     pub(super) bytes: usize,
     /// Whether the backlog had no later entries.
     pub(super) is_last: bool,
@@ -49,7 +50,8 @@ pub(super) struct Reading {
 pub(super) struct Backlog {
     folder: PathBuf,
     buffers: BufferPool,
-    /// The name and the length of the file that was read last. Later files have greater names.
+    /// The name and the length of the file that was read last. The names of later files sort after
+    /// it.
     last_read: (String, usize),
 }
 
@@ -84,7 +86,7 @@ impl Backlog {
         Ok(reading)
     }
 
-    /// The entry at which a chain can begin.
+    /// The newest entry with a timestamp, at which a new chain of the archive can begin.
     pub(super) async fn newest_stamp(&self) -> Result<Option<(Cursor, Stamp)>, Missing> {
         self.blocking(|folder, buffers| {
             BacklogReader::new(list(folder, "")?, |name: &str| read(folder, name, buffers))
@@ -93,7 +95,8 @@ impl Backlog {
         .await
     }
 
-    /// Returns when so many bytes were written since the last read.
+    /// Returns once the backlog has grown by `bytes` since the last read. Checks at intervals of
+    /// `pause`.
     pub(super) async fn grows_by(&self, bytes: u64, pause: Duration) {
         loop {
             tokio::time::sleep(pause).await;
@@ -136,7 +139,7 @@ fn entries_after(
     Ok((reading, (name, length)))
 }
 
-/// Names and lengths of the files of entries, from the name `first` on.
+/// The names and lengths of the backlog files whose names sort at or after `first`.
 fn list(folder: &Path, first: &str) -> io::Result<Vec<(String, u64)>> {
     let files = match fs::read_dir(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -157,7 +160,7 @@ fn read(folder: &Path, name: &str, buffers: &BufferPool) -> Result<Bytes, Missin
         file => file?,
     };
     let length = file.metadata()?.len();
-    // The archiver and a snapshot may read the file at the same time.
+    // Twice the length, because the archiver and a snapshot may read the file at the same time.
     let needed = 2 * length + OTHER_MEMORY;
     if length > USUAL_FILE && memory_limit::own().is_some_and(|limit| limit < needed) {
         return Err(Missing::Memory(needed));

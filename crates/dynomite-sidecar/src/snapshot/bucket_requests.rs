@@ -1,4 +1,5 @@
-//! Runs short bucket requests for the operator, which may lack the identity that opens the bucket.
+//! Runs short bucket requests on behalf of the operator, which may not have the cloud identity that
+//! is needed to access the bucket.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -18,13 +19,14 @@ use crate::job_failure::JobFailure;
 /// Timeout for a request that needs no scratch store.
 const PATIENCE: Duration = Duration::from_secs(50);
 
-/// Timeout for a load: enough for some hundred gigabytes.
+/// Timeout for loading a backup into a scratch store: enough for a few hundred gigabytes.
 const PATIENCE_LOAD: Duration = Duration::from_hours(6);
 
-/// Bucket requests at a time; further requests wait.
+/// Limit on concurrent bucket requests. Further requests wait.
 pub(super) const SMALL_REQUESTS: usize = 4;
 
-/// The empty store of a pod that verifies or derives backups. A node of a ring has none.
+/// The temporary store of a pod that verifies backups or builds point-in-time backups. A node of a
+/// ring has no scratch store.
 #[async_trait]
 pub trait ScratchStore: Debug + Send + Sync {
     /// Loads an object and compares it with its manifest.
@@ -36,7 +38,8 @@ pub trait ScratchStore: Debug + Send + Sync {
         bytes_per_second: Option<u64>,
     ) -> BucketAnswer;
 
-    /// Derives a snapshot from a backup and the archive, and uploads it.
+    /// Builds a point-in-time snapshot by replaying the archived log on top of a backup, and
+    /// uploads the snapshot.
     async fn replay(
         &self,
         snapshots: &Arc<SnapshotService>,
@@ -48,7 +51,7 @@ pub trait ScratchStore: Debug + Send + Sync {
 async fn answer(snapshots: &Arc<SnapshotService>, request: BucketRequest) -> BucketAnswer {
     let patience = match &request.action {
         BucketAction::Load { .. } => PATIENCE_LOAD,
-        // A replay ends itself when it stalls.
+        // No timeout: a replay fails by itself when it stops making progress.
         BucketAction::Replay { .. } => Duration::MAX,
         _ => PATIENCE,
     };
@@ -150,7 +153,8 @@ impl SnapshotService {
     pub async fn answer_request(self: Arc<Self>, request: BucketRequest) -> BucketAnswer {
         let snapshots = Arc::clone(&self);
         let done = self.worker.spawn(async move {
-            // The semaphore is never closed. The scratch store takes long and has its own lock.
+            // Acquiring cannot fail, because the semaphore is never closed. Loads and replays take
+            // no permit: they run for long, and the scratch store has its own lock.
             let _turn = match request.action {
                 BucketAction::Load { .. } | BucketAction::Replay { .. } => None,
                 _ => snapshots.small.acquire().await.ok(),

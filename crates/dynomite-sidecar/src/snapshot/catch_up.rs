@@ -1,5 +1,5 @@
 //! Delays a snapshot until this node has caught up with its replicas. A snapshot of a lagging node
-//! lacks acknowledged writes.
+//! would be missing acknowledged writes.
 //!
 //! ```text
 //! replica b  1 2 3 4 5 6 ┐ writes received when the snapshot is ordered
@@ -7,9 +7,9 @@
 //! this node  1 2 3 4 ······ 5 6 ─▶ the snapshot starts
 //! ```
 //!
-//! Any two majorities overlap. This node therefore asks enough replicas to form a majority with
-//! them: one of these nodes has confirmed each write that a majority acknowledged. That may be this
-//! node, whose store may still lack the write.
+//! This node asks enough replicas to form a majority together with itself. Any two majorities
+//! overlap, so for each write that a majority has acknowledged, at least one of these nodes has
+//! confirmed it. That node may be this node itself, whose store may not have applied the write yet.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -23,17 +23,19 @@ use crate::engine_rest::{self, EngineError};
 use crate::job_failure::JobFailure;
 use crate::peer_client::PeerClient;
 
-/// How long to wait for writes in flight. A node that was cut off for some seconds gets its missed
-/// writes only after as many seconds again. Another node has them by then.
+/// How long to wait for writes in flight. A node that was disconnected for some seconds needs about
+/// as long again to receive its missed writes. Waiting longer is pointless, because another replica
+/// has those writes and can take the snapshot.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 /// How long one replica may take to answer.
 const ANSWER: Duration = Duration::from_secs(3);
-/// Pause between two checks of this node's received writes.
+/// Interval between two checks of this node's received writes.
 const LOOK: Duration = Duration::from_millis(50);
-/// Pause before the replicas are asked again.
+/// Backoff before the replicas are asked again.
 const AGAIN: Duration = Duration::from_secs(1);
-/// Attempts that fail if their node lags. The next attempt proceeds and records the doubt, because
-/// a ring that has lost its majority needs its backups most.
+/// How many snapshot attempts fail if their node lags. Later attempts proceed, and record in the
+/// manifest that writes may be missing, because a ring that has lost its majority needs its backups
+/// most.
 pub(super) const INSISTS: u32 = 2;
 
 pub(super) struct CatchUp<'a> {
@@ -52,11 +54,11 @@ pub(super) struct CatchUp<'a> {
 #[derive(Debug)]
 pub(super) struct Moment {
     pub(super) at: Timestamp,
-    /// Why the snapshot may still lack some writes.
+    /// Set if the snapshot may still be missing some writes, with the reason.
     pub(super) doubt: Option<String>,
 }
 
-/// Why this node may lack acknowledged writes.
+/// Why this node may be missing acknowledged writes.
 #[derive(Debug, thiserror::Error)]
 enum Doubt {
     #[error(
@@ -77,7 +79,8 @@ impl CatchUp<'_> {
         let deadline = Instant::now() + self.patience;
         let mut at = Timestamp::now();
         if let Ok(None) = engine_rest::read_received(self.admin).await {
-            // An engine that does not number writes cannot tell which writes it lacks.
+            // An engine that does not number writes cannot tell which writes it has missed, so
+            // there is nothing to wait for.
             return Ok(Moment { at, doubt: None });
         }
         let mut others = None;
@@ -88,7 +91,8 @@ impl CatchUp<'_> {
                     match self.ask_replicas().await {
                         Ok(received) => {
                             others = Some(received);
-                            // No pause: this node most likely has all writes already.
+                            // Check at once, without sleeping: this node most likely has all writes
+                            // already.
                             continue;
                         }
                         Err(doubt) => (doubt, AGAIN),
@@ -149,12 +153,13 @@ impl CatchUp<'_> {
         Err(Doubt::NoMajority { have, all })
     }
 
-    /// Checks that this node has received all of those writes.
+    /// Checks that this node has received all the writes in `others`.
     async fn check_received(&self, others: &[(String, Received)]) -> Result<(), Doubt> {
         if others.is_empty() {
             return Ok(());
         }
-        // The engine was replaced by one that does not number writes.
+        // `None` means that the engine has meanwhile been replaced by an engine that does not
+        // number writes.
         let Some(own) = engine_rest::read_received(self.admin).await? else {
             return Ok(());
         };

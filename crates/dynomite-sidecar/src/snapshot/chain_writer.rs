@@ -1,7 +1,9 @@
-//! Reads the head of a group's newest chain, and continues that chain from the backlog.
+//! Appends entries from the backlog to the token's newest chain in the archive. A *chain* is a
+//! gapless run of one token's log. It is stored as *segments* with the entries, and one *head*
+//! object that records where the chain ends.
 //!
-//! A segment is stored before the head that names its end. So every head is true, even a stale one, and
-//! any call can be cancelled.
+//! A segment is stored before the head that refers to it. So even a stale head never claims more
+//! than the bucket has, and any call can be cancelled safely.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -23,16 +25,18 @@ use super::backlog::{Backlog, Missing};
 use super::upload::{place, random};
 use crate::job_failure::JobFailure;
 
-/// A segment ends when its entries take so much memory.
+/// A segment is closed when its entries use this much memory.
 const SEGMENT_BYTES: usize = 6 << 20;
-/// A segment with more effects has a large entry, and is uploaded in parts.
+/// A segment with more bytes of effects than this contains a large entry, and uses a multipart
+/// upload.
 const SINGLE_PUT_BYTES: usize = 12 << 20;
-/// Large effects are encoded in such pieces, so that they are not in memory twice.
+/// Large effects are encoded in pieces of this size, so that they are not in memory twice.
 const PIECE_BYTES: usize = 256 << 10;
 const HEAD_BYTES: usize = 64 << 10;
-/// How often a long upload writes the head. Google allows one write of an object a second.
+/// How often the head is written during a long upload. Google Cloud Storage allows only one write
+/// per second to an object.
 const HEAD_EVERY: Duration = Duration::from_secs(2);
-/// A request that hangs for so long fails, and the next round tries again.
+/// Timeout for one bucket request. After a timeout, the next round tries again.
 const REQUEST: Duration = Duration::from_secs(30);
 
 /// Why a round has not reached the end of the backlog.
@@ -93,11 +97,11 @@ pub(super) struct ChainWriter {
     order: ArchiveOrder,
     ring: Place,
     group: Token,
-    /// The greatest name that was seen, even if its head is damaged or gone.
+    /// The highest chain name that was seen, even if that chain's head is corrupt or deleted.
     greatest: Option<ChainName>,
-    /// The furthest known head of the newest chain.
+    /// The most advanced known head of the newest chain.
     head: Option<(ChainName, Head)>,
-    /// The head that the bucket had last.
+    /// The head as it was last read from or written to the bucket.
     stored: Option<Head>,
     buffers: BufferPool,
     effort: Effort,
@@ -143,7 +147,8 @@ impl ChainWriter {
         self.snapshots.kept_bucket(&place, REQUEST)
     }
 
-    /// Listed in every round, so that two leaders that have each begun a chain agree on the greater one.
+    /// The name of the newest chain. The chains are listed in every round, so that two leaders that
+    /// have each begun a chain both continue the chain with the higher name.
     async fn newest(&self, bucket: &Bucket) -> Result<Option<ChainName>, BucketError> {
         let under = Chain::heads_of(&self.ring, self.group);
         let (mut newest, mut after) = (None, None::<String>);
@@ -160,11 +165,12 @@ impl ChainWriter {
         }
     }
 
-    /// Returns whether another replica has moved the head.
+    /// Reads the head of the newest chain. Returns whether another replica has changed the head.
     pub(super) async fn read_head(&mut self) -> Result<bool, JobFailure> {
         let bucket = self.bucket()?;
         let Some(name) = self.newest(&bucket).await? else {
-            // The segments have most likely gone with the head.
+            // Forget the cached head too: if the heads were deleted, the segments were most likely
+            // deleted with them.
             return Ok(self.head.take().is_some());
         };
         self.greatest = self.greatest.max(Some(name));
@@ -174,7 +180,8 @@ impl ChainWriter {
             text => text?,
         };
         let stored = text.and_then(|it| Head::read(&chain, &it).ok());
-        // The remembered head mends a head that is damaged, or that a slow replica has set back.
+        // Prefer the cached head if it is further ahead. That repairs a stored head that is
+        // corrupt, or that a slow replica has overwritten with an older head.
         let known = self.head.filter(|it| it.0 == name).map(|it| it.1);
         let heads = known.into_iter().chain(stored);
         self.head = heads
@@ -204,7 +211,7 @@ impl ChainWriter {
         Ok(())
     }
 
-    /// Uploads the entries that continue the head, and then the head.
+    /// Uploads the backlog entries that follow the head, and then the new head.
     pub(super) async fn extend(
         &mut self,
         backlog: &mut Backlog,
@@ -287,14 +294,16 @@ impl ChainWriter {
     }
 }
 
-/// Moves a head to the end of the backlog, and says whether only empty entries were there.
+/// Advances `head` to the end of the backlog, and returns whether it passed only entries without
+/// writes.
 pub(super) async fn stays_idle(backlog: &mut Backlog, head: &mut Head) -> bool {
     let mut writes = Vec::new();
     let outcome = collect(backlog, head, &mut writes).await;
     writes.is_empty() && matches!(outcome, Ok(ArchiveOutcome::Complete))
 }
 
-/// Moves the head over the entries of one segment. `kept` gets the entries that the segment needs.
+/// Advances `head` over as many entries as fit into one segment. Adds the entries that the segment
+/// must store to `kept`.
 async fn collect(
     backlog: &mut Backlog,
     head: &mut Head,

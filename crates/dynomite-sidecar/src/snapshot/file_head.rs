@@ -1,4 +1,5 @@
-//! Inspects the head of a file that has no manifest. Staging verifies the whole file later.
+//! Inspects the start of an imported RDB file, which has no manifest. Staging verifies the whole
+//! file later.
 
 use dynomite_api::contract::BucketAnswer;
 use dynomite_bucket::Bucket;
@@ -7,11 +8,12 @@ use jiff::Timestamp;
 
 use crate::job_failure::JobFailure;
 
-/// Bytes that are searched for the file's metadata, which precedes the first key.
+/// How many bytes are searched for the file's metadata, which precedes the first key.
 const HEAD: u64 = 1 << 20;
 
-/// Follows the name of an append-only file. Only a store that loads such a file suspends expiry:
-/// a live ring deletes a key at the first past `PEXPIREAT`, although a later one extends it.
+/// The error message for an append-only file, to be put after the file's name. Such a file must be
+/// loaded by a store, because only then is expiry suspended. A live ring would delete a key at the
+/// first `PEXPIREAT` with a past time, even if a later command extends the TTL.
 pub const APPEND_ONLY_ADVICE: &str = "is an append-only file, not an RDB file: let a \
     redis-server load it, run `redis-cli SAVE`, and use its dump.rdb. Do not pipe an append-only \
     file into a ring: that silently loses keys with an extended expiry";
@@ -20,7 +22,7 @@ pub const APPEND_ONLY_ADVICE: &str = "is an append-only file, not an RDB file: l
 struct Head {
     saved_at: Option<Timestamp>,
     memory_bytes: Option<u64>,
-    /// Whether the keys have begun.
+    /// Whether the metadata has ended and the keys have begun.
     over: bool,
 }
 

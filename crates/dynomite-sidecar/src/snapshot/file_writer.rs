@@ -5,8 +5,8 @@
 //!                ◀─empty buffers──
 //! ```
 //!
-//! Little is left to sync at the end. If the volume is slower than the network, the caller waits
-//! for it once and not twice.
+//! So little is left to sync at the end. If the volume is slower than the network, writing and
+//! syncing overlap, and the caller does not wait for one after the other.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -19,7 +19,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::job_failure::{JobFailure, unwritable};
 
-/// The most full buffers that may queue for the disk.
+/// How many full buffers may queue for the disk.
 const WAITING: usize = 8;
 /// Bytes between two syncs. Writing continues during a sync, but at most three times this amount is
 /// unsynced.
@@ -32,7 +32,7 @@ pub(super) trait Out: Send {
     /// Append data to this buffer, then call [`pass`](Self::pass).
     fn buffer(&mut self) -> &mut Vec<u8>;
 
-    /// Hands the buffer over, and begins another one.
+    /// Hands the buffer over to the writer, and starts a new buffer.
     fn hand_over(&mut self) -> impl Future<Output = Result<(), JobFailure>> + Send;
 
     /// Hands the buffer over once it is full.
@@ -79,7 +79,7 @@ impl FileWriter {
         if self.full.send(full).await.is_ok() {
             return Ok(());
         }
-        // The writer has ended early, which means that it failed.
+        // The writer thread has exited early, which means that it failed.
         (&mut self.writer).await??;
         Err(io::Error::other("the writer of the file has ended"))
     }

@@ -16,13 +16,15 @@ use super::{SnapshotService, backups_of, restore_files};
 use crate::driver_channels::SidecarView;
 use crate::job_failure::JobFailure;
 
-/// A running job. Dropping this makes the job remove what it has stored, and end.
+/// A handle of a running job. Dropping the handle cancels the job, which then removes what it has
+/// stored.
 struct Job(#[expect(dead_code, reason = "dropping it cancels the job")] oneshot::Sender<()>);
 
-/// Follows the orders until the driver ends.
+/// Starts and cancels jobs as the orders change, until the driver exits.
 ///
-/// A snapshot order that exists at startup was begun by an earlier sidecar. Its progress is
-/// unknown, so it counts as failed. The next attempt writes another object.
+/// If a snapshot order already exists at startup, a previous run of the sidecar has begun that
+/// snapshot. Its progress is unknown, so it counts as failed. The next attempt writes to another
+/// object.
 pub fn attend(
     snapshots: Arc<SnapshotService>,
     mut view: watch::Receiver<SidecarView>,
@@ -37,7 +39,7 @@ pub fn attend(
 }
 
 async fn follow(snapshots: Arc<SnapshotService>, mut view: watch::Receiver<SidecarView>) {
-    // The first document names the kind of store.
+    // Wait for the first desired document, which gives the kind of store.
     let first = view
         .wait_for(|view| view.desired.is_some())
         .await
@@ -137,14 +139,15 @@ impl Ordered {
         let mut place = self.place.clone();
         if matches!(state, RestoreState::Downloading) {
             // Ignore changed credentials: a download that restarts with each update of the Secret
-            // might never end.
+            // might never finish.
             place.credentials.clone_from(&next.place.credentials);
         }
         let same = (&self.restore, &self.digest) == (&next.restore, &next.digest);
         same && match state {
             RestoreState::Failed { .. } => false,
             RestoreState::Staged { .. } => true,
-            // The download starts again, so a person in a hurry can lift the limit.
+            // A changed rate limit restarts the download, so that an administrator in a hurry can
+            // raise the limit.
             _ => place == next.place && self.bytes_per_second == next.bytes_per_second,
         }
     }
@@ -163,7 +166,8 @@ fn follow_restore(
     desired: Option<&Arc<NodeDesired>>,
     staged: &mut Staged,
 ) {
-    // Without a document, no order counts as withdrawn.
+    // Until the first desired document arrives, it is unknown whether a restore is ordered, so
+    // change nothing.
     let Some(desired) = desired else {
         return;
     };
@@ -187,7 +191,8 @@ fn follow_restore(
     }
     staged.of = None;
     let only = order.map_or_default(|order| order.restore.clone());
-    // A held node may still have to roll back to its saved data.
+    // Keep the files while the node is held out of service, because it may still have to roll back
+    // to its saved data.
     let kept = order.is_none() && desired.hold.is_some();
     if !kept && staged.tidied.as_ref() != Some(&only) {
         restore_files::tidy(&snapshots.site.restore_dir(), &only);

@@ -1,8 +1,10 @@
-//! Finds the entry of the log whose data a snapshot has, so that a replay can continue the snapshot.
+//! Finds the log position of a snapshot: the last entry whose writes the snapshot contains. A
+//! point-in-time replay continues from there.
 //!
-//! The snapshot's own applied position names that entry, but follows all keys of database 0. After a long upload,
-//! the backlog no longer shows whether the entry has committed. So a [`Trail`] notes the committed
-//! entries around the moment of the snapshot.
+//! The snapshot itself records that entry as the store's applied position, but only after all keys
+//! of database 0. When a long upload gets there, the backlog may have dropped the entry, and so
+//! cannot show whether it was committed. So a [`Trail`] records the committed entries around the
+//! start of the snapshot.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -28,7 +30,8 @@ use crate::job_failure::JobFailure;
 use crate::store;
 
 const LOOK: Duration = Duration::from_millis(200);
-/// Entries within so many milliseconds share a mark, which bounds the memory of a trail.
+/// Entries whose timestamps fall into the same period of this many milliseconds share one item of
+/// `marks`, which bounds the memory of a [`Trail`].
 const MARK_MILLIS: u64 = 10;
 
 const NO_POSITION: &str =
@@ -36,14 +39,16 @@ const NO_POSITION: &str =
 const REPAIRED: &str = "the store was repaired or replaced meanwhile";
 const UNCOMMITTED: &str = "the node's backlog does not show that the position has committed";
 
-/// What was known just before the snapshot.
+/// The store's log position and the engine's rejected writes just before the snapshot, against
+/// which the snapshot is checked afterwards.
 pub(super) struct PositionCheck {
     start: Cursor,
     rejections: Option<Box<Rejections>>,
 }
 
 impl PositionCheck {
-    /// Waits briefly until the store has an applied position in the newest chain. `None` if the snapshot gets no position.
+    /// Waits briefly until the store has an applied position within the archive's newest chain.
+    /// Returns `None` if the snapshot will have no log position.
     pub(super) async fn prepare(job: &SnapshotJob) -> Result<Option<Self>, JobFailure> {
         let is_moving = job
             .desired
@@ -57,7 +62,8 @@ impl PositionCheck {
         };
         let rejections = order_facts(&job.view.borrow()).and_then(|it| it.rejections.clone());
         let mut start = None;
-        // A position is true even if the archive's bucket does not answer.
+        // Ignore a timeout: the position in `start` is valid even if the archive's bucket does not
+        // respond.
         let _ = timeout(PATIENCE, await_chain(job, order, &mut start)).await;
         match start {
             Some(start) => Ok(Some(Self { start, rejections })),
@@ -119,7 +125,9 @@ impl PositionCheck {
         let cursor = Cursor::from(applied_position.position);
         loop {
             trail.follow(backlog).await;
-            // An applied position passes a rejected effect. The engine knows of that once it counts the entry as executed.
+            // The applied position advances even over a write that the store has rejected. The
+            // engine knows of such a rejection only once it counts the entry as executed, so wait
+            // for that.
             let facts = order_facts(&job.view.borrow()).cloned();
             let facts =
                 facts.filter(|it| it.position.is_some_and(|at| at.last >= cursor.entry.number));
@@ -142,7 +150,8 @@ impl PositionCheck {
     }
 }
 
-/// Keeps the store's last applied position in `start`, until that applied position is not older than the newest chain.
+/// Polls the store's applied position into `start`, until that position is not older than the start
+/// of the newest chain.
 async fn await_chain(job: &SnapshotJob, order: &ArchiveOrder, start: &mut Option<Cursor>) {
     let Ok(mut chain) = ChainWriter::open(&job.snapshots, &job.desired, order) else {
         return;
@@ -150,7 +159,7 @@ async fn await_chain(job: &SnapshotJob, order: &ArchiveOrder, start: &mut Option
     loop {
         let mut store = store::of(job.desired.store.kind)
             .client(Arc::clone(&job.snapshots.site), Arc::default());
-        // The check opens the connection.
+        // Run a health check first, because that opens the connection.
         store.observe().await;
         let applied_position = store.applied_position().await;
         if let Some(found) = applied_position
@@ -163,14 +172,16 @@ async fn await_chain(job: &SnapshotJob, order: &ArchiveOrder, start: &mut Option
             }
             let first = chain.head().map(|(name, head)| (name, head.first));
             match first.filter(|(_, it)| it.history == at.history) {
-                // A replica with other data than the leader's is no base for the leader's log.
+                // The position must be within the chain, and on the same base data. A snapshot of a
+                // replica whose data differs from the leader's cannot be continued with the
+                // leader's log.
                 Some((name, first))
                     if first.entry.number <= at.entry.number && name.fits(found.position.base) =>
                 {
                     return;
                 }
                 Some(_) => *start = None,
-                // The leader is about to begin a chain.
+                // There is no chain for this history yet, but the leader is about to begin one.
                 None => {}
             }
         }
@@ -178,7 +189,8 @@ async fn await_chain(job: &SnapshotJob, order: &ArchiveOrder, start: &mut Option
     }
 }
 
-/// The first attempts fail, so that another replica can try. The archive must never prevent a backup.
+/// Handles a snapshot without a log position. The first attempts fail, so that another replica can
+/// try. Later attempts succeed with a warning, because the archive must never prevent a backup.
 fn go_without(job: &SnapshotJob, why: &str) -> Result<(), JobFailure> {
     if job.order.attempt < INSISTS {
         let message = format!("the archive of the log could not continue this snapshot: {why}");
@@ -195,9 +207,11 @@ fn go_without(job: &SnapshotJob, why: &str) -> Result<(), JobFailure> {
 struct Trail {
     start: Cursor,
     end: Cursor,
-    /// The last entry of each run of one term and about one stamp.
+    /// For each run of entries with the same term and about the same timestamp: its last entry, and
+    /// its time.
     marks: Vec<(EntryId, Option<u64>)>,
-    /// The highest stamp. If a clock steps back, the snapshot still has the writes with later stamps.
+    /// The highest timestamp so far. If a clock is set back, later entries get this time, because
+    /// the snapshot still contains the writes with the higher timestamps.
     highest: u64,
 }
 
@@ -232,7 +246,8 @@ impl Trail {
         self.marks.push((entry.id, time));
     }
 
-    /// A time that is not before the entry; `None` until the trail has such a stamp.
+    /// A time at or after the entry's timestamp. Returns `None` until the trail has seen such a
+    /// timestamp.
     fn time_of(&self, cursor: Cursor) -> Result<Option<Timestamp>, &'static str> {
         let later = &self.marks[self
             .marks

@@ -4,17 +4,17 @@
 //! - [`jobs`] follows the orders in the desired document.
 //! - [`snapshot_job`] takes an ordered snapshot, and [`upload`] sends it: store, verify, compress, encrypt, bucket.
 //!   [`StoreBackups`] gets it from the store, and [`orphaned_uploads`] cleans up.
-//! - [`catch_up`] delays it until the node has the writes of its replicas.
-//! - [`log_position`] finds its place in the log.
+//! - [`catch_up`] delays a snapshot until the node has the writes of its replicas.
+//! - [`log_position`] finds a snapshot's position in the log.
 //! - [`archiver`] archives that log: [`chain_writer`] uploads the entries of the [`backlog`], and
-//!   [`other_archivers`] spare it requests while nothing is written.
+//!   [`other_archivers`] saves bucket requests while the ring is idle, by asking other nodes instead.
 //! - [`secrets`] decides what a missing or refused secret means.
 //! - [`staging`] downloads a backup: bucket, decrypt, verify, filter, file or store.
 //! - [`rollback_file`] saves the data that a restore replaces.
 //! - [`restore_files`] gives staged or saved data to the store, and removes it.
-//! - [`restore_room`] decides whether the volume has room for these files.
+//! - [`restore_room`] decides whether the volume has enough free space for these files.
 //! - [`bucket_requests`] answers `POST /v1/bucket`: list, get, put, delete, inspect.
-//! - [`file_writer`] and [`file_head`] serve these jobs.
+//! - [`file_writer`] and [`file_head`] are helpers for these jobs.
 //!
 //! The [`SnapshotService`] has its own threads, because hashing and compression block for milliseconds and
 //! health is checked every few milliseconds. With two threads, verification does not wait for
@@ -74,7 +74,7 @@ const WORKERS: usize = 2;
 pub struct SnapshotService {
     site: Arc<Site>,
     worker: Handle,
-    /// The worker's threads end when this is dropped.
+    /// The worker threads exit when this is dropped.
     _ends: oneshot::Sender<()>,
     credentials: watch::Sender<Arc<Credentials>>,
     buckets: Mutex<Vec<secrets::KeptBucket>>,
@@ -92,7 +92,7 @@ pub struct Results {
     pub snapshot: Option<SnapshotReport>,
     archive: Option<ArchiveReport>,
     restore: Option<RestoreReport>,
-    /// The order that is loaded without staging, and its size in bytes.
+    /// A restore that is loaded straight from the bucket without staging, and its size in bytes.
     direct: Option<(RestoreOrder, u64)>,
     previous: Option<DataObservation>,
 }
@@ -135,7 +135,7 @@ impl SnapshotService {
         &self.site
     }
 
-    /// The threads for work that would delay the driver.
+    /// The runtime for work that would delay the driver if it ran on the driver's thread.
     pub fn worker(&self) -> &Handle {
         &self.worker
     }
@@ -144,7 +144,7 @@ impl SnapshotService {
         self.results().archive.clone()
     }
 
-    /// Shows the progress of a snapshot that a scratch store derives.
+    /// Sets the reported progress of a point-in-time snapshot that a scratch store is building.
     pub fn report_snapshot(&self, report: Option<SnapshotReport>) {
         self.results().snapshot = report;
     }
@@ -161,7 +161,7 @@ impl SnapshotService {
         let _ = self.client.set(client);
     }
 
-    /// Adds the results and the ids of the held credentials to a report.
+    /// Adds the results of the jobs, and the ids of the credentials in memory, to a report.
     pub fn add_to(&self, report: &mut NodeReport) {
         let results = self.results();
         report.snapshot.clone_from(&results.snapshot);
@@ -182,7 +182,8 @@ impl SnapshotService {
         report.credentials.dedup();
     }
 
-    /// The state of the ordered restore's data. Unstaged data counts only if `direct` allows it.
+    /// The state of the ordered restore's data. Data that is still in the bucket counts as ready
+    /// only if `direct` is set.
     pub(crate) fn staged(&self, direct: bool) -> DataObservation {
         let results = self.results();
         let report = results.restore.as_ref();

@@ -14,10 +14,10 @@ const LEFT_AFTER: Duration = Duration::from_hours(24);
 /// How long the cleanup of orphaned uploads may delay a snapshot.
 const SWEEP: Duration = Duration::from_secs(10);
 
-/// Whether the upload to `key` is orphaned, seen from a node that starts `attempt` in `directory`.
+/// Whether the upload to `key` is orphaned, as seen by a node that starts `attempt` in `directory`.
 /// That is true for an earlier attempt of the same token, which the operator has abandoned, and for
-/// an upload of another backup of this ring that is over a day old. If the storage does not tell
-/// when an upload began, the start of its backup counts.
+/// an upload of another backup of this ring that is over a day old. If the storage does not report
+/// when an upload began, the start time of its backup is used.
 fn is_orphaned(
     directory: &Directory,
     attempt: (Token, u32),
@@ -40,8 +40,8 @@ fn is_orphaned(
     matches!(object, BackupObject::Snapshot { token, attempt, .. } if token == own && attempt < this)
 }
 
-/// Aborts the orphaned uploads of killed sidecars. They use space, but no listing shows them. A
-/// failure here does not stop the snapshot.
+/// Aborts the multipart uploads that killed sidecars have left behind. They use space, but do not
+/// appear in a listing of objects. A failure here does not stop the snapshot.
 pub(super) async fn sweep(bucket: &Bucket, directory: &Directory, attempt: (Token, u32)) {
     let now = Timestamp::now();
     let place = directory.place.to_string();
@@ -87,14 +87,16 @@ mod tests {
             // Other nodes clean up their own uploads.
             (&own, "7-0.rdb", more, false),
             (&own, "manifest.json", more, false),
-            // An unknown operator may be taking another backup at the same time.
+            // Another backup's upload is kept for a day, because another operator may still be
+            // taking that backup.
             (&before, "5-0.rdb", an_hour, false),
             (&before, "5-0.rdb", a_day, false),
             (&before, "5-0.rdb", more, true),
             (&before, "7-9.rdb.zst", more, true),
-            // A clock that went back.
+            // The clock was set back.
             (&before, "5-0.rdb", -more, false),
-            // Other rings (including a deleted ring of the same name), and objects of no backup.
+            // Uploads of other rings (including a deleted ring of the same name), and objects that
+            // belong to no backup.
             (
                 &directory("team", "other", "u", yesterday),
                 "5-0.rdb",

@@ -1,4 +1,5 @@
-//! Asks the leaders of the datacenter how far their archives are. A bucket would bill each such question.
+//! Asks the leaders of the datacenter's tokens how far their archives reach. Reading that from the
+//! bucket would cost money for each request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use tokio::time::timeout;
 
 use super::SnapshotService;
 
-/// A node that takes longer costs only a request to the bucket.
+/// Timeout for asking another node. It can be short, because a timeout only costs a request to the
+/// bucket.
 const ANSWER: Duration = Duration::from_secs(1);
 const GROUPS_AT_A_TIME: usize = 16;
 
@@ -38,7 +40,8 @@ impl OtherArchivers {
         }
     }
 
-    /// The reports of those groups whose leader is another node, and answers.
+    /// The archive reports of the leaders of `groups`. A group is missing if this node leads it, or
+    /// if its leader does not answer.
     pub async fn reports(
         &mut self,
         desired: &NodeDesired,
@@ -67,7 +70,8 @@ impl OtherArchivers {
         replicas.retain(|it| it.token == group && it.datacenter == desired.node.datacenter);
         replicas.sort_by_key(|it| Some(&it.host) != self.leaders.get(&group));
         for peer in replicas {
-            // Another node may have got the address.
+            // Check the group in the report, because the IP address may have been reassigned to
+            // another node.
             if let Ok(Ok(report)) = timeout(ANSWER, client.report_of(peer, port)).await
                 && report
                     .archive
@@ -81,8 +85,9 @@ impl OtherArchivers {
         None
     }
 
-    /// Since when no group has had a write, for the leader of a group that has had none since `own`. Only the
-    /// first group asks all others, so that the questions grow no faster than the ring.
+    /// The time since which no group has had a write. The caller leads a group that has been idle
+    /// since `own`. Only the first group's leader asks all other leaders, and they ask it in turn,
+    /// so the number of requests grows only linearly with the ring.
     pub(super) async fn ring_idle_since(
         &mut self,
         desired: &NodeDesired,

@@ -1,4 +1,5 @@
-//! The staged or saved data of a restore: its path, its way into the store, and its removal.
+//! The staged data and the rollback data of a restore: where they are stored, how the store loads
+//! them, and their removal.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,7 +13,8 @@ use super::{SnapshotService, backups_of};
 use crate::copy_stream::Primary;
 use crate::volume::remove_data;
 
-/// A tar stream lies on the volume as a directory, in place of the RDB file.
+/// The path of the data for a snapshot format. A tar stream is stored on the volume as a directory,
+/// instead of an RDB file.
 pub(super) fn in_format(rdb: PathBuf, format: SnapshotFormat) -> PathBuf {
     match format {
         SnapshotFormat::Rdb => rdb,
@@ -21,7 +23,8 @@ pub(super) fn in_format(rdb: PathBuf, format: SnapshotFormat) -> PathBuf {
 }
 
 impl SnapshotService {
-    /// A primary that gives the store the data of a restore, and the size of that data.
+    /// Returns a simulated primary from which the store can load the data of a restore, and the
+    /// size of that data.
     pub fn primary(
         self: &Arc<Self>,
         kind: StoreKind,

@@ -1,4 +1,4 @@
-//! Whether the data volume has room for a restore.
+//! Whether the data volume has enough free space for a restore.
 
 use dynomite_api::contract::{RestoreOrder, RestorePart};
 use dynomite_snapshot::tar_stream;
@@ -10,11 +10,12 @@ use crate::site::Site;
 use crate::store::StoreBackups;
 use crate::volume::{SPARE, bytes_below, make_room, measure};
 
-/// The largest size of an empty store's files, bytes.
+/// A store whose files have at most this many bytes counts as empty.
 const EMPTY: u64 = 64 << 10;
 
-/// Checks that the volume has room for the whole restore of `data` bytes, including `staged` bytes.
-/// Once the ring is held, it is too late to find out.
+/// Checks that the volume has enough free space for the whole restore of `data` bytes, including
+/// `staged` bytes. This is checked up front, because it is too late to find out once the ring is
+/// out of service for the load.
 pub(super) fn for_restore(
     site: &Site,
     order: &RestoreOrder,
@@ -29,8 +30,8 @@ pub(super) fn for_restore(
     for_staging(site, staged, needed)
 }
 
-/// Checks that the volume has room for the restore of a tar stream. The load and the rollback link
-/// the tables, so the data needs its room only once.
+/// Checks that the volume has enough free space for the restore of a tar stream. The load and the
+/// rollback hard-link the SST files, so the data needs its space only once.
 pub(super) fn for_tar(site: &Site, store: &dyn StoreBackups, data: u64) -> Result<(), JobFailure> {
     let volume = measure(&site.data_dir).map_err(unwritable)?;
     let reserve = store.reserve(volume.capacity_bytes);
@@ -59,8 +60,8 @@ fn load_bytes(data: u64, own: u64) -> u64 {
     data.saturating_mul(if own > EMPTY { 2 } else { 1 })
 }
 
-/// Estimates the bytes of a part in this node's range. Adds a margin, because keys are not spread
-/// quite evenly.
+/// Estimates how many bytes of a part belong to this node's token range. Adds a margin, because
+/// keys are not spread quite evenly.
 pub(super) fn in_range(order: &RestoreOrder, part: &RestorePart, bytes: u64) -> u64 {
     let Some(keep) = &order.keep else {
         return bytes;

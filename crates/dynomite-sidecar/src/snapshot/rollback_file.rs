@@ -59,7 +59,8 @@ async fn save(
     };
     let path = in_format(site.previous(restore), store.format());
     let counts = store.save(site, &path, &progress).await?;
-    // The lifecycle next records the save durably, so the file name must be durable too.
+    // Sync the directory: the lifecycle next records durably that the data is saved, so the file
+    // name must be durable too.
     let directory = fs::File::open(directory).await.map_err(unwritable)?;
     directory.sync_all().await.map_err(unwritable)?;
     Ok((counts.total(), counts.expiring))

@@ -1,5 +1,5 @@
-//! Missing, invalid and rotated secrets of a backup or restore: which are waited for or retried, and the
-//! clients that hold them.
+//! The bucket credentials and encryption keys of backups and restores. Decides whether a missing,
+//! invalid or rotated secret is waited for or retried, and caches the bucket clients.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -13,10 +13,10 @@ use dynomite_snapshot::envelope::EncryptionKey;
 use super::SnapshotService;
 use crate::job_failure::JobFailure;
 
-/// So many clients are kept. The archive, the plugin and the operator each use one.
+/// How many bucket clients are cached. The archive, the plugin and the operator each use one.
 const KEPT_BUCKETS: usize = 4;
 
-/// A client that is kept for its connections and its cloud's token.
+/// A bucket client that is cached, to reuse its connections and its cloud access token.
 #[derive(Debug)]
 pub(super) struct KeptBucket {
     place: BackupPlace,
@@ -31,7 +31,8 @@ impl SnapshotService {
         self.credentials.send_replace(Arc::new(credentials));
     }
 
-    /// The place with the newest credentials. A Secret usually changes because its old keys expire.
+    /// Returns `place` with the id of the newest credentials. A Secret usually changes because its
+    /// old keys are about to expire.
     pub fn with_current_credentials(&self, place: &BackupPlace) -> BackupPlace {
         let mut place = place.clone();
         let held = self.credentials.borrow();
@@ -44,7 +45,7 @@ impl SnapshotService {
         place
     }
 
-    /// Opens a place with the credentials that the operator sent for it.
+    /// Opens the bucket of `place` with the credentials that the operator sent for it.
     pub fn open(&self, place: &BackupPlace) -> Result<Bucket, JobFailure> {
         self.open_with(place, self.patience)
     }
@@ -55,7 +56,7 @@ impl SnapshotService {
         Ok(Bucket::open_with(place, store, patience)?)
     }
 
-    /// A client for small requests, which fail within `limit`.
+    /// A cached client for small requests, which time out after `limit`.
     pub(super) fn kept_bucket(
         &self,
         place: &BackupPlace,
@@ -71,7 +72,7 @@ impl SnapshotService {
             return Ok(same.bucket.clone());
         }
         let bucket = self.open_with(place, self.patience.within(limit))?;
-        // Opening a directory checks that it is still there.
+        // Do not cache a local directory, because opening it again checks that it still exists.
         if !matches!(place.provider, Provider::Local { .. }) {
             kept.truncate(KEPT_BUCKETS - 1);
             let (place, bucket) = (place.clone(), bucket.clone());
@@ -106,8 +107,9 @@ impl SnapshotService {
 }
 
 impl JobFailure {
-    /// A download is retried when the bucket refuses it. The operator has read the manifest with
-    /// the same credentials, so they were rotated since, and the new ones will arrive.
+    /// Makes the failure retryable if the bucket has denied access. The operator was able to read
+    /// the manifest with the same credentials, so they must have been rotated since, and the new
+    /// credentials will arrive.
     #[must_use]
     pub fn retry_if_refused(mut self) -> Self {
         self.retry |= BUCKET_REFUSALS.contains(&self.reason);

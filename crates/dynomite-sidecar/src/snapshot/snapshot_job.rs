@@ -5,7 +5,8 @@
 //!                             └──anything else──▶ parts and object removed ──▶ Failed
 //! ```
 //!
-//! A snapshot waits while its store is busy, or lacks the memory or the disk to fork.
+//! A snapshot waits while its store is busy, or has too little free memory or disk space to fork
+//! and save.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +34,7 @@ use crate::driver_channels::SidecarView;
 use crate::job_failure::JobFailure;
 use crate::store::{StoreBackups, StoreBefore};
 
-/// Pause between two checks whether the snapshot can start.
+/// Interval between two checks whether the snapshot can start.
 const LOOK: Duration = Duration::from_millis(500);
 
 pub(super) struct SnapshotJob {
@@ -52,7 +53,8 @@ struct SnapshotInputs {
 }
 
 impl SnapshotJob {
-    /// Takes the snapshot and reports the result, unless the order is `gone` first.
+    /// Takes the snapshot and reports the result. `gone` fires if the order is withdrawn, which
+    /// cancels the snapshot.
     pub(super) async fn run(self, gone: oneshot::Receiver<()>) {
         let state = match self.take(gone).await.map(|it| it.map(serde_json::to_value)) {
             Ok(None) => return,
@@ -136,7 +138,8 @@ impl SnapshotJob {
             tokio::time::sleep(LOOK).await;
         };
         let position = PositionCheck::prepare(self).await?;
-        // Last, so that nothing comes between this moment and the snapshot.
+        // Catch up last, so that the snapshot starts right after the moment at which the node has
+        // caught up.
         let catch_up = CatchUp {
             client: self.snapshots.client.get(),
             admin: self.snapshots.site.admin(),
@@ -170,7 +173,8 @@ impl SnapshotJob {
         Ok((bucket, key, store))
     }
 
-    /// The place as the order names it now. When a Secret changes, its old id never comes back.
+    /// The backup location from the newest version of the order. When a Secret changes, its
+    /// credentials get a new id, so waiting for the old id would never succeed.
     fn current_place(&self) -> BackupPlace {
         let view = self.view.borrow();
         let order = view.desired.as_ref().and_then(|it| it.snapshot.as_ref());
@@ -207,7 +211,8 @@ impl SnapshotJob {
     }
 }
 
-/// A backup knows no groups. It names each snapshot by the token at which its range ends.
+/// The token under which the snapshot is stored: the token at which the node's range ends. After a
+/// rescale it may differ from the id of the node's group, which backups do not record.
 fn token_of(desired: &NodeDesired) -> Result<Token, JobFailure> {
     let group = Token(desired.node.token.0);
     let Some(rescale) = &desired.rescale else {
@@ -218,7 +223,8 @@ fn token_of(desired: &NodeDesired) -> Result<Token, JobFailure> {
     token.ok_or_else(|| JobFailure::retryable("RingMoving", "the node's range is changing"))
 }
 
-/// The node's keys, if the ring is rescaled. Its store may then hold other keys too.
+/// The node's key range, if the ring has been rescaled. The store may then also hold keys outside
+/// that range.
 fn range_of(desired: &NodeDesired) -> Option<(Placement, Ownership)> {
     let owners = &desired.rescale.as_ref()?.map.owners;
     let tokens: Vec<Token> = owners.list().iter().map(|it| it.token).collect();

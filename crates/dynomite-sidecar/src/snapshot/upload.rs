@@ -30,13 +30,14 @@ pub struct SnapshotUpload<'a> {
     pub token: Token,
     pub attempt: u32,
     pub compress: bool,
-    /// The key of encryption, with its id.
+    /// The encryption key, with its id.
     pub key: Option<(&'a str, &'a EncryptionKey)>,
     pub bytes_per_second: Option<u64>,
     pub started_at: Timestamp,
     pub node: &'a str,
     pub rack: &'a str,
-    /// Gets the raw and the stored bytes so far. The first call follows the snapshot's first bytes.
+    /// Called with the raw and the stored bytes so far. The first call comes after the snapshot's
+    /// first bytes have arrived.
     pub progress: &'a (dyn Fn(u64, u64) + Sync),
 }
 
@@ -51,7 +52,8 @@ impl SnapshotUpload<'_> {
         }
     }
 
-    /// Returns the entry for the manifest. After a failure, call [`remove`](Self::remove).
+    /// Uploads the snapshot, and returns its entry for the manifest. After a failure, call
+    /// [`remove`](Self::remove).
     pub async fn run(
         &self,
         remover: Option<&mut HiddenKeyRemover>,
@@ -79,7 +81,7 @@ impl SnapshotUpload<'_> {
         )?;
         let attempt = (self.token, self.attempt);
         sweep(self.bucket, &self.directory, attempt).await;
-        // Start the upload first, so that a failure there costs the store no fork.
+        // Start the upload first, so that the store does not fork needlessly if the bucket fails.
         let object = self.bucket.upload(&key, self.before.bytes).await?;
         let sent = self.send(pack, object, remover).await?;
         self.check(&key, sent.stored).await?;
@@ -131,7 +133,7 @@ impl SnapshotUpload<'_> {
             (self.progress)(pack.bytes(), object.stored());
         }
         let (history, archive) = (snapshot.history(), snapshot.tar());
-        // The store need not keep the link while the last parts go up.
+        // Release the store's replication link before the last parts are uploaded.
         drop(snapshot);
         packed.clear();
         let (contents, stored) = pack.finish(&mut packed)?;
@@ -145,7 +147,8 @@ impl SnapshotUpload<'_> {
         })
     }
 
-    /// The object may exist even though the storage reported an error.
+    /// Deletes the object of a failed snapshot. The object may exist even though the storage
+    /// reported an error.
     pub async fn remove(&self) {
         let key = self.directory.key(self.object());
         if let Err(error) = self.bucket.delete(&key).await {

@@ -1,4 +1,5 @@
-//! The part of the seam for backups: how a store gives a snapshot, and how it loads one.
+//! The backup interface that each kind of store implements: how the store produces a snapshot, and
+//! how it loads one.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,14 +25,14 @@ pub trait StoreBackups: Sync {
         0
     }
 
-    /// Removes what a killed sidecar has left of a snapshot.
+    /// Removes the temporary files that a killed sidecar has left behind from a snapshot.
     fn remove_leftovers(&self, _site: &Site) {}
 
-    /// Asks the store whether it can give a snapshot now.
+    /// Checks whether the store can produce a snapshot now, and returns its state.
     async fn prepare(&self, site: &Site, source: SnapshotSource)
     -> Result<StoreBefore, JobFailure>;
 
-    /// Begins a snapshot that has every write which the store has answered.
+    /// Begins a snapshot that includes every write that the store has acknowledged.
     async fn snapshot(
         &self,
         site: &Site,
@@ -39,8 +40,8 @@ pub trait StoreBackups: Sync {
         persistence: Persistence,
     ) -> Result<Box<dyn SnapshotBytes>, JobFailure>;
 
-    /// Saves the store's data as if it were staged at `path`. The data gets that name only when it
-    /// is complete and synced. `progress` gets the bytes so far.
+    /// Saves the store's data at `path`, in the form of a staged backup. The data is renamed to
+    /// `path` only when it is complete and synced. `progress` is called with the bytes so far.
     async fn save(
         &self,
         site: &Site,
@@ -48,8 +49,8 @@ pub trait StoreBackups: Sync {
         progress: &(dyn Fn(u64) + Sync),
     ) -> Result<Counts, JobFailure>;
 
-    /// A primary that gives the store the data at `path`, and the size of that data.
-    /// `history` is a new replication id, for a store that has such ids.
+    /// Returns a simulated primary from which the store can load the data at `path`, and the size
+    /// of that data. `history` is a new replication id, for a store that has such ids.
     fn primary(
         &self,
         site: &Site,
@@ -72,24 +73,24 @@ pub struct StoreBefore {
     pub(crate) version: String,
     /// An estimate of the snapshot's size.
     pub(crate) bytes: u64,
-    /// The memory that the data takes; `None` if the data is on disk.
+    /// The memory that the data uses; `None` if the data is on disk.
     pub(crate) memory: Option<u64>,
     /// Replication id and offset.
     pub(crate) history: (String, u64),
 }
 
-/// A snapshot on its way out of the store.
+/// The bytes of a snapshot, as they are streamed from the store.
 #[async_trait]
 pub trait SnapshotBytes: Send {
     /// The next bytes; `None` after the last.
     async fn next(&mut self) -> Result<Option<Bytes>, JobFailure>;
 
-    /// Its replication id and offset, if they are known without reading it.
+    /// The snapshot's replication id and offset, if they are known without parsing the snapshot.
     fn history(&self) -> Option<(String, u64)> {
         None
     }
 
-    /// The manifest's description, if it is a tar stream.
+    /// The snapshot's description for the manifest, if the snapshot is a tar stream.
     fn tar(&self) -> Option<TarFacts> {
         None
     }

@@ -1,12 +1,12 @@
-//! Writes a store's own counters as metrics.
+//! Renders a store's own statistics as Prometheus metrics.
 
 use std::fmt::Write as _;
 
-/// A field of the store, its metric name, and the help text. Names that end in `_total` are
-/// counters.
+/// One statistic: the store's field name, the metric name, and the help text. Names that end in
+/// `_total` are counters.
 pub(super) type Figure = (&'static str, &'static str, &'static str);
 
-/// A missing field gets no sample.
+/// Renders the metrics. A field that the store does not report gets no sample.
 pub(super) fn text(figures: &[Figure], value: impl Fn(&str) -> Option<f64>) -> String {
     let mut page = String::new();
     let mut described = "";

@@ -1,4 +1,4 @@
-//! The seam between the sidecar and a kind of store.
+//! The interface between the sidecar and each kind of store.
 //!
 //! Each kind has a folder that implements [`Store`], and [`of`] is the only place that chooses
 //! between them. [`sockets`], [`figures`] and [`resp`] have what the kinds share.
@@ -32,7 +32,8 @@ use crate::site::Site;
 pub use backups::{SnapshotBytes, StoreBackups, StoreBefore};
 pub use resp::{StoreError, connect, describe, is_reply};
 
-/// The answer to a command that has no result. The lifecycle takes an error as text.
+/// Converts the outcome of a command without a result into an event. The lifecycle receives an
+/// error as text.
 pub(crate) fn answer<T>(id: CommandId, outcome: Result<T, impl Display>) -> Event {
     match outcome {
         Ok(_) => Event::Done(id),
@@ -48,7 +49,8 @@ pub fn of(kind: StoreKind) -> &'static dyn Store {
     }
 }
 
-/// A node without a desired document starts no store, so any kind will do for it.
+/// The store kind of a node. A node without a desired document starts no store, so the default kind
+/// is fine for it.
 pub(crate) fn of_node(desired: Option<&NodeDesired>) -> &'static dyn Store {
     of(desired.map_or_default(|it| it.store.kind))
 }
@@ -56,19 +58,19 @@ pub(crate) fn of_node(desired: Option<&NodeDesired>) -> &'static dyn Store {
 /// What the sidecar must know about a kind of store.
 #[async_trait]
 pub trait Store: Sync {
-    /// The text of the file from which the store starts. An error says what to change in the
-    /// resource.
+    /// The text of the store's configuration file. An error says what to change in the resource.
     fn configuration(&self, desired: &NodeDesired, site: &Site) -> Result<String, SettingError>;
 
     /// The files and folders in the store's directory from which it loads its data.
     fn data_files(&self) -> &'static [&'static str];
 
-    /// Called before each start of the store. It may block.
+    /// Repairs the store's files, and returns any damage that could not be repaired. Called before
+    /// each start of the store. It may block.
     fn mend_files(&self, _site: &Site, _desired: &NodeDesired) -> io::Result<Option<Unmended>> {
         Ok(None)
     }
 
-    /// Why the store's files do not count as whole. It may block.
+    /// Why the store's files may be incomplete or corrupt, if there is a reason. It may block.
     fn flaw(&self, _site: &Site) -> io::Result<Option<FileFlaw>> {
         Ok(None)
     }
@@ -84,12 +86,13 @@ pub trait Store: Sync {
         resp::PING
     }
 
-    /// `None` if the kind lacks the ability.
+    /// The backup interface; `None` if this kind of store does not support backups.
     fn backups(&self) -> Option<&dyn StoreBackups> {
         None
     }
 
-    /// Lua that replaces some of Redis' readers in a comparison. The whole script then runs read-only.
+    /// Lua code that replaces some of the functions with which a comparison reads Redis values. The
+    /// whole script then runs read-only.
     fn value_readers(&self) -> Option<&'static str> {
         None
     }
@@ -97,17 +100,18 @@ pub trait Store: Sync {
     /// The store's part of the metrics page; `None` if the store does not answer.
     async fn metrics(&self, socket: &Path) -> Option<String>;
 
-    /// Reads the donor over a new stream, so that the donor's sidecar decides each time.
+    /// Reads the donor's state over a new stream, so that the donor's sidecar authorises each read.
     ///
-    /// `begins_copy` says whether the copy follows this reading. Only then must the own store
-    /// answer: a node also searches for a donor because its store hangs.
+    /// `begins_copy` says whether the copy starts right after this read. Only then must the local
+    /// store respond too, because a node may also be searching for a donor precisely because its
+    /// own store hangs.
     async fn read_donor(
         &self,
         site: &Site,
         begins_copy: &(dyn Fn() -> bool + Sync),
     ) -> Result<DonorObservation, DonorError>;
 
-    /// Whether a donor needs memory for a second process.
+    /// Whether a donor forks for a copy, and so needs memory for a second process.
     fn forks_for_copy(&self) -> bool {
         false
     }
@@ -125,7 +129,7 @@ pub trait Store: Sync {
         sent: &AtomicU64,
     ) -> io::Result<()>;
 
-    /// Carries one connection of the tunnel until it ends, and adds the donor's bytes to `count`.
+    /// Relays one connection of the tunnel until it closes, and adds the donor's bytes to `count`.
     async fn relay(
         &self,
         _site: &Site,
@@ -144,7 +148,7 @@ pub trait Store: Sync {
     }
 }
 
-/// What a fill needs from the rest of the node.
+/// What a fill (the key-by-key copy of a donor) needs from the rest of the node.
 #[async_trait]
 pub trait FillWatch: Sync {
     /// Waits until the donor's store has applied every write that this node has received by now.
@@ -154,21 +158,21 @@ pub trait FillWatch: Sync {
     async fn report(&self, progress: FillProgress);
 }
 
-/// A request that the engine passes to its store.
+/// The health check request for the engine's client port, which the engine forwards to its store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ping {
     pub(crate) request: &'static [u8],
-    /// How the replies of a healthy engine begin.
+    /// The prefixes of the replies that count as healthy.
     pub(crate) healthy: &'static [&'static str],
 }
 
 /// Work on a store's files that is repeated every second, and may block.
 pub(crate) type Upkeep = Box<dyn FnMut() -> io::Result<()> + Send>;
 
-/// Checks and commands the local store. A client is replaced after a check without facts.
+/// Checks the local store, and sends it commands. The client is replaced after a failed check.
 #[async_trait]
 pub trait StoreClient: Send {
-    /// The caller limits the time.
+    /// Runs one health check. The caller applies the timeout.
     async fn observe(&mut self) -> StoreObservation;
 
     async fn applied_position(&mut self) -> StoredPosition {
@@ -188,7 +192,7 @@ pub enum StoreCommand {
     KillScript,
     Save,
     RewriteFiles,
-    /// Become a replica of the engine's feed, and keep the data.
+    /// Become a replica of the engine's feed (its stream of replicated writes), and keep the data.
     FollowFeed,
     Setting {
         name: String,

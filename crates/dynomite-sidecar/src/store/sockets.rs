@@ -11,7 +11,7 @@ use std::{fs, io};
 
 use crate::site::Site;
 
-/// Whether a socket's file lies at the path the engine knows.
+/// Whether a socket file exists at the path that the engine connects to.
 pub(crate) fn is_exposed(site: &Site) -> bool {
     site.store_socket().exists()
 }
@@ -26,8 +26,9 @@ pub(crate) fn current(site: &Site) -> PathBuf {
     }
 }
 
-/// Identifies the run of a store that has no id of its own. Each run creates its socket's file, and
-/// a rename keeps that file's inode and time. Read the id before and after the facts that it labels.
+/// A run id for a store that reports none itself. Each run creates a new socket file, and a rename
+/// keeps that file's inode and time. To detect a restart, read the id both before and after
+/// querying the store.
 pub(crate) fn run_id(site: &Site) -> io::Result<String> {
     let file = fs::metadata(current(site))?;
     Ok(format!(
@@ -38,10 +39,10 @@ pub(crate) fn run_id(site: &Site) -> io::Result<String> {
     ))
 }
 
-/// Opens the store to the engine.
+/// Makes the store reachable for the engine.
 pub(crate) fn expose(site: &Site) -> io::Result<()> {
     match fs::rename(site.store_private_socket(), site.store_socket()) {
-        // Opened before, perhaps by a sidecar that has crashed since.
+        // The socket is already exposed, perhaps by a sidecar that has crashed since.
         Err(error) if error.kind() == io::ErrorKind::NotFound && listens(&site.store_socket()) => {
             Ok(())
         }
@@ -49,7 +50,7 @@ pub(crate) fn expose(site: &Site) -> io::Result<()> {
     }
 }
 
-/// Takes the store away from the engine.
+/// Makes the store unreachable for the engine, by moving its socket back to the private directory.
 ///
 /// The exposed file may belong to a dead store while a new store already listens. The file is then
 /// removed, so that it does not replace the new store's socket.

@@ -4,7 +4,8 @@ use dynomite_protocol::database::Database;
 
 use super::*;
 
-/// The answer of one store, in a database with the store's number. A missing key reads as empty.
+/// Sends a command to one store, and returns the reply. `database` is the store's own database
+/// number. A missing key reads as empty.
 pub(super) fn ask(replicas: &TestReplicas, at: usize, database: u32, line: &str) -> String {
     let mut store = replicas.0[at].store.try_connect().unwrap();
     redis::cmd("SELECT").arg(database).exec(&mut store).unwrap();
@@ -35,7 +36,7 @@ async fn all_databases_are_repaired_once_every_replica_knows_that_it_holds_them(
     ask(1, 16, "SET k wrong");
     ask(2, 17, "SET k surplus");
 
-    // The third replica answers as an earlier sidecar does.
+    // The third replica answers like a sidecar of an older release, which knows only database 0.
     replicas.0[..2].iter().for_each(Replica::hold_databases);
     for (round, differences) in [(1, 1), (2, 4)] {
         ask(2, 0, &format!("SET {forged} surplus"));

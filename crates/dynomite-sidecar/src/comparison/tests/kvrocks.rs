@@ -6,7 +6,7 @@ use super::*;
 
 const EVERY_TYPE: &str = include_str!("../../../../dynomite-snapshot/fixtures/every-type.kvrocks");
 
-/// A change of each key. Most of them keep the key's version and its number of elements.
+/// One change for each key. Most changes keep the key's version and its number of elements.
 const CHANGES: [&str; 21] = [
     "SET string other",
     "PERSIST expiring",
@@ -75,7 +75,7 @@ async fn a_replica_that_differs_in_any_type_is_outvoted_until_its_next_proof() {
     // The three probabilistic types are read only in part.
     assert_eq!((found.compared, found.skipped, found.different), (20, 3, 0));
 
-    // No replica is better than another while all three differ.
+    // All three replicas differ on this key, so no value has a majority.
     replicas.at(0, &["SET", "disputed", "a"]);
     replicas.at(1, &["SET", "disputed", "b"]);
     for line in CHANGES {

@@ -45,7 +45,8 @@ impl LedRing {
         self.ring.wait_until_in_sync();
     }
 
-    /// Changes one store of Redis, as a wrong effect has done while that store followed.
+    /// Changes the data of one Redis store without replicating the change, as a wrongly replicated
+    /// write would have done while that store was a follower.
     fn spoil(&self, at: usize, requests: &str) {
         let script = "redis.set_repl(redis.REPL_NONE) redis.call(unpack(ARGV))";
         let mut store = self.ring.store(at);
@@ -63,7 +64,7 @@ impl LedRing {
         }
     }
 
-    /// Returns a leader that has written nothing yet.
+    /// Forces an election, and returns the new leader, which has written nothing yet.
     fn change_leader(&self) -> usize {
         let former = self.ring.leader();
         self.ring.isolate(former);
@@ -89,8 +90,9 @@ impl LedRing {
     }
 }
 
-/// Prepares a ring, and compares it. A busy machine can cause an election, which rightly changes the
-/// winner, so `prepare` returns the term that must last.
+/// Prepares a ring, and compares its replicas. A busy machine can cause an election, which
+/// legitimately changes the winning value. So `prepare` returns the expected term, and the run is
+/// repeated if the term changes.
 async fn compared<T>(
     server: &Path,
     prepare: impl Fn(&LedRing) -> (Term, T),

@@ -1,4 +1,4 @@
-//! Large keys, lifetimes of fields and consumer groups, on bare stores.
+//! Compares large keys, TTLs of hash fields, and consumer groups, on stores without engines.
 
 use dynomite_api::contract::Coverage;
 use dynomite_protocol::store::Info;
@@ -61,7 +61,7 @@ async fn releases_encodings_and_documented_differences_cause_no_repair() {
 
 #[tokio::test]
 async fn one_element_of_a_large_key_is_found_and_repaired() {
-    // The test above shows that all releases read alike.
+    // Two releases are enough: the test above shows that all releases read keys in the same way.
     for server in stores::each().into_iter().take(2) {
         let replicas = three(&server);
         replicas
@@ -157,7 +157,8 @@ async fn an_earlier_sidecar_gets_the_digests_that_it_computes_itself() {
     replicas.everywhere("SET key abc");
     replicas.at(1, &["SET", "key", "other"]);
     replicas.order(1, true);
-    // No sidecar of this release leads the round.
+    // Name a leader that stands for a sidecar of an older release, so that none of these sidecars
+    // leads the round.
     replicas.0[0].view.send_modify(|view| {
         let desired = Arc::make_mut(view.desired.as_mut().unwrap());
         desired.compare.as_mut().unwrap().leader = "earlier".to_owned();
@@ -190,7 +191,8 @@ async fn an_earlier_sidecar_gets_the_digests_that_it_computes_itself() {
     assert!(!earlier.reads_pieces && !earlier.knows_databases);
 }
 
-/// Unlike the clock, this time stands still while the store waits for a processor.
+/// The CPU time of the store's main thread. Unlike wall-clock time, it does not advance while the
+/// store waits for a CPU.
 fn processor_time(store: &mut redis::Connection) -> Duration {
     let text: String = redis::cmd("INFO").arg("cpu").query(store).unwrap();
     let seconds = |name| Info::parse(&text).text(name).parse::<f64>().unwrap();
@@ -199,7 +201,7 @@ fn processor_time(store: &mut redis::Connection) -> Duration {
     )
 }
 
-/// Reads a key, and returns the processor time of the longest piece.
+/// Reads a key in pieces, and returns the CPU time of the slowest piece.
 async fn longest_piece(store: &Store, key: &str, expected: Coverage) -> Duration {
     let mut own = LocalStore::open(&store.socket(), StoreKind::Redis)
         .await
@@ -217,7 +219,7 @@ async fn longest_piece(store: &Store, key: &str, expected: Coverage) -> Duration
     }
 }
 
-/// Long runs take a million elements, and every store.
+/// The long test tier uses a million elements, and tests every store.
 #[tokio::test]
 async fn no_piece_blocks_a_store_for_100_ms() {
     const LIMIT: Duration = Duration::from_millis(100);
@@ -255,7 +257,8 @@ async fn no_piece_blocks_a_store_for_100_ms() {
             1,
             &format!("'SADD', k, {}", value(50_000_000)),
         );
-        // The garbage of those scripts is not the comparison's.
+        // Discard the Lua garbage of the scripts above, so that collecting it is not charged to the
+        // comparison.
         run(&store, "SCRIPT FLUSH");
         let whole = COLLECTIONS
             .map(|(key, _)| key)
@@ -266,7 +269,8 @@ async fn no_piece_blocks_a_store_for_100_ms() {
             ("huge-member", Coverage::Outline),
         ];
         for (key, coverage) in whole.map(|key| (key, Coverage::Whole)).chain(huge) {
-            // The host of a virtual machine can add to one reading, but a long piece is long each time.
+            // The host of a virtual machine can inflate a single measurement, so retry: a piece
+            // that is really slow is slow every time.
             let mut longest = Duration::MAX;
             for _ in 0..5 {
                 if longest >= LIMIT {

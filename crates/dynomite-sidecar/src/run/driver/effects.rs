@@ -30,7 +30,8 @@ impl Driver {
                     store,
                     ..desired.clone()
                 };
-                // An engine that started without its access file would be open to all.
+                // Write the access file first: an engine that started without it would accept any
+                // client.
                 let rendered = self
                     .write_access()
                     .and_then(|()| disk::render(&self.site, &startable));
@@ -98,13 +99,14 @@ impl Driver {
 
     fn pass_on(&self, id: CommandId, command: Command) -> Option<Event> {
         if let Command::StoreSetting { name, .. } = &command {
-            // The value may be a password under a mistyped name.
+            // Do not log the value: it may be a password under a mistyped setting name.
             tracing::debug!(?id, name, "store setting from the lifecycle");
         } else {
             tracing::debug!(?id, ?command, "command from the lifecycle");
         }
-        // A copy empties the store, and the engine must not read from an empty store. A retry of
-        // the withdrawal must not undo a later exposure.
+        // While the store's socket could not be withdrawn from the engine, refuse two commands. A
+        // copy empties the store, and the engine must not read from an empty store. And if the
+        // socket were exposed now, the pending retry of the withdrawal would undo that.
         if let (Some(why), Command::CopyDonor | Command::Expose) = (&self.not_withdrawn, &command) {
             return Some(Event::Failed(id, why.clone()));
         }
@@ -114,7 +116,8 @@ impl Driver {
         let donor = |command| self.donor_commands.try_send((id, command)).is_ok();
         let passed = match command {
             Command::Expose => return Some(answer(id, sockets::expose(&self.site))),
-            // Only quick renames, which must finish before the store can start again.
+            // These commands run on the driver's thread: they are only quick renames, and must
+            // finish before the store can start again.
             Command::SetAside => return Some(answer(id, set_aside(&self.site, now))),
             Command::KeepFiles => {
                 return Some(match kept_files::keep(&self.site, now) {
@@ -181,7 +184,8 @@ impl Driver {
         self.desired.as_ref().map_or_default(|it| it.store.kind)
     }
 
-    /// The lifecycle repeats a request that has no effect.
+    /// Queues a request for the store's launcher. If the queue is full, the request is dropped, and
+    /// the lifecycle repeats it later.
     fn ask_store_launcher(&self, request: LaunchRequest) {
         if self.store_launches.try_send(request).is_err() {
             tracing::warn!("the store waits until its files are read: check the data volume");

@@ -2,7 +2,7 @@
 //! the servers. [`effects`] carries out what the lifecycle decides, and [`paces`] sets how often
 //! the tasks poll.
 //!
-//! The node follows a new desired document at once, whether or not the document can be saved.
+//! The node applies a new desired document at once, whether or not the document can be saved.
 
 mod effects;
 mod paces;
@@ -40,13 +40,14 @@ use crate::snapshot::SnapshotService;
 use crate::store::{self, Store, StoreCommand, sockets};
 use crate::{launch, memory_limit, rhythm};
 
-/// Capacity of the queues between the driver and its tasks. Only one command is active at a time; the
-/// rest is room for abandoned commands.
+/// Capacity of the queues between the driver and its tasks. Only one command is active at a time;
+/// the rest of the capacity is for commands that the lifecycle has abandoned.
 const QUEUE: usize = 16;
-/// Documents and records that may wait for the disk.
+/// How many documents and records may queue for writing to disk.
 const RECORD_QUEUE: usize = 64;
 
-/// The view is published at least this often, so that its time shows whether the driver is alive.
+/// The view is published at least this often, so that its timestamp shows whether the driver is
+/// alive.
 const SHOW_AT_LEAST: Duration = Duration::from_secs(1);
 
 /// A monotonic clock: the wall time at startup plus the elapsed time.
@@ -101,7 +102,8 @@ pub(super) struct Driver {
     access_files: AccessFiles,
     phase: (NodePhase, Timestamp),
     operator_heard_at: Option<Instant>,
-    /// Why the store's socket could not be taken from the engine. Each tick tries again.
+    /// Why the store's socket could not be withdrawn from the engine. The withdrawal is retried on
+    /// every tick.
     not_withdrawn: Option<String>,
     ended: bool,
 }
@@ -230,7 +232,8 @@ impl Driver {
 
     /// Runs until the node has left the ring.
     pub(super) async fn run(mut self) {
-        // A store that has outlived the last sidecar must not be proven before this is known.
+        // Report any flaw in the store's files first. A store that kept running while the sidecar
+        // restarted must not count as proven before that is known.
         self.handle(Event::Flaw(
             self.store().flaw(&self.site).unwrap_or_default(),
         ));
@@ -276,7 +279,7 @@ impl Driver {
             Input::Replication(ask, begun, answer) => {
                 let now = self.clock.now();
                 let outcome = self.life.may_be_copied(now, &ask.cluster_uid, ask.token);
-                // A peer that has gone away meanwhile needs no answer.
+                // A failed send is harmless: the peer has disconnected meanwhile.
                 let _ = answer.send(self.allow_copy(&ask, begun, outcome));
             }
             Input::RemoteReplication(ask, begun, answer) => {
@@ -300,7 +303,8 @@ impl Driver {
         }
     }
 
-    /// Completes the lifecycle's decision on a copy, and logs it.
+    /// Adds a check for free memory to the lifecycle's decision whether a peer may copy this node,
+    /// and logs the result.
     fn allow_copy(
         &self,
         ask: &ReplicationAsk,
@@ -339,7 +343,8 @@ impl Driver {
             .refresh(&self.site, desired, identity, Instant::now())
     }
 
-    /// A running engine keeps its earlier file after a failure, and the operator sees that.
+    /// Rewrites the engine's access file if needed. After a failure, a running engine keeps using
+    /// the previous file, which the operator sees in the node's report.
     fn refresh_access(&mut self) {
         if let Err(error) = self.write_access() {
             tracing::error!(%error, "cannot give the engine its users and keys");
@@ -372,8 +377,8 @@ impl Driver {
         self.handle(Event::Data(WhichData::Previous, seen.1));
     }
 
-    /// The store counts copied bytes only when it loads through a file. The tunnel always counts
-    /// them.
+    /// Adds the tunnel's count of copied bytes to an observation of the store. The store itself
+    /// counts them only when it loads through a file, not in a diskless sync.
     fn add_copied(&self, event: &mut Event) {
         if let Event::Store(StoreObservation::Facts(sight)) = event
             && let Some(link) = &mut sight.link
@@ -385,9 +390,10 @@ impl Driver {
         }
     }
 
-    /// Follows a new document at once, because a stalled disk must not hide a crash. The sender
-    /// gets its reply after the save. If the save fails, the node still follows the document: after
-    /// a restart it reports the older one, and the operator sends the newest again.
+    /// Applies a new desired document at once, without waiting for the disk, because a stalled disk
+    /// must not keep the driver from noticing a crash. The sender gets its reply after the save. If
+    /// the save fails, the node still applies the document: after a restart it reports the older
+    /// document, and the operator sends the newest again.
     fn take_desired(&mut self, mut desired: Box<NodeDesired>, sender: DesiredReply) {
         let held = self.desired.as_deref();
         if let Err(why) = accept(&self.site.pod_uid, held, &desired) {
@@ -412,7 +418,8 @@ impl Driver {
             "accepted a desired document"
         );
         self.refresh_access();
-        // A direct load that was prepared for another attempt is no longer valid.
+        // The new document may order another restore attempt, which invalidates a direct load
+        // (straight from the bucket) that was prepared for the previous attempt.
         self.poll_restore_data();
         self.handle(Event::Desired(desired));
         if let Some(sender) = unkept {
@@ -421,7 +428,7 @@ impl Driver {
         }
     }
 
-    /// Publishes the view and the paces, if they have changed.
+    /// Publishes the view and the tasks' polling intervals, if they have changed.
     fn show(&mut self) {
         let view = SidecarView {
             report: self.report(),

@@ -1,8 +1,10 @@
-//! How often store and engine are polled.
+//! How often the store and the engine are polled. A task's *pace* is its polling interval and
+//! timeout.
 //!
-//! A node that does not serve polls at the lifecycle's short interval, because a check may advance
-//! it. Where only a launcher, the operator or the other process can bring news, the interval of
-//! health checks is enough. Otherwise waiting pods would take the processor from starting pods.
+//! A node that does not serve yet polls at the lifecycle's short interval, because each check may
+//! let it advance towards serving. But while the node can only wait for a launcher, the operator or
+//! the other process, it polls at the longer interval of health checks. Otherwise waiting pods
+//! would take CPU time from starting pods.
 
 use std::time::Duration;
 
@@ -38,7 +40,8 @@ impl Paces {
     }
 
     pub(super) fn update(&self, life: &Lifecycle, report: &NodeReport) {
-        // With donors, or with a home datacenter, the node may go on without a new document.
+        // A node that has donors or a home datacenter can make progress without a new desired
+        // document, so it keeps polling quickly.
         let needs_document = report.awaiting == Some(Awaiting::DonorOrGrant)
             && life
                 .desired()
@@ -54,7 +57,8 @@ impl Paces {
     }
 }
 
-/// Whether the store receives its first copy as a replica. The engine has no part in that.
+/// Whether the store is receiving its initial full sync as a replica. The engine is not involved in
+/// that.
 fn store_copies(report: &NodeReport) -> bool {
     let stage = report.warm_up.as_ref().map(|it| it.stage);
     let role = report.store.as_ref().map(|it| it.role);

@@ -1,4 +1,4 @@
-//! How large and slow a request to the mutual-TLS port may be.
+//! Size limits and timeouts for requests to the mutual-TLS port.
 
 use std::time::Duration;
 
@@ -6,11 +6,12 @@ use dynomite_api::contract::MAX_SMALL_OBJECT;
 
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) const DRIVER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The largest desired document, bytes: a ring of some thousand nodes.
+/// Size limit in bytes for a desired document: enough for a ring of a few thousand nodes.
 pub(super) const DESIRED_LIMIT: usize = 2 * 1024 * 1024;
-/// The largest body with credentials, bytes: the size limit of a Secret.
+/// Size limit in bytes for a body with credentials, equal to the size limit of a Secret.
 pub(super) const CREDENTIALS_LIMIT: usize = 1024 * 1024;
-/// The largest answer to a call, bytes: a name, or some sentences.
+/// Size limit in bytes for the operator's answer to a backup or restore call, which is a name or a
+/// few sentences.
 pub(super) const ANSWER_LIMIT: usize = 16 * 1024;
-/// The largest request to object storage, bytes: a small object, escaped as JSON.
+/// Size limit in bytes for a request to object storage: enough for a small object, escaped as JSON.
 pub(super) const BUCKET_LIMIT: usize = 2 * MAX_SMALL_OBJECT;

@@ -1,4 +1,5 @@
-//! The server of the mutual-TLS port, and its answers to the operator and to people.
+//! The server of the mutual-TLS port, and its handlers for requests from the operator and from
+//! administrators.
 
 mod limits;
 mod peer_requests;
@@ -89,7 +90,8 @@ impl SecureServer {
         }
     }
 
-    /// Serves, and dials the linked datacenters, for as long as the task lives.
+    /// Serves the port, and keeps channels to the linked datacenters open, until the task is
+    /// cancelled.
     pub(crate) async fn run(self, listener: TcpListener) {
         let listener = LimitedListener::new(listener, SECURE, SECURE_EACH);
         let serve = |stream, from| self.clone().connection(stream, from);
@@ -237,7 +239,7 @@ impl SecureServer {
 
     fn report(&self, identity: &CallerRole) -> Answer {
         if *identity == CallerRole::Operator {
-            // Dropping this is harmless: the operator asks again soon.
+            // If the queue is full, losing this input is harmless: the operator asks again soon.
             let _ = self.inputs.try_send(Input::OperatorHeard);
         }
         let mut report = self.view.borrow().report.clone();

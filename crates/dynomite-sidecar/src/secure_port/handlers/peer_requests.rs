@@ -1,4 +1,5 @@
-//! The answers to other nodes: copies of the store, cuts, comparisons, and the engine's facts.
+//! The handlers for requests from other nodes: copies of the store, cutover points, comparisons,
+//! and the engine's state.
 
 use dynomite_api::contract::{COMPARE_BODY_MAX, UPGRADE_REPLICATION};
 use dynomite_lifecycle::CutObservation;
@@ -24,7 +25,7 @@ const AS_NODES: &str = "ask as the nodes do";
 const OTHER_DONOR: &str = "try another donor, or later";
 
 impl SecureServer {
-    /// Identifies the calling peer, and checks that it means this node.
+    /// Identifies the calling peer, and checks that its request is addressed to this node.
     fn asker(&self, headers: &HeaderMap) -> Handled<ReplicationAsk> {
         let ask = stated(headers)?;
         let own = self.view.borrow().report.node.clone();
@@ -44,7 +45,7 @@ impl SecureServer {
             None => (self.asker(headers)?, Input::Replication),
             Some(link) => {
                 let ask = stated(headers)?;
-                // The rings of two datacenters may have the same names.
+                // Prefix the datacenter, because nodes in two datacenters may have the same name.
                 let node = format!("{}/{}", link.datacenter, ask.node);
                 (ReplicationAsk { node, ..ask }, Input::RemoteReplication)
             }
@@ -61,7 +62,7 @@ impl SecureServer {
         Ok(ask)
     }
 
-    /// A cut of this node's store, for a peer that copies it.
+    /// Returns a cutover point of this node's store, for a peer that is copying the store.
     pub(super) async fn cut(self, headers: &HeaderMap, identity: &CallerRole) -> Handled {
         self.grant(headers, identity).await?;
         match engine::read_cut(self.addresses.admin).await {
@@ -74,7 +75,7 @@ impl SecureServer {
         }
     }
 
-    /// Answers a question of a replica during a comparison.
+    /// Answers another replica's request during a comparison.
     pub(super) async fn compare(self, request: Request<Incoming>) -> Handled {
         let ask = self.asker(request.headers())?;
         let body = http::body(request, COMPARE_BODY_MAX).await?;
@@ -122,7 +123,7 @@ impl SecureServer {
         Err(refusal(StatusCode::CONFLICT, error, remedy))
     }
 
-    /// Upgrades the connection to a stream of this node's store.
+    /// Upgrades the connection to a replication stream from this node's store.
     pub(super) async fn replication(
         self,
         mut request: Request<Incoming>,

@@ -1,4 +1,4 @@
-//! The answers that only nodes of linked datacenters get.
+//! The handlers for requests from nodes of linked datacenters.
 
 use std::sync::Arc;
 
@@ -57,7 +57,8 @@ impl SecureServer {
         Ok(answer)
     }
 
-    /// A report with only the proof, which a copy needs.
+    /// A reduced report for a node of another datacenter. It contains only this node's proof, which
+    /// that node needs before it copies this node.
     pub(super) fn proof(&self) -> Answer {
         let own = &self.view.borrow().report;
         let report = NodeReport {
@@ -67,7 +68,8 @@ impl SecureServer {
         http::json(StatusCode::OK, &report)
     }
 
-    /// Returns when the document no longer has the CAs that admitted a remote caller; never for a local caller.
+    /// Returns when the link of a remote caller is removed from the desired document, or its CAs
+    /// change. Never returns for a local caller.
     pub(in crate::secure_port) async fn until_unlinked(&self, link: Option<Arc<DatacenterLink>>) {
         let Some(link) = link else {
             return std::future::pending().await;
@@ -80,7 +82,7 @@ impl SecureServer {
                 .and_then(|it| it.link(&link.datacenter));
             now.is_none_or(|now| now.authorities != link.authorities)
         });
-        // An error means that the driver is gone, and the node with it.
+        // An error means that the driver has exited, and the node is shutting down.
         let _ = unlinked.await;
     }
 }

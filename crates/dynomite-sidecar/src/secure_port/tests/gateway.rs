@@ -1,4 +1,5 @@
-//! Two rings with their own CAs on loopback. The gateway of the far ring is a node of another token.
+//! Two rings, "near" and "far", with their own CAs on loopback. The far ring's gateway is a node
+//! that owns another token, so it must relay.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{DatacenterLink, DesiredHome, NodeDesired};
@@ -73,7 +74,7 @@ impl Rings {
             far_engine.local_addr().unwrap(),
         );
         let behind = listen(gateway.port());
-        // The far ring dials no replica.
+        // The far ring opens no channels itself, because its link lists zero replicas.
         let replica = document("far", "near", &near_ca, gateway, 0);
         let mut relay = replica.clone();
         relay.node.token = Token(7);
@@ -247,7 +248,7 @@ async fn a_link_that_fails_says_why() {
             |it| it.edit_replica(|desired| desired.log.home = None),
             "spec.home",
         ),
-        // The replica would pass the connection on to itself.
+        // With the relay's document, the replica would relay the connection to itself.
         (
             |it| {
                 let relay = it.views[0].borrow().desired.clone().unwrap();

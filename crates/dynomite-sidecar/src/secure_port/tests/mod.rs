@@ -84,7 +84,7 @@ impl Authority {
         (certificate.pem(), key.serialize_pem())
     }
 
-    /// Lays the files of a Secret out.
+    /// Writes the certificate files, as a mounted Secret has them.
     pub(crate) fn files(&self, dir: &Path, name: &str) {
         let (certificate, key) = self.sign(&[name], false);
         fs::write(dir.join("tls.crt"), certificate).unwrap();
@@ -179,7 +179,7 @@ fn serve_at(
 /// The engine's responses: status and body by path.
 pub(crate) type Pages = Mutex<BTreeMap<&'static str, (u16, String)>>;
 
-/// An engine's REST port, and where it listens.
+/// Starts a fake REST port of an engine, and returns its responses and its address.
 pub(crate) fn engine() -> (Arc<Pages>, SocketAddr) {
     let listener = http::listen(IpAddr::V4(Ipv4Addr::LOCALHOST), 0).unwrap();
     let admin = listener.local_addr().unwrap();
@@ -196,7 +196,7 @@ async fn rest(listener: TcpListener, pages: Arc<Pages>) {
             continue;
         }
         let path = line.split(' ').nth(1).unwrap_or_default();
-        // As Netflix's engine does it.
+        // Like Netflix's engine, answer 200 OK for an unknown path.
         let unknown = (200, "OK\r\n".to_owned());
         let page = pages.lock().unwrap().get(path).cloned();
         let (status, body) = page.unwrap_or(unknown);
@@ -395,7 +395,8 @@ async fn credentials_are_taken_and_never_given_back() {
 #[tokio::test]
 async fn the_common_name_decides_which_paths_are_open() {
     let node = Node::new();
-    // Status by (operator, node, another name, two names).
+    // The expected status for these certificates: the operator's, a node's, an unknown common name,
+    // two common names.
     let cases = [
         ("PUT", "/v1/desired", [200, 403, 403, 403]),
         ("GET", "/v1/report", [200, 200, 403, 403]),
@@ -403,7 +404,7 @@ async fn the_common_name_decides_which_paths_are_open() {
         ("GET", "/v1/cut", [403, 400, 403, 403]),
         // The request's host header names another node.
         ("GET", "/v1/ring", [409, 409, 403, 403]),
-        // These two paths cannot parse a desired document.
+        // The body is a desired document, which these paths reject as malformed.
         ("PUT", "/v1/credentials", [400, 403, 403, 403]),
         ("POST", "/v1/bucket", [400, 403, 403, 403]),
         ("PUT", "/v1/calls", [400, 403, 403, 403]),
@@ -480,7 +481,7 @@ async fn a_person_asks_for_a_backup_and_hears_what_the_operator_makes() {
     let call = async |path: &'static str, outcome: CallOutcome| {
         let asked = ask(CN_ADMIN, "GET", path, String::new());
         let operator = async {
-            // The call is shown to the operator while the person waits.
+            // The call appears in the operator's report while the administrator waits.
             let call = loop {
                 let report = ask(CN_OPERATOR, "GET", "/v1/report", String::new()).await;
                 let report: NodeReport = serde_json::from_slice(&report.unwrap().1).unwrap();

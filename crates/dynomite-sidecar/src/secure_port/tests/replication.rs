@@ -33,7 +33,7 @@ async fn a_copy_is_opened_for_a_peer_and_cut_when_it_is_not_proven() {
     assert!(copied.iter().all(|&byte| byte == 7));
     assert_eq!(node.traffic.sent.load(Ordering::Relaxed), 100_000);
 
-    // A request that does not belong to replication never arrives.
+    // A command that is not part of replication never reaches the store.
     let mut rogue = client.replicate(&node.donor(), &ask()).await.unwrap();
     let (mut untouched, _) = store.accept().await.unwrap();
     rogue.write_all(b"PING\r\nFLUSHALL\r\n").await.unwrap();
@@ -139,7 +139,7 @@ async fn a_peer_that_may_copy_gets_a_cut() {
         let page = (status, body.to_owned());
         node.pages.lock().unwrap().insert(path, page);
     };
-    // Netflix's engine answers every path.
+    // Netflix's engine answers 200 OK for every path.
     let sight = client.cut(&node.donor(), &ask()).await.unwrap();
     assert!(
         matches!(sight, CutObservation::Unnumbered { .. }),
@@ -209,7 +209,7 @@ async fn a_node_says_where_its_engine_looks_for_the_others() {
     assert!(asked.unwrap_err().to_string().contains("not ring-dc1-b-0"));
 }
 
-/// The newcomer's tunnel in front of `node`'s store.
+/// Starts the tunnel of a node that is warming up, with `node` as its donor.
 fn tunnel(
     node: &Node,
     view: SidecarView,
@@ -267,7 +267,7 @@ async fn the_tunnel_leads_to_the_donor_of_the_warm_up_and_to_nobody_else() {
     local.read_exact(&mut heard[..4]).await.unwrap();
     assert_eq!(node.traffic.received.load(Ordering::Relaxed), 4);
 
-    // A new address of the same donor cuts nothing; the end of the warm-up does.
+    // A new address of the same donor does not close the stream, but the end of the warm-up does.
     let moved = Donor {
         address: Some("192.0.2.1".to_owned()),
         ..node.donor()

@@ -31,7 +31,7 @@ use crate::snapshot::SnapshotService;
 use crate::snapshot::file_writer::Out;
 use crate::store::redis::backup::primary::Play;
 
-/// The most pieces that may queue for the store.
+/// How many pieces may queue for the store.
 const WAITING: usize = 8;
 
 impl Staging {
@@ -45,14 +45,16 @@ impl Staging {
         }
     }
 
-    /// Leaves the data in the bucket until it is loaded.
+    /// Prepares a direct load instead of staging: the data stays in the bucket until the store
+    /// loads it.
     pub(super) async fn leave(
         &self,
         ready: &StagingInputs<'_>,
         entry: &Snapshot,
     ) -> Result<StagedFile, JobFailure> {
         let counts = entry.counts();
-        // The manifest does not say which modules its keys and its indexes need.
+        // Read the object to find the modules that its keys and indexes need, because the manifest
+        // does not list them.
         let module_types = if counts.keys.contains_key(&ValueType::Module) {
             self.say(RestoreState::Downloading);
             let nowhere = &mut Nowhere(Vec::new());
@@ -79,7 +81,7 @@ impl Staging {
         })
     }
 
-    /// Reads the only object up to its first key.
+    /// Returns the module types that appear before the first key of the restore's single object.
     async fn types_before_keys(
         &self,
         ready: &StagingInputs<'_>,
@@ -97,7 +99,8 @@ impl Staging {
                 } else {
                     is_done = source.finish(&mut raw)?.is_some();
                 }
-                // The unpacker verifies the same bytes, and reports their faults.
+                // Ignore parse errors: the unpacker verifies the same bytes, and reports their
+                // errors.
                 let _ = reader.read_all(&std::mem::take(&mut raw), |event| {
                     is_done |= event == RdbEvent::Began(RecordKind::Entry);
                     Ok(())
@@ -186,11 +189,12 @@ impl Source for Direct {
 
 type Full = mpsc::Sender<io::Result<Vec<u8>>>;
 
-/// Forwards pieces, but always holds the latest piece back.
+/// Forwards pieces to the store, but always holds the latest piece back until the next piece
+/// arrives.
 struct Pipe {
     filling: Vec<u8>,
     held: Vec<u8>,
-    /// Bytes that may still come.
+    /// How many more bytes are expected, according to the manifest.
     left: u64,
     full: Full,
     empty: mpsc::Receiver<Vec<u8>>,
@@ -234,7 +238,7 @@ impl Out for Pipe {
 struct Pieces {
     full: mpsc::Receiver<io::Result<Vec<u8>>>,
     piece: Vec<u8>,
-    /// Bytes of the piece that were read.
+    /// How many bytes of `piece` were read already.
     at: usize,
     given: mpsc::Sender<Vec<u8>>,
 }

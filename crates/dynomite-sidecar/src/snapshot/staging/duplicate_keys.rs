@@ -1,4 +1,5 @@
-//! Finds, with bounded memory, the keys that the files of a restore share.
+//! Finds, with bounded memory, the keys that occur in more than one file of a restore. A *mark* is
+//! the 64-bit hash of a key.
 //!
 //! ```text
 //! keys that are kept ──marks──▶ ID.marks on the volume ──▶ 0 .. a quarter ..  of all marks at a time:
@@ -15,7 +16,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, BufWriter};
 
 use crate::job_failure::{JobFailure, unwritable};
 
-/// About how many marks are in memory at a time: 8 MiB of them. Tests need several passes, not many marks.
+/// Roughly how many key hashes are in memory at a time (8 MiB). Tests use a small value, to get
+/// several passes with few keys.
 const AT_ONCE: u64 = if cfg!(test) { 1 << 12 } else { 1 << 20 };
 
 /// The 64-bit hashes (marks) of keys, in a file that is removed on drop.
@@ -52,7 +54,7 @@ impl KeyMarks {
         Ok(())
     }
 
-    /// The keys that several snapshots of one ring have.
+    /// The keys that occur in more than one snapshot of the same ring.
     pub(super) async fn duplicates(self) -> Result<Duplicates, JobFailure> {
         self.find(MAX_MARKS).await.map_err(unwritable)?.ok_or_else(|| {
             let message = format!(
@@ -63,7 +65,7 @@ impl KeyMarks {
  })
     }
 
-    /// `None` if there are more than `most` duplicates.
+    /// Finds the duplicates. Returns `None` if there are more than `most`.
     async fn find(mut self, most: usize) -> io::Result<Option<Duplicates>> {
         self.file.flush().await?;
         let passes = self.count.div_ceil(AT_ONCE).max(1);
@@ -80,7 +82,8 @@ impl KeyMarks {
         Ok(Some(found))
     }
 
-    /// Reads one slice of the range of marks.
+    /// Reads and sorts the hashes of one pass. The range of hash values is split evenly into
+    /// `passes` slices.
     async fn sorted_slice(&self, pass: u64, passes: u64) -> io::Result<Vec<u64>> {
         let mut file = BufReader::new(File::open(&self.path).await?);
         let mut marks = Vec::new();

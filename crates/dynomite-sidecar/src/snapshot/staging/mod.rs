@@ -5,9 +5,9 @@
 //!                            └─ the keys of this node, merged ──▶
 //! ```
 //!
-//! `ID.rdb` is always complete. `ID.json` records its order, so that a restarted sidecar need not
-//! stage it again. If the store is empty and the manifest gives the size, the data stays in the
-//! bucket until it is loaded ([`direct_load`]).
+//! `ID.rdb` is always complete. `ID.json` records the order for which it was staged, so that a
+//! restarted sidecar need not stage it again. If the store is empty and the manifest gives the
+//! size, the data stays in the bucket until it is loaded ([`direct_load`]).
 //!
 //! A tar stream is unpacked into the directory `ID.files` instead ([`directory_writer`]).
 
@@ -50,7 +50,7 @@ use unpacker::Unpacker;
 
 pub(super) use placement::{ownership, placement};
 
-/// Pause between two checks for missing credentials or keys.
+/// Interval between two checks for missing credentials or encryption keys.
 const LOOK: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// Bytes of an object that are unpacked at once.
@@ -73,13 +73,15 @@ pub struct StagedFile {
     elsewhere: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     expired: Option<u64>,
-    /// Whether a downloaded object has the mark of the group that holds databases 1 to 15.
+    /// Whether a downloaded object is marked as a snapshot of the first group, which holds
+    /// databases 1 to 15.
     #[serde(default)]
     pub is_first_group: bool,
-    /// The types in the objects that only a store with their module can load.
+    /// The data types in the objects that a store can load only if it has the module that defines
+    /// them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub module_types: BTreeSet<String>,
-    /// The objects' keys outside of database 0.
+    /// The number of keys in the objects that are outside database 0.
     #[serde(default)]
     other_keys: u64,
 }
@@ -95,9 +97,9 @@ struct Part<'a> {
 #[derive(Default)]
 struct Written {
     counts: Counts,
-    /// Keys whose database no client can select.
+    /// The number of keys in databases that no client can select.
     elsewhere: u64,
-    /// No store loads an output that has any of these.
+    /// Keys that were written more than once. A store refuses to load a file with duplicate keys.
     duplicates: Duplicates,
     is_first_group: bool,
     module_types: BTreeSet<String>,
@@ -110,7 +112,8 @@ pub struct StagingInputs<'a> {
 }
 
 impl Staging {
-    /// Stages the data and reports the result, unless the order is `gone` first.
+    /// Stages the data and reports the result. `gone` fires if the order is withdrawn, which
+    /// cancels the staging.
     pub(super) async fn run(self, mut gone: oneshot::Receiver<()>) {
         let outcome = tokio::select! {
             outcome = self.stage_for_store() => outcome,
@@ -131,7 +134,8 @@ impl Staging {
         self.say(state);
     }
 
-    /// A store drops its data before it finds out that it lacks a module.
+    /// Stages the data, and checks that the store can load it. The store itself would notice a
+    /// missing module only after it has dropped its old data.
     async fn stage_for_store(&self) -> Result<StagedFile, JobFailure> {
         let staged = self.stage().await?;
         check_types(&self.snapshots.site, &staged.module_types).await?;
@@ -209,7 +213,7 @@ impl Staging {
         fs::rename(self.part_file(), self.file())
             .await
             .map_err(unwritable)?;
-        // The new name is on disk only once its directory is.
+        // The rename is durable only after the directory is synced.
         let directory = File::open(&directory).await.map_err(unwritable)?;
         directory.sync_all().await.map_err(unwritable)?;
         Ok(note)
@@ -223,7 +227,8 @@ impl Staging {
     ) -> Result<(Written, u64), JobFailure> {
         let (site, part) = (&self.snapshots.site, self.part_file());
         if let Some(tar) = ready.parts.first().and_then(|it| it.entry.as_ref()?.tar) {
-            // The files of an earlier attempt must not count as used room.
+            // Delete the files of an earlier attempt first, so that they do not count as used
+            // space.
             remove_data(&self.file()).map_err(unwritable)?;
             let mut out = DirectoryWriter::create(&part).await.map_err(unwritable)?;
             restore_room::for_tar(site, backups_of(tar.store_kind)?, needed)?;
@@ -236,7 +241,8 @@ impl Staging {
         let mut out = FileWriter::create(&part).await.map_err(unwritable)?;
         let mut written = self.write(ready, Duplicates::new(), &mut out).await?;
         if !written.duplicates.is_empty() {
-            // Duplicates are rare, so a second download is better than all names in memory.
+            // Download again to resolve the duplicates. They are rare, so that is better than
+            // keeping all key names in memory.
             out.close().await.map_err(unwritable)?;
             out = FileWriter::create(&part).await.map_err(unwritable)?;
             written = self.write(ready, written.duplicates, &mut out).await?;
@@ -293,7 +299,7 @@ impl Staging {
     }
 
     /// Opens the bucket with the newest credentials. A Secret usually changes because its old keys
-    /// expire.
+    /// are about to expire.
     fn bucket(&self, ready: &StagingInputs<'_>) -> Bucket {
         let place = self.snapshots.with_current_credentials(&self.order.place);
         let newer = (place != self.order.place).then_some(place);
@@ -301,7 +307,8 @@ impl Staging {
         opened.unwrap_or_else(|| ready.bucket.clone())
     }
 
-    /// Writes the kept keys of all parts. `duplicates` come from an earlier pass, if it has found any.
+    /// Writes the keys of all parts that this node keeps. `duplicates` are the duplicate keys that
+    /// an earlier pass has found, if any.
     async fn write(
         &self,
         ready: &StagingInputs<'_>,
@@ -313,14 +320,16 @@ impl Staging {
         let mut done = 0;
         let is_second_pass = !duplicates.is_empty();
         if is_second_pass {
-            // The operator takes fewer bytes than before for a restart of the sidecar.
+            // Keep counting bytes upwards, because the operator would interpret a lower count as a
+            // restart of the sidecar.
             self.tell(|report| {
                 done = report.bytes;
                 report.bytes_total = Some(done.saturating_mul(2));
             });
         }
         let mut keep = self.keep().map(|keep| Keep { duplicates, ..keep });
-        // Files of a ring share no keys of database 0. Other files may.
+        // The snapshots of one ring never share a key of database 0. They may share keys of other
+        // databases, and imported files may share any key.
         let with_others = ready
             .parts
             .iter()
@@ -382,7 +391,8 @@ impl Staging {
                 check_placement(part, before, keep.as_ref().and_then(Keep::so_far))?;
             }
         }
-        // The file of another token gives only a few keys, so such files are judged together.
+        // If the old ring may have ignored hash tags, a file of another token contributes only a
+        // few keys. That is too few for a check of its own, so check all such files together.
         if let Some(part) = ready.parts.last().filter(|part| part.ordered.untagged) {
             check_placement(part, Some((0, 0)), keep.as_ref().and_then(Keep::so_far))?;
         }
@@ -413,7 +423,7 @@ impl Staging {
     }
 }
 
-/// Slices a large piece, so that each step of work is short.
+/// Slices a large piece, so that each processing step is short.
 fn slices(piece: Option<Bytes>) -> impl Iterator<Item = Bytes> {
     let mut rest = piece.unwrap_or_default();
     std::iter::from_fn(move || {
@@ -476,11 +486,13 @@ pub fn read_entry(entry: &serde_json::Value) -> Result<Snapshot, JobFailure> {
 /// A digest of the fields that determine the staged data. A new attempt with the same digest reuses
 /// the file.
 pub fn digest(order: &RestoreOrder) -> String {
-    // Only the store's name counts: another endpoint or credential leads to the same objects.
+    // Of the location, only the backup store's name counts: another endpoint or credential leads to
+    // the same objects.
     let content = (&order.place.store, &order.parts, &order.keep, order.direct);
     // Structs and strings always serialise.
     let mut bytes = serde_json::to_vec(&content).unwrap_or_default();
-    // Appended, so that files staged by an older sidecar keep their digest.
+    // These fields are appended only if set, so that files staged by a sidecar of an older release
+    // keep their digest.
     if order.remove_expiry {
         bytes.extend_from_slice(b"removeExpiry");
     }

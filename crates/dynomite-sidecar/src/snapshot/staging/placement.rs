@@ -1,5 +1,5 @@
-//! Runs the filter of keys over a backup's parts, and checks that the old ring placed the keys as
-//! this ring does.
+//! Filters a backup's parts down to the keys of this node, and checks that the old ring mapped keys
+//! to tokens in the same way as this ring.
 
 use dynomite_api::contract::{
     FAILURE_NOT_WHOLE, RestorePart, RestoredDatabases, SettingsByName, TokenRange,
@@ -15,8 +15,8 @@ use jiff::Timestamp;
 use super::{Part, Staging, read_entry};
 use crate::job_failure::JobFailure;
 
-/// If more than one key in this many lies outside its file's token range, those keys are not just
-/// leftovers of earlier tokens.
+/// If more than one in this many keys is outside its file's token range, those keys cannot be mere
+/// leftovers from earlier token ranges. The old ring must have placed keys differently.
 const STRAYS_PART: u64 = 4;
 
 pub(super) struct Keep {
@@ -30,7 +30,8 @@ pub(super) struct Keep {
 }
 
 impl Keep {
-    /// Keys that were kept for their token so far, and keys that their source did not own.
+    /// The counts so far of keys that were kept because of their token, and of *strays*: keys that
+    /// their source node did not own.
     pub(super) fn so_far(&self) -> Option<(u64, u64)> {
         let filtered = self.filter.as_ref()?.so_far();
         Some((filtered.placed, filtered.strays))
@@ -66,9 +67,9 @@ impl Keep {
     }
 }
 
-/// Checks that the keys of a file without a manifest belong to its token. Otherwise the old ring
-/// placed keys differently from this ring. A few strays may be left from earlier tokens of the old
-/// ring.
+/// Checks that the keys of a file without a manifest belong to the file's token. If they do not,
+/// the old ring placed keys differently from this ring. A few keys outside the range are allowed,
+/// because they may be left over from earlier token ranges of the old ring.
 pub(super) fn check_placement(
     part: &Part<'_>,
     before: Option<(u64, u64)>,
@@ -145,7 +146,7 @@ impl Staging {
     }
 }
 
-/// How the ring places keys, by the settings of its engine.
+/// How the ring maps keys to tokens, according to its engine's settings.
 pub(crate) fn placement(settings: &SettingsByName) -> Placement {
     let mut placement = Placement::default();
     if let Some(hash) = settings.get("hash").and_then(|text| text.parse().ok()) {

@@ -1,4 +1,4 @@
-//! Made-up backlogs, archived into an S3 server with faults.
+//! Archives synthetic backlogs into an S3 server with injected faults.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -29,7 +29,8 @@ use crate::snapshot::{SnapshotService, archive};
 fn at(number: u64) -> OrderPosition {
     OrderPosition {
         history: 7,
-        // The store compresses an applied position with such a number.
+        // With such a repetitive number, the store compresses the applied position when it saves
+        // it.
         base: 1_111_111_111_111_111_111,
         term: Term {
             counter: 1,
@@ -40,7 +41,8 @@ fn at(number: u64) -> OrderPosition {
     }
 }
 
-/// Adds a file whose entries each have so many bytes of effects. The entry's number is its time in seconds.
+/// Adds a backlog file whose entries each have `bytes` bytes of effects. Each entry's timestamp, in
+/// seconds, equals its number.
 fn commit(site: &Site, numbers: RangeInclusive<u64>, bytes: usize, layout: u64) {
     commit_effects(site, numbers, &vec![b'x'; bytes].into(), layout);
 }
@@ -89,7 +91,7 @@ struct Replica {
 }
 
 impl Replica {
-    /// Its backlog has entry 1.
+    /// Starts a replica whose backlog contains entry 1.
     fn start(server: &S3, role: OrderRole, interval: u32) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let site = crate::fixture::site_in(directory.path());
@@ -129,7 +131,7 @@ impl Replica {
         }
     }
 
-    /// Returns the chain's name.
+    /// Waits until the archive reaches entry `number`, and returns the chain's name.
     async fn reaches(&self, number: u64) -> String {
         let report = self.until(|it| {
             it.chain

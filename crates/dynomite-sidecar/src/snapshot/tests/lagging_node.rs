@@ -1,4 +1,4 @@
-//! A node that lags behind its replicas takes no snapshot until it has what they have.
+//! A node that lags behind its replicas takes no snapshot until it has received their writes.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -26,7 +26,7 @@ struct ReplicaPair {
 }
 
 impl ReplicaPair {
-    /// With so many replicas in all, of which one other answers.
+    /// A token with `replicas` replicas in total, of which only one other replica answers.
     fn new(replicas: u8) -> Self {
         let replica = Node::new();
         let client = PeerClient::new(replica.credentials.clone());
@@ -67,7 +67,8 @@ impl ReplicaPair {
     }
 }
 
-/// The engine has received so many writes of one coordinator.
+/// Makes the fake engine report that it has received the writes of one coordinator up to number
+/// `last`.
 fn receives(engine: &Pages, last: u64) {
     let info = json!({"received": {"c": {"last": last}}}).to_string();
     let mut pages = engine.lock().expect("nobody panics");
@@ -82,7 +83,7 @@ async fn a_snapshot_waits_for_what_the_replicas_have() {
     let moment = ring.catch_up(0, PATIENCE).await.expect("it has all");
     assert_eq!(moment.doubt, None);
     assert!(!ring.has_waited(), "it begins at once");
-    // Two are on their way, and the replica gets more meanwhile.
+    // Two writes are still in flight, and the replica receives more meanwhile.
     receives(&ring.own, 7);
     let arrives = async {
         while !ring.has_waited() {

@@ -1,4 +1,4 @@
-//! Data that is larger than the memory that a sidecar may take.
+//! Tests with data that is larger than the memory that a sidecar may use.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use super::measure::{Meter, as_launched, memory};
 use crate::copy_stream::FileSource;
 use crate::fixture::real_store::{Store, connect, contents, fill};
 
-/// A sidecar may use 64 MiB for any data. This is the part outside its binary, which is much larger
-/// in tests than in a release.
+/// A sidecar may use 64 MiB, however large the data is. This limit (MiB) excludes the binary, which
+/// is much larger in tests than in a release.
 const MEMORY: f64 = 54.0;
-/// Unoptimised encryption of 100 MB takes minutes beside the cluster tests.
+/// In an unoptimised build, encrypting 100 MB takes minutes while the cluster tests run too.
 const PATIENCE: Duration = Duration::from_mins(10);
-/// 100 MB that no store compresses.
+/// A script that writes 100 MB that no store can compress.
 const HUGE: &str = r"
 math.randomseed(7)
 local bytes = {}
@@ -87,7 +87,8 @@ async fn there_and_back() {
     }
 }
 
-/// A server in this program would be measured with it.
+/// A local directory as the bucket, because an S3 server in this process would count towards the
+/// measured memory.
 fn local(bench: &Bench, directory: &tempfile::TempDir) -> BackupPlace {
     BackupPlace {
         provider: Provider::Local {

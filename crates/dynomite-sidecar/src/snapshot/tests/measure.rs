@@ -22,15 +22,15 @@ use crate::fixture::real_store;
 
 use crate::copy_stream::{FileSource, Source};
 
-/// Tells the program that only this test runs in it.
+/// The environment variable that tells the process that it runs only this test.
 const ALONE: &str = "DYNOMITE_TEST_ALONE";
-/// The variable with the parameters.
+/// The environment variable with the parameters.
 const WANTED: &str = "DYNOMITE_BENCH_SNAPSHOT";
-/// Longer than any step takes, also on a busy machine.
+/// A timeout that is longer than any step takes, even on a busy machine.
 const PATIENCE: Duration = Duration::from_mins(10);
-/// Bytes of a value.
+/// The size of a value, in bytes.
 const VALUE: u64 = 10 << 10;
-/// The same, in words of eight bytes.
+/// The size of a value, in 8-byte words.
 const VALUE_WORDS: usize = (10 << 10) / 8;
 
 #[derive(Deserialize)]
@@ -48,39 +48,39 @@ struct Wanted {
 /// The resources that a step used.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct Cost {
-    /// Seconds on the clock.
+    /// Wall-clock time in seconds.
     seconds: f64,
-    /// Seconds of a processor that this program used.
+    /// CPU time of this process, in seconds.
     processor: f64,
     /// Largest resident memory of this program, MiB.
     pub(super) resident: f64,
-    /// Bytes that it has had written to disks.
+    /// Bytes that this process has written to disk.
     written: u64,
 }
 
-/// One round. Plain numbers are seconds.
+/// The results of one round. Plain numbers are seconds.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Round {
     /// `redis-cli --rdb` to `/dev/null`.
     dump: f64,
-    /// The same bytes from a file to the bucket.
+    /// Uploading the same bytes from a file to the bucket.
     upload: f64,
-    /// A snapshot as it is.
+    /// A snapshot without compression or encryption.
     backup: Cost,
     /// A snapshot, compressed and encrypted.
     sealed: Cost,
-    /// A store that loads the same file when it starts, from its disk.
+    /// A store that loads the same file at startup, with a cold page cache.
     cold: f64,
-    /// The same while the system has the file in memory.
+    /// The same load with the file in the page cache.
     warm: f64,
-    /// The snapshot downloaded and verified beside the data.
+    /// Staging: downloading and verifying the snapshot beside the store's data.
     staged: Cost,
-    /// The same of a snapshot in a directory on the same disk.
+    /// Staging a snapshot from a directory on the same disk.
     near: Cost,
-    /// The staged file loaded by a store that runs.
+    /// Loading the staged file into a running store.
     loaded: Cost,
-    /// A snapshot from a directory on the same disk straight into a store that has no data.
+    /// Loading a snapshot from a directory on the same disk straight into an empty store.
     direct: Cost,
 }
 
@@ -179,7 +179,8 @@ impl Measure {
         }
     }
 
-    /// Fills the store with values that zstd shrinks by a quarter, and the store not at all.
+    /// Fills the store with values that zstd shrinks by a quarter, and that the store cannot
+    /// compress at all.
     fn fill(&self) {
         let keys = (self.wanted.mebibytes << 20) / VALUE;
         let mut state = 7_u64;
@@ -231,7 +232,7 @@ impl Measure {
         }
     }
 
-    /// Removes the staged files, so that the next step does not pay for it.
+    /// Removes the staged files, so that their removal is not measured in the next step.
     async fn remove_staged(&self) {
         self.bench.orders_nothing();
         while !self.bench.restore_files().is_empty() {
@@ -239,7 +240,7 @@ impl Measure {
         }
     }
 
-    /// Staged, and then without staging.
+    /// Measures a restore from a directory, first with staging and then without.
     async fn restore_from_directory(&mut self, number: usize) -> (Cost, Cost) {
         let directory = tempfile::tempdir().expect("a directory");
         let place = BackupPlace {
@@ -292,7 +293,7 @@ impl Measure {
                     "--s3-endpoint",
                     &self.wanted.endpoint,
                 ])
-                // With this variable set, rclone exits for any endpoint.
+                // With this variable set, rclone fails whatever the endpoint is.
                 .env_remove("AWS_CA_BUNDLE")
                 .env("RCLONE_S3_ACCESS_KEY_ID", &self.wanted.access_key)
                 .env("RCLONE_S3_SECRET_ACCESS_KEY", &self.wanted.secret_key)
@@ -318,7 +319,7 @@ impl Measure {
         (entry(state), meter.stop())
     }
 
-    /// From the start of the program to its first answer.
+    /// Measures the time from the start of a store to its first reply.
     fn start(&self, file: &Path) -> f64 {
         let begin = Instant::now();
         let store = Store::start(&self.server, file.parent().expect("a directory"), "dump");
@@ -361,7 +362,8 @@ impl Measure {
         cost
     }
 
-    /// The sidecar plays the donor of a store that runs and is empty.
+    /// Measures a load of the staged file, with the sidecar acting as the primary of a running,
+    /// empty store.
     async fn load(&self, number: usize) -> Cost {
         let store = real_store::Store::start(&self.server, &[]);
         let file = self.bench.site().staged(&format!("r{number}"));
@@ -370,7 +372,7 @@ impl Measure {
         meter.stop()
     }
 
-    /// Returns when the store has all of it.
+    /// Returns when the store has loaded all of `source`.
     async fn copied(&self, store: &real_store::Store, source: impl Source + 'static) {
         let (port, playing) = bench::plays(source).await;
         store.copy(port);
@@ -415,7 +417,7 @@ fn peak() -> f64 {
     memory("VmHWM:")
 }
 
-/// An entry of what Linux says of this program's memory, MiB.
+/// One memory field of `/proc/self/status`, in MiB.
 pub(super) fn memory(name: &str) -> f64 {
     let status = std::fs::read_to_string("/proc/self/status").expect("Linux");
     let line = status.lines().find_map(|line| line.strip_prefix(name));
@@ -423,10 +425,10 @@ pub(super) fn memory(name: &str) -> f64 {
     kib.expect("Linux says it") / 1024.0
 }
 
-/// Seconds of a processor that this program has used, in hundredths.
+/// The CPU time that this process has used, in seconds with a resolution of 0.01.
 fn processor() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").expect("Linux");
-    // The name before it may hold anything.
+    // Skip the process name, which may contain any character.
     let after = stat.rsplit(')').next().expect("there is a last");
     let used = after.split_whitespace().skip(11).take(2);
     let ticks: f64 = used
@@ -442,7 +444,7 @@ fn forget(file: &Path) {
     rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).expect("Linux takes it");
 }
 
-/// Bytes that this program has had written to disks.
+/// Bytes that this process has written to disk.
 fn written() -> u64 {
     let io = std::fs::read_to_string("/proc/self/io").expect("Linux");
     let line = io

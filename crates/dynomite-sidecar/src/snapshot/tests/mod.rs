@@ -1,5 +1,5 @@
-//! Snapshots of a real store into an S3 server with faults. Without a `redis-server` or
-//! `valkey-server` on the machine they say so and check nothing.
+//! Takes snapshots of a real store into an S3 server with injected faults. Without a `redis-server`
+//! or `valkey-server` on the machine, the tests report that and check nothing.
 
 mod archiver;
 mod lagging_node;
@@ -84,7 +84,7 @@ async fn a_failed_upload_names_its_reason_and_leaves_nothing() {
             ("Forbidden", false),
         ),
         (Act::Complete, Fault::Busy, ("Unavailable", true)),
-        // The object exists, but the storage never confirms it, so it must not count.
+        // The object exists, but the storage never confirms the upload, so the snapshot must fail.
         (Act::Complete, Fault::Unheard, ("Unavailable", true)),
     ];
     for (attempt, (act, fault, want)) in (0..).zip(cases) {
@@ -106,7 +106,7 @@ async fn a_failed_upload_names_its_reason_and_leaves_nothing() {
     assert_eq!(failure(&state), ("NoSuchBucket", false));
     let forks = bench.info("sync_full").await;
     assert_eq!(forks, "4", "a bucket that is not there costs no fork");
-    // A storage that confirms the upload and keeps nothing.
+    // A storage that confirms the upload but stores nothing.
     bench.server.inside().forgetful = true;
     bench.order(|order| order.attempt = 11);
     let state = bench.ended().await;
@@ -152,7 +152,7 @@ async fn a_file_of_yesterday_is_no_snapshot_of_today() {
     assert_eq!(failure(&state), ("SaveFailed", true), "{state:?}");
     assert!(format!("{state:?}").contains("the one from before"));
     assert!(elsewhere.join("dump.rdb").exists(), "it has saved");
-    // Its directory is gone, so that it cannot save at all.
+    // The store's directory is deleted, so it cannot save at all.
     std::fs::remove_dir_all(&elsewhere).expect("can be removed");
     for (attempt, of_yesterday) in [(1, true), (2, false)] {
         if !of_yesterday {
@@ -178,7 +178,7 @@ async fn a_store_that_has_no_memory_for_a_copy_or_writes_one_is_not_asked_for_an
     std::fs::write(&limit, "1").expect("can be written");
     bench.order(|_| {});
     bench.waits_for("NoMemory").await;
-    // Half a minute for all keys: it is not waited for.
+    // Slow the save down to half a minute for all keys. The test does not wait for it to finish.
     let pause = 30_000_000 / KEYS;
     bench.ask(&format!("CONFIG SET rdb-key-save-delay {pause}"));
     bench.ask("BGSAVE");
@@ -187,7 +187,8 @@ async fn a_store_that_has_no_memory_for_a_copy_or_writes_one_is_not_asked_for_an
     bench.nothing_is_left().await;
 }
 
-/// Where the volume is full, the store takes no more writes.
+/// The free space is checked before a save, because a store with a full volume accepts no more
+/// writes.
 #[tokio::test]
 async fn a_file_is_saved_only_where_it_has_room_and_does_not_stay_there() {
     let Some(mut bench) = Bench::start().await else {
@@ -197,7 +198,7 @@ async fn a_file_is_saved_only_where_it_has_room_and_does_not_stay_there() {
     let directory = bench.site().data_dir.join("store");
     let elsewhere = directory.with_file_name("elsewhere");
     std::fs::rename(&directory, &elsewhere).expect("can be renamed");
-    // It has no room at all.
+    // `/proc` reports no free space at all.
     std::os::unix::fs::symlink("/proc", &directory).expect("can be linked");
     bench.order(|order| order.source = SnapshotSource::File);
     bench.waits_for("NoRoom").await;
@@ -221,7 +222,7 @@ async fn an_order_that_is_gone_removes_what_it_has_stored() {
     bench.orders_nothing();
     bench.until(|report| report.snapshot.is_none()).await;
     bench.nothing_is_left().await;
-    // A lost proof also ends the snapshot without a backup.
+    // Losing the proof also aborts the snapshot, and leaves no backup.
     bench.order(|order| {
         order.attempt = 1;
         order.bytes_per_second = Some(4 << 20);

@@ -131,7 +131,7 @@ impl Downloader {
     }
 }
 
-/// A string of some megabytes under one key, as a store saves it.
+/// An RDB file with one key, whose value is a string of a few megabytes.
 fn rdb(key: &str) -> Bytes {
     let length = u32::try_from(PIECES << 20).expect("it is short");
     let mut text = b"REDIS0009\xfe\x00".to_vec();
@@ -140,7 +140,7 @@ fn rdb(key: &str) -> Bytes {
     text.push(0x80);
     text.extend(length.to_be_bytes());
     text.resize(text.len() + (PIECES << 20), b'x');
-    // The end, and no checksum.
+    // The end-of-file marker, and a zero checksum, which means no checksum.
     text.push(0xff);
     text.extend([0; 8]);
     text.into()

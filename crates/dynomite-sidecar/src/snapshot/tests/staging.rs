@@ -19,7 +19,7 @@ use crate::copy_stream::Ended;
 use crate::fixture::real_store::Store;
 use fake::{Act, Fault};
 
-/// Takes a backup of the store, and says how to stage it.
+/// Takes a backup of the store. Returns its manifest entry, and the order that stages it.
 async fn backup(bench: &mut Bench) -> (Snapshot, RestoreOrder) {
     bench.order(|order| {
         order.compress = true;
@@ -130,7 +130,8 @@ async fn a_backup_is_staged_as_it_was_and_removed_with_its_order() {
     waited.expect("they are removed");
 }
 
-/// Makes an empty store copy the served data until `holds`, then detaches the store.
+/// Makes an empty store copy the served data until its `INFO` contains `holds`, then detaches the
+/// store.
 async fn copies(bench: &Bench, holds: &str) -> (Store, Result<(), Ended>) {
     let source = bench
         .snapshots
@@ -141,7 +142,7 @@ async fn copies(bench: &Bench, holds: &str) -> (Store, Result<(), Ended>) {
     let port = port.to_string();
     let _: String = store.ask(&[b"REPLICAOF", b"127.0.0.1", port.as_bytes()]);
     let wait = async {
-        // It answers nothing while it loads.
+        // The store may not answer while it is loading.
         let said = |mut store| redis::cmd("INFO").query::<String>(&mut store).ok();
         let is = |text: String| text.contains(holds);
         while !store.try_connect().and_then(said).is_some_and(is) && !playing.is_finished() {
@@ -194,7 +195,8 @@ async fn a_store_without_data_takes_a_backup_as_it_comes_and_none_that_was_chang
     let mut other = entry;
     other.raw.sha256.0[0] ^= 1;
     let order = RestoreOrder {
-        // Otherwise the report of the first attempt would be taken for the answer.
+        // A new attempt number, or the report of the first attempt would be mistaken for the
+        // result.
         attempt: 1,
         parts: vec![bench::part(&other)],
         ..order
@@ -207,7 +209,7 @@ async fn a_store_without_data_takes_a_backup_as_it_comes_and_none_that_was_chang
     };
     assert!(why.to_string().contains("changed"), "{why}");
     assert_eq!(store.ask::<u64>(&[b"DBSIZE"]), 0, "it has taken none of it");
-    // Another attempt is staged.
+    // The next attempt stages the data instead of loading it directly.
     bench.order_restore(RestoreOrder {
         attempt: 2,
         direct: false,
@@ -283,7 +285,7 @@ async fn a_changed_or_oversized_backup_is_refused_and_never_staged() {
     });
     bench.order_restore(large);
     assert_eq!(failure(&bench.staged().await), ("NoRoom", true));
-    // A volume with room for the backup, but not for a second copy of the store's data.
+    // A volume with space for the backup, but not for a second copy of the store's data.
     let own = bench.site().data_dir.join("store/own.rdb");
     std::fs::create_dir_all(own.parent().expect("it has one")).expect("can be made");
     let file = std::fs::File::create(&own).expect("can be made");
@@ -419,7 +421,7 @@ async fn a_file_without_a_manifest_is_inspected_and_staged() {
     assert_eq!(failure(&bench.staged().await), ("SameKeyTwice", false));
     let marks = bench.site().staged("r1").with_extension("marks");
     assert!(!marks.exists(), "nothing is left of it");
-    // A file of the only token of an old ring, onto one of two.
+    // Restore the file of a single-token ring onto one of two tokens.
     let halves: &[u32] = &[1 << 30, 3 << 30];
     bench.order_restore(order(
         2,
@@ -446,7 +448,8 @@ async fn expired_keys_are_counted_or_staged_without_their_expiry() {
     bench.ask("SET session:new x EX 100000");
     let (_, order) = backup(&mut bench).await;
     for (attempt, remove_expiry, expiring, expired) in [(0, false, 2, 1), (1, true, 0, 0)] {
-        // A new ring orders a direct load, which cannot change the data.
+        // A new ring orders a direct load. That cannot change the data, so removing TTLs must fall
+        // back to staging.
         let direct = remove_expiry;
         bench.order_restore(RestoreOrder {
             attempt,

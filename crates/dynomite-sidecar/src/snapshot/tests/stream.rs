@@ -1,4 +1,4 @@
-//! Replies and silences of a store that is asked for a snapshot.
+//! Tests how a snapshot handles a store's replies, and a store that stops responding.
 
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixListener;
@@ -10,7 +10,8 @@ use crate::store::redis::backup::psync::SnapshotStream;
 const RESYNC: &str = "+FULLRESYNC 00112233445566778899aabbccddeeff00112233 5\r\n";
 const MARK: &str = "0123456789012345678901234567890123456789";
 
-/// Asks a store that answers every offer, then says `words` and leaves, or stays and is silent.
+/// Requests a snapshot from a fake store. The store completes the handshake and sends `words`. Then
+/// it disconnects or, if `stays`, keeps the connection open without sending anything.
 async fn asked(words: &str, stays: bool) -> Result<Vec<u8>, JobFailure> {
     let directory = tempfile::tempdir().expect("a directory");
     let socket = directory.path().join("store.sock");
@@ -56,11 +57,11 @@ async fn a_stream_without_its_end_is_no_snapshot() {
     let whole = format!("{RESYNC}\n\n$EOF:{MARK}\r\nRDB.{MARK}");
     assert_eq!(asked(&whole, true).await, Ok(b"RDB.".to_vec()));
     for (words, reason) in [
-        // Refused, could not fork, and could not save: disk full.
+        // The store refuses, cannot fork, or cannot save because its disk is full.
         ("-NOMASTERLINK Can't SYNC\r\n".to_owned(), "SaveFailed"),
         (RESYNC.to_owned(), "SaveFailed"),
         (format!("{RESYNC}\n"), "SaveFailed"),
-        // Cut in the middle, and before the last byte of its mark.
+        // The stream breaks in the middle of the data, or before the last byte of its EOF marker.
         (format!("{RESYNC}$4\r\nRDB"), "StreamBroke"),
         (format!("{RESYNC}$EOF:{MARK}\r\nRDB."), "StreamBroke"),
         (

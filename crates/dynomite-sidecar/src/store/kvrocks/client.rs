@@ -41,7 +41,8 @@ impl StoreClient for Client {
     async fn obey(&mut self, id: CommandId, command: StoreCommand) -> Event {
         match command {
             StoreCommand::CopyDonor => answer(id, self.copy_donor().await),
-            // The engine writes to a primary.
+            // Kvrocks does not replicate from the engine's feed. The engine writes to it as a
+            // client, so it must be a primary.
             StoreCommand::Detach | StoreCommand::FollowFeed => answer(id, self.end_copy().await),
             StoreCommand::Empty => Event::Failed(id, "only a cache is emptied".to_owned()),
             StoreCommand::KillScript => Event::Failed(
@@ -86,7 +87,8 @@ impl Client {
         }
     }
 
-    /// The sync comes first, because the node may count as soon as its store is seen as a primary.
+    /// Syncs the copied files to disk, and then promotes the store. The sync must come first,
+    /// because the node may count towards the quorum as soon as its store is seen as a primary.
     async fn end_copy(&mut self) -> Result<(), StoreError> {
         let synced = files::sync_copy(self.store.site().store_dir()).await;
         synced.map_err(redis::RedisError::from)?;
@@ -103,7 +105,8 @@ impl Client {
     async fn copy_donor(&mut self) -> Result<(), StoreError> {
         self.detach().await?;
         for step in [
-            // The engine must neither write to the copy, nor allow compactions again.
+            // Disconnect the engine, which must neither write to the copy nor re-enable
+            // compactions.
             command("CLIENT", &["KILL", "TYPE", "normal"]),
             command("CONFIG", &["SET", NO_COMPACTION, "yes"]),
             command("CONFIG", &["SET", EMPTY_BEFORE_COPY, "no"]),

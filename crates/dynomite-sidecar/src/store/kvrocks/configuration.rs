@@ -1,4 +1,5 @@
-//! The text of `kvrocks.conf`, with caches, buffers and files that fit the memory and the volume.
+//! Renders `kvrocks.conf`, with cache, buffer and file sizes that fit the memory limit and the
+//! volume.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -14,9 +15,9 @@ use crate::volume::measure;
 pub(super) const NO_COMPACTION: &str = "rocksdb.disable_auto_compactions";
 pub(super) const EMPTY_BEFORE_COPY: &str = "slave-empty-db-before-fullsync";
 
-/// The budget of a store without a memory limit.
+/// The memory budget of a store without a memory limit.
 const DEFAULT_MIB: u64 = 512;
-/// The memory of an empty store and of its running compactions.
+/// The memory that an empty store and its running compactions use.
 const OVERHEAD_MIB: u64 = 32;
 
 const DEFAULTS: [(&str, &str); 20] = [
@@ -26,30 +27,35 @@ const DEFAULTS: [(&str, &str); 20] = [
     ("log-dir", "stdout"),
     ("log-level", "warning"),
     ("rocksdb.dump_malloc_stats", "no"),
-    // A compaction drops expired keys by the local clock. The engine allows it while the store keeps up.
+    // Start with compactions off, because a compaction drops expired keys by the local clock. The
+    // engine turns them on while the store keeps up with the replicated writes.
     (NO_COMPACTION, "yes"),
-    // Files pile up until then. A stall would also block reads and health checks, so it comes late.
+    // Level-0 files pile up while compactions are off. A write stall would also block reads and
+    // health checks, so the stall thresholds are high.
     ("rocksdb.level0_slowdown_writes_trigger", "256"),
     ("rocksdb.level0_stop_writes_trigger", "1024"),
-    // Each part of a compaction has such a buffer for each of those files.
+    // Keep these small: each subcompaction has one readahead buffer for each of its input files.
     ("rocksdb.compaction_readahead_size", "131072"),
     ("rocksdb.max_subcompactions", "1"),
     ("rocksdb.max_write_buffer_number", "4"),
     ("rocksdb.cache_index_and_filter_blocks", "yes"),
     ("rocksdb.compression", "lz4"),
-    // The sidecar trims the archived log, because `RocksDB` checks these limits only every ten minutes.
+    // The sidecar trims the archived write-ahead log itself, because `RocksDB` checks these limits
+    // only every ten minutes.
     ("rocksdb.wal_ttl_seconds", "86400"),
     ("rocksdb.wal_size_limit_mb", "1048576"),
-    // A replication id would be a write at each start.
+    // With this option, each start would write a new replication id, and so change the sequence
+    // number.
     ("use-rsid-psync", "no"),
-    // Otherwise a copy drops its stream whenever its write buffers are full.
+    // Otherwise a replica that is copying its donor drops the replication stream whenever its write
+    // buffers are full.
     ("replication-no-slowdown", "no"),
     (EMPTY_BEFORE_COPY, "no"),
     ("max-backup-to-keep", "1"),
     ("max-db-size", "0"),
 ];
 
-/// An error says what to change in the resource.
+/// The text of `kvrocks.conf`. An error says what to change in the resource.
 pub(crate) fn text(store: &StoreSettings, site: &Site) -> Result<String, SettingError> {
     let mut lines = BTreeMap::from(DEFAULTS.map(|(name, value)| (name, value.to_owned())));
     let paths: [(_, PathBuf); 3] = [
@@ -72,10 +78,12 @@ pub(crate) fn text(store: &StoreSettings, site: &Site) -> Result<String, Setting
     Ok(lines.into_iter().map(line).collect())
 }
 
-/// Splits a budget of memory. The rest of the container's limit is for requests and the page cache.
+/// Divides the memory budget between the cache and the write buffers, and chooses the file sizes.
+/// The rest of the container's limit is for requests and the page cache.
 ///
-/// A compaction that does not fit fills the volume again every second, so it should fit into the reserve.
-/// It rewrites either four buffers and the base level, or one file and about ten of the next level.
+/// A compaction that runs out of disk space is retried, and fills the volume again every second. So
+/// each compaction should fit into the volume's reserve. It rewrites either four write buffers and
+/// the base level, or one file and about ten files of the next level.
 fn sizes(budget_bytes: u64, capacity_bytes: u64) -> [(&'static str, u64); 5] {
     let budget = match budget_bytes >> 20 {
         0 => DEFAULT_MIB,
@@ -84,8 +92,10 @@ fn sizes(budget_bytes: u64, capacity_bytes: u64) -> [(&'static str, u64); 5] {
     let usable = budget.saturating_sub(OVERHEAD_MIB);
     let room = reserve(capacity_bytes) >> 20;
     let buffer = (usable / 24).min(room / 8).clamp(4, 64);
-    // Kvrocks has no limit on the buffers of all column families together, but a full log flushes
-    // them all. Small records take twice their logged size, and a flush keeps its buffers meanwhile.
+    // Kvrocks has no limit on the write buffers of all column families together. But a full
+    // write-ahead log flushes them all, so the log's size serves as that limit. The buffers can use
+    // four times that size: small records take twice their logged size in memory, and a running
+    // flush still holds its buffers.
     let log = 2 * buffer;
     let cache = usable.saturating_sub(4 * log).max(8);
     [

@@ -1,8 +1,9 @@
 //! Serves a peer that copies this store.
 //!
-//! Kvrocks shares a checkpoint only while its log has the checkpoint's last write. The checkpoint of an
-//! empty store has no write, so a second peer would be refused until the checkpoint expires. Every
-//! history continues such a checkpoint, so the sidecar names its files in the store's place.
+//! Kvrocks reuses a checkpoint for a second peer only while its write-ahead log has the
+//! checkpoint's last write. The checkpoint of an empty store has no write, so a second peer would
+//! be refused until the checkpoint expires. But an empty checkpoint is a valid start for any later
+//! writes, so the sidecar answers in the store's place, with the names of the checkpoint's files.
 
 use std::io;
 use std::path::Path;
@@ -23,7 +24,8 @@ pub(super) async fn donate(
     sent: &AtomicU64,
 ) -> io::Result<()> {
     let (mut store, mut peer) = (BufReader::new(store), BufReader::new(peer));
-    // The peer's relay asks for the size of the data before it asks for the names.
+    // The peer's relay first sends `INFO` to learn the size of the data, and then asks for the file
+    // names.
     if forward_if("INFO", &mut peer, &mut store).await? {
         let head = line(&mut store).await?;
         let rest = number(&head, "$").map_or(0, |length| length.saturating_add(2));
@@ -42,7 +44,8 @@ pub(super) async fn donate(
     PEER_RULES.serve(store, &mut peer, sent).await
 }
 
-/// Passes the peer's next bytes on, if they are exactly this command.
+/// Forwards the peer's next bytes to the store if they are exactly this command, and returns
+/// whether they were.
 async fn forward_if(
     name: &str,
     peer: &mut BufReader<impl Duplex>,

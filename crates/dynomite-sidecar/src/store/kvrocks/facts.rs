@@ -7,10 +7,12 @@ use dynomite_protocol::store::{Info, Modules};
 
 use super::HISTORY;
 
-/// After more writes than this, a search for one live key may have to skip too many deleted keys.
+/// The check for an empty store runs only up to this sequence number. After more writes, a `SCAN`
+/// for one live key may have to skip too many deleted keys.
 const FEW_WRITES: u64 = 50_000;
 
-/// `RocksDB` subtracts each deletion twice, so a store with data may estimate zero.
+/// The key count as `RocksDB` estimates it. The estimate subtracts each deletion twice, so it can
+/// be zero for a store with data.
 fn estimated_keys(info: &Info<'_>) -> u64 {
     info.number("estimate_keys[metadata]")
 }
@@ -19,7 +21,8 @@ fn sequence(info: &Info<'_>) -> Option<u64> {
     info.text("master_repl_offset").parse().ok()
 }
 
-/// Whether a quick search can show that the store is empty. Any other store counts as having data.
+/// Whether the store may be empty, and a quick `SCAN` can confirm that. Any other store counts as
+/// having data.
 pub(super) fn may_be_empty(info: &Info<'_>) -> bool {
     estimated_keys(info) == 0 && sequence(info).is_some_and(|it| it <= FEW_WRITES)
 }
@@ -37,7 +40,7 @@ pub(super) fn store(
     complaint: Option<String>,
 ) -> StoreInfo {
     let offset = sequence(info).unwrap_or_default();
-    // Only a replica loads while it listens. It names no role meanwhile.
+    // Only a replica accepts connections while it is loading, and it reports no role meanwhile.
     let loading = info.flag("loading") || info.text("role").is_empty();
     let link = (!info.is_primary()).then(|| ReplicaLink {
         up: info.text("master_link_status") == "up",
@@ -68,14 +71,16 @@ pub(super) fn store(
         durable: true,
         changes: offset,
         saving: info.flag("bgsave_in_progress"),
-        // Without a link, nothing shows whose data the store has.
+        // Report a replication id only while the link is up. Without a link, nothing shows whose
+        // data the store has.
         replication_id: if follows { HISTORY } else { "" }.to_owned(),
         link,
         ..StoreInfo::default()
     }
 }
 
-/// The engine refuses these writes, so `PING` does not show it.
+/// The error to report for a nearly full volume. The engine rejects the writes then, not the store,
+/// so the store's reply to `PING` does not show the problem.
 fn full_volume(info: &Info<'_>) -> Option<String> {
     is_nearly_full(info)
         .then(|| "OOM No space left on the data volume for writes other than deletions".to_owned())
@@ -89,7 +94,8 @@ pub(super) fn donor(info: &Info<'_>, refuses: Option<String>) -> Option<DonorObs
         offset: sequence(info)?,
         keys: estimated_keys(info),
         primary: info.is_primary(),
-        // The tunnel knows the size of the copy, which has nothing to do with memory.
+        // Not needed: the size of a Kvrocks copy does not depend on memory, and the tunnel finds it
+        // out itself.
         data_bytes: 0,
         refuses,
         accepted: None,

@@ -1,6 +1,7 @@
-//! The store's files: brings them to the disk, and keeps logs from filling the volume.
+//! Maintains the store's files: syncs them to disk, and keeps logs from filling the volume.
 //!
-//! Kvrocks syncs its write-ahead log either with every write or never, and never syncs a copy.
+//! Kvrocks syncs its write-ahead log either with every write or never, and it never syncs the files
+//! that it has copied from a primary.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
@@ -15,22 +16,25 @@ use crate::site::Site;
 use crate::volume::{bytes_below, make_room, measure};
 
 pub(super) const DATABASE: &str = "db";
-/// Where a replica collects its donor's files.
+/// The directory in which a replica collects its donor's files.
 pub(super) const PARTIAL_COPY: &str = "sync_checkpoint";
-/// Exists while peers fetch this store's files, and for half a minute afterwards.
+/// The directory that exists while peers fetch this store's files, and for half a minute
+/// afterwards.
 const CHECKPOINT: &str = "checkpoint";
 
 /// The store does not delete a checkpoint that is younger than this.
 const CHECKPOINT_STAYS: Duration = Duration::from_secs(25);
-/// How long the engine has to read an archived write-ahead log.
+/// An archived write-ahead log is kept for this long, so that the engine can read it.
 const ARCHIVE_AGE: Duration = Duration::from_mins(1);
-/// How long a peer has to catch up after it has fetched the files.
+/// How long the archived logs are kept for a peer to catch up, after it has fetched the files.
 const CATCH_UP: Duration = Duration::from_hours(1);
-/// The limit of the text in which `RocksDB` describes its work. Its own limit is 3 GiB.
+/// Size limit for the `LOG` file, the text log of `RocksDB`. The limit of `RocksDB` itself is 3
+/// GiB.
 const TEXT_LOG_BYTES: u64 = 16 << 20;
 
-/// The inode and the birth of the database's folder when all its files were synced. A copy replaces the folder.
-/// The upkeep and the client share this, because a large database takes longer than a command may.
+/// The inode and the creation time of the database's directory when all its files were last synced.
+/// A full copy replaces the directory, and so changes these values. The periodic upkeep and the
+/// client share this state, because syncing a large database takes longer than a command's timeout.
 static SYNCED: Mutex<Option<(u64, Option<SystemTime>)>> = Mutex::new(None);
 
 pub(super) struct Files {
@@ -47,7 +51,8 @@ impl Files {
     }
 
     pub(super) fn tend(&mut self) -> io::Result<()> {
-        // On a full volume, either part may fail, and the other is still needed.
+        // Always run both steps: on a full volume either step may fail, and the other is still
+        // needed.
         let trimmed = unless_gone(self.trim());
         unless_gone(self.sync()).and(trimmed)
     }
@@ -70,7 +75,9 @@ impl Files {
         self.trim_archive(volume.free_bytes, reserve(volume.capacity_bytes))
     }
 
-    /// A peer needs the log since its checkpoint. Even then, the log gets only half of the room.
+    /// Trims the archived write-ahead logs. A peer that copies this store needs the logs since its
+    /// checkpoint, so they are kept longer then. Even so, the logs may use only half of the
+    /// available space.
     fn trim_archive(&mut self, free: u64, reserve: u64) -> io::Result<()> {
         if self.directory.join(CHECKPOINT).exists() {
             self.copied_at = Some(Instant::now());
@@ -82,7 +89,7 @@ impl Files {
         logs.sort_by_cached_key(|(path, _)| (path.as_os_str().len(), path.clone()));
         let mut bytes: u64 = logs.iter().map(|(_, facts)| facts.len()).sum();
         let limit = (free + bytes).saturating_sub(reserve) / 2;
-        // The engine may be about to open the newest file.
+        // Keep the newest file, because the engine may be about to open it.
         logs.pop();
         for (path, facts) in logs {
             let is_old = facts
@@ -92,8 +99,10 @@ impl Files {
             if bytes <= limit && (is_copied || !is_old) {
                 break;
             }
-            // `RocksDB` remembers a file until it deletes the file itself, as it does with empty
-            // files. Truncating would also empty a checkpoint's link to the file.
+            // Replace the file with an empty file instead of deleting it: `RocksDB` keeps track of
+            // a file until it deletes the file itself, which it does for empty files. Do not
+            // truncate in place, because that would also empty a checkpoint's hard link to the
+            // file.
             let empty = self.directory.join("empty");
             let replaced = File::create(&empty).and_then(|_| fs::rename(&empty, &path));
             replaced.or_else(|_| fs::remove_file(&path))?;
@@ -103,7 +112,7 @@ impl Files {
     }
 }
 
-/// Brings a copy or a restored backup to the disk, unless the upkeep has done so.
+/// Syncs a copied or restored database to disk, unless the periodic upkeep has already done so.
 pub(super) async fn sync_copy(directory: PathBuf) -> io::Result<()> {
     unless_gone(tokio::task::spawn_blocking(move || sync_new_database(&directory)).await?)
 }
@@ -131,7 +140,8 @@ fn sync_folder(folder: &Path, is_due: impl Fn(&Path) -> bool) -> io::Result<()> 
     File::open(folder)?.sync_all()
 }
 
-/// The names of the checkpoint's files, between commas, if it has no records and is not about to go.
+/// The comma-separated names of the checkpoint's files, if the checkpoint has no records and is not
+/// about to be deleted.
 pub(super) fn empty_checkpoint(directory: &Path) -> Option<String> {
     let folder = directory.join(CHECKPOINT);
     let age = fs::metadata(&folder)
@@ -159,7 +169,7 @@ fn list(folder: &Path, prefix: &str) -> io::Result<Vec<(PathBuf, Metadata)>> {
         .collect())
 }
 
-/// The store creates, moves and deletes its files at any time.
+/// Ignores a "not found" error, because the store creates, moves and deletes its files at any time.
 fn unless_gone(outcome: io::Result<()>) -> io::Result<()> {
     match outcome {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -167,13 +177,14 @@ fn unless_gone(outcome: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// The store would take a file of an earlier checkpoint for the file of the same name in a later one.
+/// Deletes the files of an unfinished copy. Otherwise the store would mistake a file of an earlier
+/// checkpoint for the file of the same name in a later checkpoint.
 pub(super) async fn discard_partial_copy(site: &Site) -> io::Result<()> {
     let folder = site.store_dir().join(PARTIAL_COPY);
     unless_gone(tokio::task::spawn_blocking(|| fs::remove_dir_all(folder)).await?)
 }
 
-/// Where the volume has room for a copy.
+/// Whether a copy fits on the volume beside the old data, or only after the old data is deleted.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Room {
     BesideOldData,
@@ -181,10 +192,11 @@ pub(super) enum Room {
 }
 
 impl Room {
-    /// The store ignores write errors in a copy, so the check must come first.
+    /// Checks the free space for a copy of `bytes`. The check must come before the copy, because
+    /// the store ignores write errors while it copies.
     pub(super) async fn for_copy(site: &Site, bytes: u64) -> io::Result<Self> {
         let site = site.clone();
-        // The donor goes on writing.
+        // Add a margin, because the donor keeps accepting writes.
         let needed = bytes.saturating_add(reserve(bytes) / 2);
         let measure = move || {
             let old = bytes_below(&site.store_dir().join(DATABASE));
@@ -289,7 +301,7 @@ mod tests {
             fs::create_dir(at(folder)).unwrap();
         }
         sync_copy(at("")).await.unwrap();
-        // This device refuses syncs, which makes a sync visible.
+        // `/dev/null` cannot be synced, so an error shows that a sync was attempted.
         std::os::unix::fs::symlink("/dev/null", at(PARTIAL_COPY).join("000007.sst")).unwrap();
         fs::rename(at(PARTIAL_COPY), at(DATABASE)).unwrap();
         assert!(sync_copy(at("")).await.is_err());

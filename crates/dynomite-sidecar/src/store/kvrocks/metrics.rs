@@ -70,7 +70,7 @@ const FIGURES: [Figure; 12] = [
 ];
 
 pub(super) fn text(info: &str) -> String {
-    // The counts of keys are stale until a scan of the whole store.
+    // Hide the key counts, because Kvrocks updates them only in a scan of the whole store.
     let current = info.replace("\ndb0:", "\nstale:");
     redis::metrics::text(&Info::parse(&current))
         + &figures::text(&FIGURES, |fields| sum(info, fields))

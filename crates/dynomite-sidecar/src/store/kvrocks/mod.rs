@@ -1,7 +1,7 @@
 //! Apache Kvrocks, which keeps its data in `RocksDB`.
 //!
-//! Only the engine may write to the store. Replicas compare sequence numbers, so any other write
-//! would cost a copy.
+//! Only the engine may write to the store. Replicas compare their sequence numbers, and any other
+//! write would change this store's number, which would force a full copy.
 
 mod backup;
 mod client;
@@ -31,16 +31,20 @@ use super::{DonorError, Store, StoreBackups, StoreClient, Upkeep};
 use crate::copy_stream::{Duplex, Gate};
 use crate::site::Site;
 
-/// Stands for the replication id, because the batches that engines apply carry none.
+/// A constant that is used as the replication id, because the write batches that engines apply
+/// carry no id.
 const HISTORY: &str = "kvrocks";
 
-/// The commands of a replica, and of a sidecar that reads its donor's sequence number.
+/// The commands that a peer may send: those of a replica, and of a sidecar that reads its donor's
+/// sequence number.
 const PEER_RULES: Rules = Rules {
-    // A replica asks for a quarter of all files at once. This allows 380,000 files.
+    // A replica requests a quarter of all files in one argument. This limit allows 380,000 files in
+    // total.
     argument_limit: 1 << 20,
     allows: |name, argument| match name {
         "info" | "ping" | "psync" | "replconf" | "_db_name" | "_fetch_meta" => true,
-        // A path could lead out of the checkpoint, for example to the node's keys.
+        // Allow only plain file names. A path could escape the checkpoint directory, for example to
+        // the node's secret keys.
         "_fetch_file" => argument
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || b",.-".contains(&byte)),
@@ -60,7 +64,8 @@ impl Store for Kvrocks {
         &[files::DATABASE]
     }
 
-    /// The new process knows nothing of the last one's failure.
+    /// Clears the marker of a failed write. That failure belongs to the previous process, and does
+    /// not affect the new one.
     fn mend_files(&self, site: &Site, _: &NodeDesired) -> io::Result<Option<Unmended>> {
         match std::fs::remove_file(site.failed_write_note()) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

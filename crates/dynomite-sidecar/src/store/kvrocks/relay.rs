@@ -1,4 +1,5 @@
-//! Relays a Kvrocks replica to its donor. Each line is a connection of its own:
+//! Relays a Kvrocks replica to its donor. The replica uses a separate connection for each of these
+//! steps:
 //!
 //! ```text
 //! _db_name, REPLCONF, PSYNC n   refused here
@@ -7,9 +8,10 @@
 //! _db_name, REPLCONF, PSYNC n   the write batches after the checkpoint, through the gate
 //! ```
 //!
-//! Each store numbers its writes by itself, and a donor would continue any number that is in its log.
-//! So `PSYNC` passes only after the store has asked this donor for its files. The store sends no
-//! `PSYNC` between that request and the end of loading them.
+//! Each store has its own sequence numbers, and a donor would accept a partial resync from any
+//! number that is in its log, even if the replica's data is unrelated. So `PSYNC` is forwarded only
+//! after the store has asked this donor for its files. The store sends no `PSYNC` between that
+//! request and the end of loading the files.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -111,7 +113,7 @@ async fn prepare_volume(site: &Site, bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Passes each batch on once the gate allows all its records. No batch is held in memory.
+/// Forwards each write batch once the gate allows all its records. No batch is buffered in memory.
 async fn batches(
     donor: impl AsyncRead + Unpin,
     store: impl AsyncWrite + Unpin,
@@ -150,7 +152,7 @@ async fn batches(
     }
 }
 
-/// The words of a request, with its name in lower case.
+/// Reads the arguments of a request, with the command name in lower case.
 async fn request(store: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Vec<String>> {
     let count = length(store, "*", ARGUMENTS_LIMIT).await?;
     let mut words = vec![bulk(store).await?.to_ascii_lowercase()];
@@ -187,7 +189,7 @@ async fn length(
     }
 }
 
-/// One line, with its end.
+/// Reads one line, including its line ending.
 pub(super) async fn line(stream: &mut (impl AsyncBufRead + Unpin)) -> io::Result<String> {
     let mut line = String::new();
     stream.take(LINE_LIMIT).read_line(&mut line).await?;

@@ -98,7 +98,7 @@ impl Node {
         self.until(|_| true).await.facts.replication_offset
     }
 
-    /// Joins the tunnel to a donor, and returns the count of the donor's bytes.
+    /// Connects the tunnel to a donor, and returns the counter of the bytes received from it.
     fn join(&mut self, donor: &Self) -> Arc<AtomicU64> {
         let (tunnel, count) = (self.tunnel.take().unwrap(), Arc::<AtomicU64>::default());
         let shared = (
@@ -178,7 +178,8 @@ async fn a_copy_replaces_other_data_and_stops_exactly_at_the_cut() {
     };
     node.join(&donor);
     for round in 1..=2 {
-        // The donor's log continues the sequence number of the node.
+        // The node's sequence number is also in the donor's log, so the donor would accept a
+        // partial resync.
         node.write("SET stale 1").await;
         node.write("CONFIG SET rocksdb.disable_auto_compactions no")
             .await;

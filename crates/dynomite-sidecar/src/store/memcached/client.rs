@@ -1,4 +1,4 @@
-//! Checks and commands the local memcached.
+//! Checks the health of the local memcached, and sends it commands.
 
 use std::io;
 use std::sync::Arc;
@@ -25,11 +25,13 @@ impl Client {
         }
     }
 
-    /// Retries once on a new connection, because the old connection may belong to an earlier run.
+    /// Reads the store's statistics. Retries once on a new connection, because the old connection
+    /// may belong to an earlier run of the store.
     async fn see(&mut self) -> io::Result<StoreInfo> {
         if let Some(connection) = &mut self.connection
             && let Ok(stats) = Stats::read(connection).await
-            // After a surplus reply, every later reply would be that of an earlier check.
+            // Check that no extra reply is pending. Otherwise every later check would read the
+            // reply to an earlier check.
             && connection.pipeline(&[]).await.is_ok()
         {
             return stats.store();

@@ -49,7 +49,7 @@ impl Line {
         self.0.reveal().split(|it| *it == b' ')
     }
 
-    /// Empty if the line is shorter.
+    /// The space-separated word at `index`. Empty if the line has fewer words.
     pub(super) fn word(&self, index: usize) -> &[u8] {
         self.words().nth(index).unwrap_or_default()
     }
@@ -78,7 +78,8 @@ impl Line {
             .map_err(|_| self.unexpected())
     }
 
-    /// Only an error reply is quoted. Other lines may hold keys, which must not reach the status.
+    /// The error for an unexpected line. Only an error reply is quoted, because other lines may
+    /// contain keys, which must not reach the status.
     pub(super) fn unexpected(&self) -> io::Error {
         if self.word(0).ends_with(b"ERROR") {
             io::Error::other(Gist::of_answer(self.0.reveal()).to_string())
@@ -139,7 +140,8 @@ impl<S: AsyncRead + AsyncWrite> Connection<S> {
         }
     }
 
-    /// A long pipeline must use both halves at once: a store with unread replies stops reading.
+    /// The read half and the write half. A long pipeline must use both concurrently, because a
+    /// store stops reading requests while its replies are unread.
     pub(super) fn halves(&mut self) -> (&mut BufReader<ReadHalf<S>>, &mut BufWriter<WriteHalf<S>>) {
         (&mut self.reader, &mut self.writer)
     }
@@ -166,7 +168,8 @@ impl<S: AsyncRead + AsyncWrite> Connection<S> {
     }
 }
 
-/// Replies belong to their requests only by their position.
+/// Checks that there is exactly one reply for each request, because replies are matched to requests
+/// only by their position.
 pub(super) fn one_each(replies: Vec<Line>, requests: usize) -> io::Result<Vec<Line>> {
     if replies.len() == requests {
         return Ok(replies);

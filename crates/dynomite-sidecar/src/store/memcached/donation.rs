@@ -1,11 +1,12 @@
-//! The donor's side of a copy. The peer chooses among four requests, and never commands the store.
+//! The donor's side of a memcached copy. The peer chooses among four requests, and cannot send
+//! commands of its own to the store.
 //!
 //! | request | reply |
 //! |---|---|
-//! | `stats` | the store's reply; the stream takes no further request |
+//! | `stats` | the store's reply; no further request is accepted on this stream |
 //! | `list` | `WAIT` each second, then `LISTED keys bytes` or `SERVER_ERROR why` |
 //! | `next` | the store's replies to `mg` for the next batch of keys, with values, and `MN` |
-//! | `again` | the same for the last batch, with only the CAS numbers and lifetimes |
+//! | `again` | the same for the last batch, with only the CAS numbers and TTLs |
 
 use std::io;
 use std::path::Path;
@@ -58,7 +59,8 @@ async fn list(
     let listed = loop {
         match tokio::time::timeout(WAIT_INTERVAL, &mut listing).await {
             Ok(listed) => break listed,
-            // These few bytes never fill a socket, so the listing does not wait for the peer.
+            // These few bytes never fill the socket's buffer, so a slow peer cannot hold up the
+            // listing.
             Err(_) => peer.say(WAIT).await?,
         }
     };
@@ -77,7 +79,8 @@ async fn request_batches(
 ) -> io::Result<()> {
     let mut batch = Vec::new();
     while !peer.fill_buf().await?.is_empty() {
-        // With `u`, the copy does not change which items the donor evicts first.
+        // The flag `u` leaves the LRU order unchanged, so the copy does not affect which items the
+        // donor evicts first.
         let flags = match (Line::read(peer).await?, &mut keys) {
             (line, Some(keys)) if line.is(NEXT) => {
                 batch = keys.next_batch().await?;

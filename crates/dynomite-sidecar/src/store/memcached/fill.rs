@@ -1,10 +1,11 @@
-//! Copies a donor's items into a store that applies the ring's writes meanwhile.
+//! Copies a donor's items into the local memcached, which applies the ring's live writes at the
+//! same time.
 //!
 //! Each batch of keys takes three steps:
 //!
 //! 1. Read the donor's items, and `add` them here.
 //! 2. Wait until the donor has applied every write that this node has received.
-//! 3. Read the donor's CAS numbers and lifetimes again, and remove the copies that are out of date.
+//! 3. Read the donor's CAS numbers and TTLs again, and remove the copies that are out of date.
 //!
 //! A write that arrives here after the `add` replaces the copy. A `set` that arrived earlier makes
 //! the `add` fail. An earlier `delete`, `touch` or `flush_all` leaves no trace here, but step 3 finds
@@ -26,13 +27,14 @@ use super::key_list::BATCH_KEYS;
 use super::stats::Stats;
 use crate::store::FillWatch;
 
-/// memcached takes a longer lifetime for a Unix time, seconds.
+/// The longest relative TTL, in seconds. memcached interprets a larger value as a Unix time.
 const LONGEST_RELATIVE: u64 = 30 * 24 * 3600;
 
-/// Each of the two stores counts whole seconds.
+/// Tolerance in seconds when TTLs are compared, because each of the two stores rounds to whole
+/// seconds.
 const CLOCK_SLACK: u64 = 2;
 
-/// The seconds that an item has left; `None` if it never expires.
+/// An item's remaining TTL in seconds; `None` if it never expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Lifetime(Option<u64>);
 
@@ -41,7 +43,8 @@ impl Lifetime {
         Ok(Self(u64::try_from(reply.number::<i64>("t")?).ok()))
     }
 
-    /// The expiry for `ms`. The lifetime was asked for `age` ago, when the own store's clock showed `clock`.
+    /// The expiry argument for the `ms` command. This TTL was requested `age` ago, when the local
+    /// store's clock showed `clock`.
     fn expiry(self, clock: u64, age: Duration) -> i32 {
         let seconds = match self.0 {
             None => 0,
@@ -52,7 +55,8 @@ impl Lifetime {
         i32::try_from(seconds).unwrap_or(i32::MAX)
     }
 
-    /// Whether both may be the same expiry, read at most `apart` from each other.
+    /// Whether both TTLs may describe the same expiry time, given that they were read at most
+    /// `apart` from each other.
     fn matches(self, other: Self, apart: Duration) -> bool {
         match (self.0, other.0) {
             (Some(own), Some(other)) => own.abs_diff(other) <= apart.as_secs() + CLOCK_SLACK,
@@ -64,7 +68,7 @@ impl Lifetime {
 /// An item as the donor sent it.
 struct Item {
     key: Vec<u8>,
-    /// Its place in the batch.
+    /// The item's position in the batch.
     index: usize,
     donor_cas: u64,
     lifetime: Lifetime,
@@ -72,15 +76,16 @@ struct Item {
 
 struct Batch {
     began: Instant,
-    /// Includes the keys that the donor no longer had.
+    /// The number of keys in the batch, including the keys that the donor did not have any more.
     keys: usize,
-    /// The items that the own store has taken, each with the CAS number that it has here.
+    /// The items that the local store has accepted, each with its CAS number in the local store.
     added: Vec<(Item, u64)>,
-    /// How many items were too large for the own store, or found no room.
+    /// How many items the local store rejected, because they were too large or it was out of
+    /// memory.
     refused: u64,
 }
 
-/// Empties the store and fills it. The lifecycle ends a fill that reports no progress.
+/// Empties the store and fills it. The lifecycle aborts a fill that reports no progress.
 pub(super) async fn run(
     mut donor: Connection<impl AsyncRead + AsyncWrite>,
     mut own: Connection<UnixStream>,
@@ -88,7 +93,8 @@ pub(super) async fn run(
 ) -> io::Result<()> {
     own.empty().await?;
     let evicted_before = Stats::read(&mut own).await?.evictions()?;
-    // That has also removed the writes since the cut, so the listing must include them.
+    // Emptying the store has also removed the live writes since the cutover. Wait until the donor
+    // has them, so that its listing includes them.
     watch.await_donor().await?;
     donor.say(LIST).await?;
     let (keys, bytes): (u64, u64) = loop {
@@ -120,7 +126,8 @@ pub(super) async fn run(
     }
     let stats = Stats::read(&mut own).await?;
     let evicted = stats.evictions()?.saturating_sub(evicted_before);
-    // Neither figure suffices alone: the clients' writes also evict items, and items also expire.
+    // Estimate the lost items as the smaller of two counts, each of which can be too high: clients'
+    // writes also cause evictions, and missing items may simply have expired.
     let lost = (evicted + refused).min(keys.saturating_sub(stats.items()?));
     let progress = FillProgress {
         bytes_done: bytes,
@@ -171,7 +178,8 @@ impl Batch {
         let current = one_each(replies(donor.halves().0, self.keys).await?, self.keys)?;
         let (mut removals, mut touched, mut questions) = (Vec::new(), Vec::new(), Vec::new());
         for (item, own_cas) in &self.added {
-            // The CAS number spares a value that a client has written over the copy.
+            // Delete only if the CAS number still matches, so that a value that a client has
+            // written over the copy is kept.
             let removal = || meta("md", &item.key, &format!("C{own_cas}"));
             let reply = &current[item.index];
             if reply.is("EN") || reply.number::<u64>("c")? != item.donor_cas {
@@ -184,7 +192,8 @@ impl Batch {
                 touched.push((lifetime, removal()));
             }
         }
-        // A `touch` changes no CAS number. The copy stays if that `touch` has reached it too.
+        // A changed TTL at the donor means a `touch`, which does not change the CAS number. Keep
+        // the copy if that `touch` was applied to it too.
         for (reply, (lifetime, removal)) in own.pipeline(&questions).await?.iter().zip(touched) {
             if !Lifetime::of(reply).is_ok_and(|own| own.matches(lifetime, self.began.elapsed())) {
                 removals.push(removal);
@@ -198,7 +207,8 @@ impl Batch {
     }
 }
 
-/// Turns the donor's replies into requests for the own store. Returns the batch's length and its items.
+/// Turns the donor's replies into requests that add the items to the local store. Returns the
+/// batch's length and its items.
 async fn add_items(
     donor: &mut (impl AsyncBufRead + Unpin),
     own: &mut (impl AsyncWrite + Unpin),
@@ -231,7 +241,8 @@ async fn add_items(
     )))
 }
 
-/// Never holds a whole value. Tokio's `copy_buf` would flush after each item.
+/// Streams a value without buffering all of it. Tokio's `copy_buf` is not used, because it would
+/// flush after each item.
 async fn pass_value(
     donor: &mut (impl AsyncBufRead + Unpin),
     own: &mut (impl AsyncWrite + Unpin),

@@ -1,7 +1,8 @@
 //! The keys of a donor, in a temporary file.
 //!
-//! memcached's crawler holds locks while it waits for its reader, and the store's clients wait for
-//! those locks. So the listing must never go at the pace of a peer. It may also be too large for memory.
+//! memcached's LRU crawler holds locks while it waits for its reader, and the store's clients wait
+//! for those locks. So the listing must never be slowed down by a peer. It may also be too large
+//! for memory.
 
 use std::io;
 use std::path::Path;
@@ -14,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::{Connection, Line, TIMEOUT};
 
-/// The most keys of a batch. Both sidecars hold that many keys in memory.
+/// The maximum number of keys in a batch. Both sidecars hold that many keys in memory.
 pub(super) const BATCH_KEYS: usize = 8192;
 
 /// A batch ends with the item that reaches this size, so that a slow copy still shows progress.
@@ -24,20 +25,20 @@ const BATCH_BYTES: u64 = 16 << 20;
 const BUSY_LIMIT: Duration = Duration::from_mins(5);
 const BUSY_PAUSE: Duration = Duration::from_millis(200);
 
-/// How long the crawler may list nothing. It skips expired items silently.
+/// How long the crawler may send nothing. It sends no output while it skips expired items.
 const SILENCE_LIMIT: Duration = Duration::from_mins(2);
 
 const FILE_BUFFER: usize = 64 * 1024;
 
 pub(super) struct KeyList {
-    /// Has a line with key and size for each item.
+    /// Has one line for each item, with its key and size.
     file: BufReader<File>,
     keys_left: u64,
     bytes: u64,
 }
 
 impl KeyList {
-    /// Lists at least the keys that exist from the start of the listing to its end.
+    /// Lists the store's keys. Includes at least every key that exists throughout the listing.
     pub(super) async fn of(
         store: &mut Connection<impl AsyncRead + AsyncWrite>,
         scratch: &Path,
@@ -52,7 +53,8 @@ impl KeyList {
         while !line.is("END") {
             let mut entry: Vec<u8> = percent_decode(line.field("key=")?).collect();
             let size: u64 = line.number("size=")?;
-            // No client of the text protocol can name such a key, and it would break a command.
+            // Skip keys with a space, newline or NUL. No client of the text protocol can use such a
+            // key, and it would break a command.
             if !entry.iter().any(|byte| b" \n\0".contains(byte)) {
                 entry.extend(format!(" {size}\n").bytes());
                 on_disk(file.write_all(&entry)).await?;
@@ -96,7 +98,8 @@ impl KeyList {
 async fn begin(store: &mut Connection<impl AsyncRead + AsyncWrite>) -> io::Result<Line> {
     let began = Instant::now();
     while began.elapsed() < BUSY_LIMIT {
-        // A walk of the LRU lists would miss the items that clients use meanwhile.
+        // Walk the hash table. A walk of the LRU lists would miss the items that clients access
+        // meanwhile.
         store.say("lru_crawler metadump hash").await?;
         let mut line = next_line(store).await?;
         // Only newer releases send this line.
@@ -118,7 +121,8 @@ async fn next_line(store: &mut Connection<impl AsyncRead + AsyncWrite>) -> io::R
     timeout(SILENCE_LIMIT, store.line()).await?
 }
 
-/// A stalled disk ends the listing, so that the crawler releases its locks.
+/// Runs a file operation with a timeout. A stalled disk aborts the listing, so that the crawler
+/// releases its locks.
 async fn on_disk<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let done = timeout(TIMEOUT, work)
         .await

@@ -1,7 +1,7 @@
-//! memcached.
+//! memcached as a node's store.
 //!
-//! It has no replication, so two sidecars copy its items: [`donation`] sends those of a
-//! [`key_list`], and [`fill`] stores them.
+//! memcached has no replication, so the two sidecars copy its items. On the donor, [`donation`]
+//! sends the items of a [`key_list`]. On the receiving node, [`fill`] stores them.
 
 mod client;
 mod connection;
@@ -49,7 +49,8 @@ impl Store for Memcached {
     fn ping(&self) -> Ping {
         Ping {
             request: b"stats\r\n",
-            // A full engine serves its clients, and a restart would only drop them.
+            // An engine at its connection limit still serves its clients, and a restart would only
+            // disconnect them.
             healthy: &["STAT ", "SERVER_ERROR max number of clients"],
         }
     }

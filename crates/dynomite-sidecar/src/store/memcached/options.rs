@@ -5,10 +5,11 @@ use dynomite_api::settings::{SettingError, check_listed};
 
 use crate::site::Site;
 
-/// memcached always has a limit. This is the limit in a container without one, MiB.
+/// The memory limit in MiB for a container without a limit, because memcached always needs one.
 const DEFAULT_MEMORY: u64 = 1024;
 
-/// memcached does not start with less than twice its largest item, MiB.
+/// The smallest memory limit in MiB. memcached does not start with less than twice its largest item
+/// size.
 const LEAST_MEMORY: u64 = 2;
 
 pub(super) fn text(store: &StoreSettings, site: &Site) -> Result<String, SettingError> {
@@ -20,7 +21,8 @@ pub(super) fn text(store: &StoreSettings, site: &Site) -> Result<String, Setting
         // With a Unix socket, memcached opens no port.
         format!("--unix-socket={}\n", site.store_private_socket().display()),
         format!("--memory-limit={memory}\n"),
-        // The store must stay the sidecar's user. memcached reads this only if that user is root.
+        // The store must keep running as the same user as the sidecar. memcached uses this option
+        // only if it is started as root, and ignores it otherwise.
         "--user=root\n".to_owned(),
     ];
     for (name, value) in &store.settings {

@@ -1,4 +1,4 @@
-//! The reply to `stats`, as facts and as metrics.
+//! Converts the reply to `stats` into the store's state for the lifecycle, and into metrics.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,10 +15,11 @@ pub(super) const STATS: &str = "stats";
 /// memcached 1.6 has about a hundred fields.
 const FIELDS_LIMIT: usize = 1024;
 
-/// The replication id in the cuts of a memcached ring's engine.
+/// The replication id that the engine of a memcached ring reports in its cutover points.
 const HISTORY: &str = "memcached";
 
-/// These have the names of Redis' metrics, so that dashboards and alerts serve both.
+/// These have the same names as the Redis metrics, so that dashboards and alerts work for both
+/// stores.
 const FIGURES: [Figure; 9] = [
     ("uptime", "uptime_seconds", "Time since the store started"),
     (
@@ -94,7 +95,8 @@ impl Stats {
         self.number("evictions")
     }
 
-    /// The process and the second of its start. Both times come from one reading of the clock.
+    /// Identifies this run of the store by its process id and start time. `time` and `uptime` come
+    /// from one reading of the clock, so their difference is stable.
     fn run_id(&self) -> io::Result<String> {
         let started = self.time()?.saturating_sub(self.number("uptime")?);
         Ok(format!("{}-{started}", self.number("pid")?))
@@ -122,7 +124,8 @@ impl Stats {
 
     pub(super) fn donor(&self) -> io::Result<DonorObservation> {
         Ok(DonorObservation {
-            // The stores of two pods may have the same process id and the same start.
+            // The prefix keeps this id distinct from the local store's id: stores in two pods may
+            // have the same process id and start time.
             run_id: format!("donor-{}", self.run_id()?),
             replication_id: HISTORY.to_owned(),
             offset: 0,

@@ -1,4 +1,4 @@
-//! Health checks and copies, with the real memcached that `DYNOMITE_MEMCACHED` names.
+//! Tests health checks and copies with the real memcached at the path in `DYNOMITE_MEMCACHED`.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::Command;
@@ -112,7 +112,8 @@ async fn sight(client: &mut dyn StoreClient) -> StoreInfo {
     }
 }
 
-/// Acts whenever the fill waits for its donor: 0 is before the listing, and 1 is after the first batch.
+/// Calls `act` whenever the fill waits for its donor. Wait 0 is before the listing, and wait 1 is
+/// after the first batch.
 struct Script<F> {
     act: F,
     waits: AtomicU64,
@@ -238,7 +239,7 @@ async fn a_copy_has_the_values_flags_and_lifetimes_of_its_donor_and_nothing_else
         let rest = format!("{} {flags}\r\n{value}", value.len());
         assert_eq!(donor.ask(connection::meta("ms", key, &rest)), "HD");
     }
-    // The own store refuses the first item. The second key is "a\nflush_all\n".
+    // The local store rejects the first item as too large. The second key is "a\nflush_all\n".
     let skipped = format!("ms huge 1800000\r\n{large}{large}\r\nms YQpmbHVzaF9hbGwK 1 b\r\nx\r\n");
     assert_eq!(donor.ask(skipped), "HD|HD");
     copy(&donor, &own, |_| {}).await.unwrap();
@@ -264,7 +265,8 @@ async fn a_write_wins_whether_it_arrives_before_or_after_the_copy() {
     let Some((donor, own)) = Server::pair() else {
         return;
     };
-    // The write, and the item if the write arrives here before the copy, and after the copy.
+    // Each case: the write, then the expected item if the write arrives here before the copy, and
+    // if it arrives after the copy.
     for (write, outcomes) in [
         ("delete k\r\n", ["EN", "EN"]),
         ("flush_all\r\n", ["EN", "EN"]),
@@ -310,7 +312,8 @@ async fn a_large_copy_shows_progress_and_blocks_no_client_of_its_donor() {
     };
     let batches = if test_tier::is_long() { 120 } else { 3 };
     donor.store_many(batches * BATCH_KEYS);
-    // These keys need every lock of the hash table, while the copy stands still.
+    // Reading these keys needs every lock of the hash table, so it shows that the paused copy holds
+    // no lock.
     let reads: Vec<_> = (0..40_000)
         .map(|it| format!("mg other{it} q v\r\n"))
         .collect();

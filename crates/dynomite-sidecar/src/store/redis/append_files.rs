@@ -1,8 +1,11 @@
-//! The append-only files of a store, and the marks of their flaws.
+//! The append-only files of a store, and the markers that record their flaws, such as a failed
+//! write.
 //!
-//! A mark is an empty file in the store's folder, so it fits on a full volume, and moves with the files. Its name
-//! has the flaw and the flawed file, as in `failed.appendonly.aof.3.incr.aof`. A rewrite removes that file, which
-//! ends the flaw. Until the volume takes a mark, a note beside the launcher's socket stands for it.
+//! A *mark* is an empty file in the store's directory, so it fits on a full volume, and moves with
+//! the store's files. Its name consists of the flaw and the flawed file, as in
+//! `failed.appendonly.aof.3.incr.aof`. An AOF rewrite removes the flawed file, which clears the
+//! flaw. Until the mark can be written to the volume, a *note* records the flaw: a file beside the
+//! launcher's socket.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -24,7 +27,8 @@ const MARKS: [(&str, FileFlaw); 2] = [
     ("loaded.", FileFlaw::Loaded),
 ];
 
-/// A file that is being replaced has its mark before it has its name, and that mark must not pass for a stale one.
+/// Serialises access to the marks. When a file is replaced, its mark is created before the new file
+/// gets its name, and another thread must not delete that mark as stale meanwhile.
 static IN_USE: Mutex<()> = Mutex::new(());
 
 pub(super) struct AppendFiles {
@@ -33,7 +37,7 @@ pub(super) struct AppendFiles {
     _turn: MutexGuard<'static, ()>,
 }
 
-/// Does not touch the data volume, which may hang.
+/// Records a failed write in the note. Does not touch the data volume, which may hang.
 pub(super) fn note_failed_write(site: &Site) {
     if let Err(error) = File::create(site.failed_write_note()) {
         tracing::error!(%error, "cannot note the store's failed write");
@@ -49,7 +53,8 @@ impl AppendFiles {
         }
     }
 
-    /// The files with commands, in the order in which the store loads them. It appends to the last.
+    /// The files with commands, in the order in which the store loads them. The store appends to
+    /// the last file.
     pub(super) fn list(&self) -> io::Result<Vec<PathBuf>> {
         let folder = self.store.join(FOLDER);
         let mut files = match fs::read_to_string(folder.join("appendonly.aof.manifest")) {
@@ -72,7 +77,8 @@ impl AppendFiles {
         single + crate::volume::bytes_below(&self.store.join(FOLDER))
     }
 
-    /// Turns a note into a mark, and removes the marks of files that are gone.
+    /// Returns the flaw of the files, if any. Also converts a note into a mark, and removes the
+    /// marks of files that have been deleted.
     pub(super) fn flaw(&self) -> io::Result<Option<FileFlaw>> {
         let mut flaw = None;
         if self.note.exists() {
@@ -101,7 +107,8 @@ impl AppendFiles {
         Ok(flaw)
     }
 
-    /// The note goes first, because the launcher may write another meanwhile.
+    /// Converts the note into a mark. The note is deleted first, so that a new note that the
+    /// launcher writes meanwhile is not lost.
     fn keep_note(&self) -> io::Result<()> {
         fs::remove_file(&self.note)?;
         self.mark_last(FileFlaw::FailedWrite)
@@ -114,7 +121,8 @@ impl AppendFiles {
             .map_or(Ok(()), |it| self.mark(it, it, flaw))
     }
 
-    /// Marks the file at `path`, as it is once `content` has that name.
+    /// Marks the file at `path` as flawed. `content` is the file that has that path now, or is
+    /// about to be renamed to it.
     pub(super) fn mark(&self, path: &Path, content: &Path, flaw: FileFlaw) -> io::Result<()> {
         for (prefix, _) in MARKS.into_iter().filter(|(_, it)| *it == flaw) {
             File::create(self.store.join(format!("{prefix}{}", id(path, content)?)))?;
@@ -122,7 +130,8 @@ impl AppendFiles {
         File::open(&self.store)?.sync_all()
     }
 
-    /// Removes the files of rewrites and saves that a crash has ended. A store leaves them for ever.
+    /// Removes the temporary files of rewrites and saves that a crash has interrupted. The store
+    /// never removes them itself.
     pub(super) fn remove_leftovers(&self) -> io::Result<()> {
         let folders = [self.store.clone(), self.store.join(FOLDER)];
         let entries = folders.iter().flat_map(fs::read_dir).flatten().flatten();

@@ -38,7 +38,7 @@ impl StoreClient for Client {
     }
 
     async fn applied_position(&mut self) -> StoredPosition {
-        // No other command of this connection depends on its database.
+        // Changing the database is safe, because no other command on this connection depends on it.
         let mut commands = redis::pipe();
         commands
             .cmd("SELECT")
@@ -67,7 +67,8 @@ impl StoreClient for Client {
 }
 
 impl Client {
-    /// A store that runs a function answers `SCRIPT KILL` with `BUSY`.
+    /// Kills a running script or function. A store that is running a function answers `SCRIPT KILL`
+    /// with `BUSY`, and needs `FUNCTION KILL`.
     async fn kill_script(&mut self) -> Result<redis::Value, StoreError> {
         let kill = |kind| redis::cmd(kind).arg("KILL").clone();
         match self.0.query(kill("SCRIPT")).await {
@@ -79,13 +80,15 @@ impl Client {
     }
 
     async fn copy_donor(&mut self) -> Result<redis::Value, StoreError> {
-        // Do not resume a copy from another donor.
+        // Detach first, so that the store does not resume a copy from another donor.
         self.0.query(detach()).await?;
         self.0.query(follow(self.0.site().replication())).await
     }
 
-    /// The copy gets a replication id of its own: under the donor's id, the donor could later resume
-    /// from this store's different stream. Both commands go in one write, so no key expires between.
+    /// Makes the store a replica of the engine's feed. It is detached first, to get a replication
+    /// id of its own: with the donor's id, the donor could later do a partial resync from this
+    /// store, whose stream differs. Both commands are sent in one write, so that no key expires
+    /// while the store is briefly a primary.
     async fn follow_feed(&mut self) -> Result<redis::Value, StoreError> {
         let mut both = redis::pipe();
         both.add_command(detach());
@@ -99,7 +102,8 @@ impl Client {
     }
 }
 
-/// A store keeps the limit of a class that a new value leaves out. So the defaults come first.
+/// The complete value for `CONFIG SET`. For `client-output-buffer-limit`, a store keeps the old
+/// limit of any client class that the new value omits, so the defaults are prepended.
 fn whole_value(name: &str, value: &str) -> String {
     if !name.eq_ignore_ascii_case(BUFFER_LIMIT) {
         return value.to_owned();

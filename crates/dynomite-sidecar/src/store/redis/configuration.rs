@@ -68,8 +68,9 @@ fn store_directives(desired: &NodeDesired, site: &Site) -> Result<Vec<Directive>
     for (name, value) in &desired.store.settings {
         let lines = store_lines(name, value, kept)?;
         let name = name.to_ascii_lowercase();
-        // A setting in the resource overrides our default. For a class of clients the last line
-        // counts, so our limit for replicas stays unless the resource names that class.
+        // A setting in the resource replaces our default. The output buffer limit is an exception:
+        // the last line for each client class wins, so our limit for replicas stays unless the
+        // resource sets that class.
         directives.retain(|directive| directive.name != name || name == BUFFER_LIMIT);
         directives.extend(lines.into_iter().map(|arguments| Directive {
             name: name.clone(),
@@ -83,7 +84,8 @@ fn store_directives(desired: &NodeDesired, site: &Site) -> Result<Vec<Directive>
             &[&feed.ip().to_string(), &feed.port().to_string()],
         ));
     }
-    // A copy or old files may bring any of these databases, also to a ring that offers only database 0.
+    // Always configure all the clients' databases and the engine's own. A copy or old files may
+    // contain any of them, even in a ring that offers only database 0.
     for directive in &mut directives {
         if directive.name == "databases"
             && let [count] = &mut directive.arguments[..]
@@ -114,9 +116,10 @@ fn place(site: &Site) -> Vec<Directive> {
     ]
 }
 
-/// A copy starts at once and bypasses the donor's disk. It also bypasses this node's disk if the
-/// store is empty. With RDB persistence it goes through the disk, because that file is the store's
-/// only file until the next save. Old data is freed in the background, or the store would block.
+/// The replication settings. A full sync starts at once and bypasses the donor's disk. It also
+/// bypasses this node's disk if the store is empty. With RDB persistence it goes through the disk,
+/// because the received file is the store's only file until the next save. Old data is freed in the
+/// background, or the store would block.
 fn replication(max_memory: u64, persistence: Persistence) -> Vec<Directive> {
     let load = match persistence {
         Persistence::Rdb => "disabled",
@@ -140,11 +143,11 @@ fn persistence(persistence: Persistence) -> Vec<Directive> {
     match persistence {
         Persistence::None => vec![
             Directive::new("appendonly", &["no"]),
-            // A file that a copy leaves behind would later be loaded as stale data.
+            // An RDB file that a full sync leaves behind would later be loaded as stale data.
             Directive::new("rdb-del-sync-files", &["yes"]),
             Directive::new("save", &[""]),
         ],
-        // One line for each rule, because stores before Redis 7 read no more from one.
+        // One line for each rule, because stores before Redis 7 read only one rule per line.
         Persistence::Rdb => vec![
             Directive::new("appendonly", &["no"]),
             Directive::new("save", &["3600", "1"]),

@@ -11,13 +11,14 @@ fn log_failed(info: &Info<'_>) -> bool {
     info.flag("aof_enabled") && failed && !info.flag("aof_rewrite_in_progress")
 }
 
-/// Whether the store is a replica of its own engine, as a follower in the order of its token.
+/// Whether the store is a replica of its own engine's feed, which is the case while the node is a
+/// follower.
 pub(crate) fn follows_feed(info: &Info<'_>) -> bool {
     info.follows(PORT_STORE_FEED)
 }
 
-/// A store that follows its engine counts as a primary: it copies no other node, and takes
-/// every write that its engine passes on.
+/// The store's role for the lifecycle. A store that replicates from its own engine counts as a
+/// primary: it copies no other node, and accepts every write that its engine passes on.
 fn role(info: &Info<'_>) -> Option<StoreRole> {
     match info.text("role") {
         "master" => Some(StoreRole::Primary),
@@ -92,20 +93,22 @@ fn link(info: &Info<'_>) -> ReplicaLink {
         copying: info.flag("master_sync_in_progress"),
         bytes_done: info.number("master_sync_read_bytes"),
         bytes_total: (total > 0).then_some(total),
-        // The tunnel counts them.
+        // The driver fills this in from the tunnel, which counts the full copies.
         copies: 0,
         offset: info.number("slave_repl_offset"),
     }
 }
 
-/// A replica of Redis 6 answers PING while it cannot append, and keeps those writes in its memory.
+/// Reports a failed AOF write. `PING` does not always show it: a Redis 6 replica answers `PING`
+/// while it cannot append, and keeps those writes in memory.
 fn failed_append(info: &Info<'_>) -> Option<String> {
     (info.flag("aof_enabled") && info.text("aof_last_write_status") == "err")
         .then(|| "MISCONF Errors writing to the AOF file".to_owned())
 }
 
-/// Only an append that succeeds ends the error of one that has failed. A rewrite can take the failed write from
-/// the buffer, and the store then refuses all writes although its files have all its data.
+/// Whether the store is stuck with an outdated AOF write error. Only a successful append clears
+/// that error. But a rewrite can remove the failed write from the buffer, so that there is nothing
+/// to append. The store then refuses all writes, although its files have all its data.
 fn has_stale_error(info: &Info<'_>) -> bool {
     failed_append(info).is_some()
         && !info.awaits_rewrite()
@@ -113,7 +116,8 @@ fn has_stale_error(info: &Info<'_>) -> bool {
         && info.number("aof_current_size") == info.number("aof_base_size")
 }
 
-/// A full store refuses writes, but PING does not show that.
+/// Reports a store that has reached `maxmemory`. Such a store refuses writes, but `PING` does not
+/// show that.
 fn out_of_memory(info: &Info<'_>) -> Option<String> {
     let limit = info.number("maxmemory");
     let full = limit > 0

@@ -144,7 +144,7 @@ fn value(info: &Info<'_>, field: &str) -> Option<f64> {
     }
 }
 
-/// How many keys of a database expire, and the sum of their times to live in seconds.
+/// How many keys of a database have a TTL, and the sum of their TTLs in seconds.
 fn expiring(info: &Info<'_>, database: Database) -> Option<(f64, f64)> {
     let line = info.text(&format!("db{}", database.in_store()));
     let part = |name: &str| {

@@ -31,7 +31,8 @@ use crate::site::Site;
 
 pub use relay::relay;
 
-/// The commands of a replica, and of a sidecar that reads its donor's offset.
+/// The commands that a peer may send: those of a replica, and of a sidecar that reads its donor's
+/// offset.
 pub(super) const PEER_RULES: Rules = Rules {
     argument_limit: 512,
     allows: |name, argument| match name {

@@ -1,4 +1,4 @@
-//! Questions to a store about the types of modules.
+//! Checks which module data types a store uses, and which it can load.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::job_failure::JobFailure;
 use crate::site::Site;
 use crate::store::resp::connect_own;
 
-/// The types of one page of keys. Their names stay in the store.
+/// A script that returns the types of one `SCAN` page of keys. The key names never leave the store.
 const TYPES: &str = "local page = redis.call('SCAN', ARGV[1], 'COUNT', 500) \
     for i, key in ipairs(page[2]) do page[2][i] = redis.call('TYPE', key).ok end return page";
 
@@ -21,7 +21,8 @@ pub(crate) const DEFINITIONS: &str = include_str!("indexes.lua");
 /// The type in which valkey-search saves its indexes.
 const VALKEY_INDEXES: &str = "Vk-Search";
 
-/// The modules that some key or index needs. The search ends once it has found all `sought` modules.
+/// Returns which of the `sought` modules some key or index needs. The search stops once it has
+/// found them all.
 pub(crate) async fn in_use(site: &Site, sought: Modules) -> RedisResult<Modules> {
     let mut store = connect_own(site).await?;
     let definitions: Vec<Vec<u8>> = redis::cmd("EVAL")
@@ -58,14 +59,16 @@ pub(crate) async fn in_use(site: &Site, sought: Modules) -> RedisResult<Modules>
             if cursor == 0 {
                 break;
             }
-            // Clients keep most of the store's time.
+            // Sleep three times as long as the step took, to leave most of the store's time to
+            // clients.
             sleep(3 * began.elapsed()).await;
         }
     }
     Ok(sought.without(missing))
 }
 
-/// Fails if the store cannot load one of these types. A store that does not answer shows that when it loads.
+/// Fails if the store cannot load one of these data types. If the store does not answer, the check
+/// passes, and any problem shows during the load.
 pub async fn check_types(site: &Site, types: &BTreeSet<String>) -> Result<(), JobFailure> {
     for name in types {
         if let Ok(Some(remedy)) = remedy_for(site, name).await {
@@ -77,7 +80,8 @@ pub async fn check_types(site: &Site, types: &BTreeSet<String>) -> Result<(), Jo
     Ok(())
 }
 
-/// Fails if the store has search, whose indexes would mix up these keys of other databases with those of database 0.
+/// Fails if the backup has keys outside database 0 and the store has the search module, whose
+/// indexes would mix up those keys with the keys of database 0.
 pub(crate) async fn check_databases(site: &Site, other_keys: u64) -> Result<(), JobFailure> {
     if other_keys > 0 && loaded(site).await.is_ok_and(|it| it.has(Module::Search)) {
         let message = format!(
@@ -97,7 +101,8 @@ async fn loaded(site: &Site) -> RedisResult<Modules> {
     Ok(Info::parse(&info).modules())
 }
 
-/// `None` if the store may have the type.
+/// Advice on how to get support for the data type `name`. `None` if the store may support it
+/// already.
 async fn remedy_for(site: &Site, name: &str) -> RedisResult<Option<String>> {
     let Some(DataType {
         module,
@@ -106,7 +111,8 @@ async fn remedy_for(site: &Site, name: &str) -> RedisResult<Option<String>> {
         ..
     }) = DataType::named(name)
     else {
-        // A later release of a module may bring further types.
+        // The type is unknown to this release, but a newer version of a loaded module may define
+        // it.
         let may_have = !loaded(site).await?.is_empty() && name != VALKEY_INDEXES;
         let remedy =
             "no ring loads its module, so delete such keys and indexes where the data comes from";

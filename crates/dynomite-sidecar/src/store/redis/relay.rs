@@ -163,7 +163,7 @@ mod tests {
             assert_eq!(String::from_utf8_lossy(&bytes), want);
         }
 
-        /// Nothing more comes, although the relay has had every chance.
+        /// Asserts that the store receives nothing more, although the relay has had enough time.
         async fn takes_nothing(&mut self) {
             let mut byte = [0];
             let read = self.store.read(&mut byte);
@@ -240,7 +240,7 @@ mod tests {
         assert_eq!(through, Ok(()));
         between.takes("de").await;
         between.takes_nothing().await;
-        // A whole copy would bring what lies beyond the cut.
+        // A full resync is refused, because it would include writes beyond the cutover point.
         let mut other = Between::new(&gate);
         other
             .store

@@ -1,17 +1,19 @@
-//! Mends append-only files: cuts off an end that a crash has torn, and removes holes between commands.
+//! Repairs append-only files: truncates an incomplete (*torn*) end that a crash has left, and
+//! removes holes between commands.
 //!
-//! A store itself cuts only the torn command off, and then appends to the file. The start of the torn transaction
-//! stays, so the store would execute those commands at its next start:
+//! A store itself truncates only the incomplete command, and then appends to the file. The start of
+//! the incomplete transaction stays, so the store would execute those commands at its next start:
 //!
 //! ```text
 //!   after the crash       MULTI  INCR n  EX                          loads as n = 0
 //!   after catching up     MULTI  INCR n  MULTI  INCR n  EXEC         loads as n = 2
 //! ```
 //!
-//! After a short write, a store truncates its file but keeps its offset. So its next write leaves a *hole*, a run of
-//! zeros between two commands. A page that the disk has lost may look the same, so a mended file is marked as flawed.
+//! After a short write, a store truncates its file but keeps its offset. So its next write leaves a
+//! *hole*, a run of zeros between two commands. A page that the disk has lost may look the same, so
+//! a file whose holes were removed is marked as flawed.
 //!
-//! A value may look like commands or a hole, so the file is read from its start.
+//! A value may look like commands or a hole, so the file must be parsed from its start.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, ErrorKind, Read as _, Seek as _, SeekFrom};
@@ -30,14 +32,17 @@ use crate::site::Site;
 use crate::volume::make_room;
 
 const BUFFER_BYTES: usize = 64 << 10;
-/// A line has a length or an annotation.
+/// Length limit for a line of the file, which holds only a length or an annotation.
 const LINE_BYTES: u64 = 1024;
-/// What the node's record and the store's next writes need beside a mended copy.
+/// The free space that the node's record and the store's next writes need besides a repaired copy
+/// of the file.
 const SPARE_BYTES: u64 = 64 << 10;
 
-/// Leaves any other damage as it is, because the store must refuse it.
+/// Repairs a torn end and holes. Any other corruption is left as it is, because the store must
+/// refuse to load it.
 pub(super) fn mend(site: &Site, desired: &NodeDesired) -> io::Result<Option<Unmended>> {
-    // The lifecycle repeats a start that takes long. A store listens before it opens its files.
+    // Do not touch the files of a running store: the lifecycle repeats a start that takes long. A
+    // store listens before it opens its files, so a connection attempt detects it.
     let is_in_use = || UnixStream::connect(site.store_private_socket()).is_ok();
     if is_in_use() {
         return Ok(None);
@@ -55,8 +60,10 @@ pub(super) fn mend(site: &Site, desired: &NodeDesired) -> io::Result<Option<Unme
         let later = &paths[index + 1..];
         let file = File::options().read(true).write(true).open(path)?;
         if desired.log.is_durable {
-            // The replica confirms whatever its store loads. A killed store leaves bytes that are not synced, and
-            // a failed sync leaves bytes in the cache that no later sync writes.
+            // Sync the file and drop it from the page cache, so that the store loads only what is
+            // really on disk. The replica acknowledges whatever its store loads as durable. A
+            // killed store leaves unsynced bytes, and a failed sync leaves bytes in the cache that
+            // no later sync writes.
             synced = synced.and(file.sync_data());
             let _ = fadvise(&file, 0, None, Advice::DontNeed);
         }
@@ -85,7 +92,8 @@ pub(super) fn mend(site: &Site, desired: &NodeDesired) -> io::Result<Option<Unme
             remove_holes(&files, path, &file, &scan.holes)?;
         }
         if is_damaged {
-            // A person may cut the damage off, and a store does not notice all damage.
+            // Mark the file as flawed, because it may still get loaded: an administrator may
+            // truncate it, and a store does not notice all corruption.
             files.mark(path, path, FileFlaw::Loaded)?;
             let sizes = later.iter().flat_map(fs::metadata).map(|it| it.len());
             let (dropped, total) = (rest + sizes.sum::<u64>(), files.bytes());
@@ -95,7 +103,8 @@ pub(super) fn mend(site: &Site, desired: &NodeDesired) -> io::Result<Option<Unme
     synced.map(|()| None)
 }
 
-/// Writes a copy, so that a crash leaves either file whole.
+/// Removes the holes by writing a copy and renaming it, so that a crash leaves either the old or
+/// the new file intact.
 fn remove_holes(
     files: &AppendFiles,
     path: &Path,
@@ -111,7 +120,7 @@ fn remove_holes(
             at = hole.end;
         }
         copy.set_permissions(facts.permissions())?;
-        // A recovery takes this time for that of the last write.
+        // Keep the modification time, because a recovery uses it as the time of the last write.
         copy.set_modified(facts.modified()?)?;
         copy.sync_all()?;
         files.mark(path, &fresh, FileFlaw::Loaded)?;
@@ -129,11 +138,11 @@ fn remove_holes(
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Scan {
-    /// Where the last command outside a transaction ends.
+    /// The offset after the last complete command that is not inside an unfinished transaction.
     whole: u64,
-    /// The holes before that place.
+    /// The holes before `whole`.
     holes: Vec<Range<u64>>,
-    /// Whether the rest is anything but a torn end.
+    /// Whether the bytes after `whole` are corrupt, and not merely an incomplete last write.
     is_damaged: bool,
 }
 
@@ -172,7 +181,7 @@ impl Scan {
     }
 }
 
-/// Returns the length of the snapshot with which a file of Redis 6 may begin.
+/// Skips the RDB preamble with which a file of Redis 6 may begin, and returns its length.
 fn skip_snapshot(bytes: &mut impl BufRead) -> io::Result<u64> {
     if !bytes.fill_buf()?.starts_with(b"REDIS") {
         return Ok(0);
@@ -189,7 +198,8 @@ fn skip_snapshot(bytes: &mut impl BufRead) -> io::Result<u64> {
     }
 }
 
-/// A file system may save the new length of a file before its new bytes.
+/// The file's length without trailing zeros. A crash can leave such zeros, because a file system
+/// may persist the new length of a file before its new bytes.
 fn length_without_zeros(file: &File, mut length: u64) -> io::Result<u64> {
     let mut buffer = vec![0; BUFFER_BYTES];
     while length > 0 {
@@ -207,7 +217,7 @@ fn damage() -> io::Error {
     io::Error::new(ErrorKind::InvalidData, "the append-only file is damaged")
 }
 
-/// Passes over commands without holding their values, which may exceed the sidecar's memory.
+/// Skips over commands without buffering their values, which may exceed the sidecar's memory.
 struct Commands<R> {
     bytes: R,
     line: Vec<u8>,
@@ -260,7 +270,8 @@ impl<R: BufRead> Commands<R> {
             self.bytes.consume(taken);
             left -= taken;
         }
-        // Zeros that begin inside a value are no hole.
+        // Check the line ending, so that zeros that begin inside a value count as corruption, not
+        // as a hole.
         let mut end = [0; 2];
         self.bytes.read_exact(&mut end)?;
         if end == *b"\r\n" {

@@ -1,4 +1,4 @@
-//! The connection over which the sidecar checks and commands its own store.
+//! The connection over which the sidecar checks its own store and sends it commands.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,7 +31,8 @@ impl OwnStore {
 
     /// The store's `INFO`, and its error reply to `PING`, if any.
     pub(crate) async fn check(&mut self) -> RedisResult<(String, Option<String>)> {
-        // A healthy store needs one exchange. After an error, single commands find out what is wrong.
+        // A healthy store needs only one round trip. After an error, send the commands one by one
+        // to find out what is wrong.
         if let Some(connection) = &mut self.connection {
             match redis::pipe()
                 .cmd("PING")
@@ -58,8 +59,9 @@ impl OwnStore {
         Ok((redis::from_redis_value(info).unwrap_or_default(), complaint))
     }
 
-    /// Sends commands whose last reply ends with the applied position. They use the connection of the last check, and so
-    /// reach the same run of the store.
+    /// Reads the store's applied position, the last log entry that it has applied, which must be at
+    /// the end of the last reply to `commands`. Uses the connection of the last health check, and
+    /// so reaches the same run of the store.
     pub(crate) async fn applied_position(&mut self, commands: &Pipeline) -> StoredPosition {
         let Some(connection) = &mut self.connection else {
             return StoredPosition::Unread;
@@ -83,7 +85,8 @@ impl OwnStore {
         }
     }
 
-    /// Returns the fault and the store's text if the store refuses it.
+    /// Runs `CONFIG SET`. If the store rejects the setting, returns the kind of fault and the
+    /// store's error message.
     async fn try_set(
         &mut self,
         name: &str,
@@ -93,8 +96,8 @@ impl OwnStore {
         set.arg("SET").arg(name).arg(value);
         let why = match self.query(set).await {
             Ok(_) => return Ok(None),
-            // `BUSY` and `LOADING` say nothing about the setting.
-            // This reply can quote only the setting.
+            // Only `ERR` is about the setting; `BUSY` and `LOADING` are not. The reply is safe to
+            // reveal, because it can quote only the setting.
             Err(StoreError::Redis(error)) if error.code() == Some("ERR") => {
                 reply_text(&error).reveal().to_owned()
             }
@@ -106,8 +109,8 @@ impl OwnStore {
         Ok(Some((fault(known, &why), why)))
     }
 
-    /// Retries once on a new connection, because the old connection may belong to an earlier run of
-    /// the store.
+    /// Sends a command. Retries once on a new connection, because the old connection may belong to
+    /// an earlier run of the store.
     pub(crate) async fn ask(&mut self, command: Cmd) -> RedisResult<redis::Value> {
         if let Some(connection) = &mut self.connection {
             match command.query_async(connection).await {
@@ -170,7 +173,7 @@ pub(crate) fn is_busy(error: &RedisError) -> bool {
     error.code() == Some("BUSY")
 }
 
-/// The observation of a store that gave no facts.
+/// The observation for a health check that has failed with `error`.
 pub(crate) fn miss(error: &RedisError) -> StoreObservation {
     if is_busy(error) {
         return StoreObservation::RunsScript;

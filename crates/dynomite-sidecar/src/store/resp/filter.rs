@@ -17,12 +17,12 @@ const ARGUMENTS_LIMIT: u64 = 16;
 pub(crate) struct Rules {
     /// The longest argument, bytes.
     pub(crate) argument_limit: u64,
-    /// Judges a request by its name in lower case, and by its first argument.
+    /// Whether a request is allowed, given its command name in lower case and its first argument.
     pub(crate) allows: fn(&str, &str) -> bool,
 }
 
 impl Rules {
-    /// Joins a peer to the store, and fails at the first forbidden request.
+    /// Connects a peer to the store, and fails at the first forbidden request.
     pub(crate) async fn serve(
         self,
         store: impl Duplex,
@@ -49,11 +49,11 @@ impl Rules {
 struct Guard {
     rules: Rules,
     line: Vec<u8>,
-    /// Arguments of the request that are still to come; none between requests.
+    /// How many arguments of the current request are still to come; 0 between requests.
     missing: u64,
     /// Bytes of the argument that are still to come, its line end included.
     argument: Option<u64>,
-    /// The first two words of the request.
+    /// The command name and the first argument of the request.
     words: Vec<String>,
 }
 

@@ -26,9 +26,11 @@ pub(super) const PING: super::Ping = super::Ping {
         "+PONG",
         // A store that cannot save still serves reads.
         "-MISCONF",
-        // A full engine serves its clients, and a restart would only drop them.
+        // An engine at its connection limit still serves its clients, and a restart would only
+        // disconnect them.
         "-ERR max number of clients",
-        // A long script is no fault of the engine. The store's own check limits the script.
+        // A long-running script is not the engine's fault. The store's own health check deals with
+        // such a script.
         "-BUSY ",
     ],
 };
@@ -65,8 +67,8 @@ pub fn is_reply(error: &RedisError) -> bool {
     )
 }
 
-/// What a message may say of an error. A store's reply can quote data, and the client library quotes
-/// a reply that has the wrong type.
+/// Describes an error without revealing user data. A store's reply can quote data, and the client
+/// library quotes a reply that has the wrong type.
 pub fn describe(error: &RedisError) -> String {
     match error.kind() {
         _ if is_reply(error) => Gist::of_text(reply_text(error).reveal()).to_string(),
@@ -98,7 +100,8 @@ pub(super) async fn info(socket: &Path) -> Option<String> {
     redis::cmd("INFO").query_async(&mut connection).await.ok()
 }
 
-/// The `INFO` of this node's store. A busy store must not delay the reading of its donor for long.
+/// The `INFO` of this node's store. The timeout is short, so that a busy store does not delay the
+/// read of its donor for long.
 async fn own_info(site: &Site) -> Result<String, StoreError> {
     let ask = async {
         redis::cmd("INFO")
@@ -116,7 +119,8 @@ pub(super) async fn check_release(
     begins_copy: impl Fn() -> bool,
 ) -> Result<(), DonorError> {
     let own = own_info(site).await;
-    // A store drops its data before it finds out that it cannot read the copy.
+    // Check beforehand, because a store drops its data before it finds out that it cannot read the
+    // copy.
     match (own.map(|own| Info::parse(&own).release()), donor.release()) {
         (Ok(Some(own)), Some(donor)) => own.reads(donor)?,
         (Err(error), _) if begins_copy() => return Err(DonorError::OwnStore(error)),

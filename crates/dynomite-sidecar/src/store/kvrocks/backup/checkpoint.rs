@@ -1,7 +1,7 @@
-//! A new checkpoint of the store, and its files as one archive.
+//! Creates a new checkpoint of the store, and streams its files as one tar archive.
 //!
-//! It comes from `BGSAVE`. The checkpoint of a full sync would lack recent writes, because Kvrocks
-//! shares that checkpoint between replicas for up to an hour.
+//! The checkpoint is created with `BGSAVE`. The checkpoint of a full sync could be missing recent
+//! writes, because Kvrocks shares that checkpoint between replicas for up to an hour.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,19 +26,20 @@ use crate::volume::remove_data;
 /// How often the store is asked whether it has saved.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// How long a store that flushes its memory may take to answer.
+/// Response timeout while the store flushes its memtables.
 const PATIENCE: Duration = Duration::from_mins(1);
 
 /// Bytes that are read and handed on at once.
 const PIECE: usize = 256 << 10;
 
-/// Every `BGSAVE` writes the same directory.
+/// Allows one save at a time, because every `BGSAVE` writes the same directory.
 static SAVING: Mutex<()> = Mutex::const_new(());
 
-/// Dropping it removes its files, which would keep the room of compacted data.
+/// A checkpoint on the volume. Dropping it deletes its files, which would otherwise keep occupying
+/// the space of data that was compacted since.
 pub(super) struct Checkpoint {
     directory: PathBuf,
-    /// It has at least the writes up to this number.
+    /// The checkpoint contains at least the writes up to this sequence number.
     sequence: u64,
     is_empty: bool,
     /// The unread files; `None` after the tar stream's end.
@@ -51,7 +52,8 @@ fn saved(site: &Site) -> PathBuf {
     site.store_dir().join("backup")
 }
 
-/// Checkpoints move here, where the store neither replaces nor purges them.
+/// Finished checkpoints are moved to this directory, where the store neither replaces nor purges
+/// them.
 fn taken(site: &Site) -> PathBuf {
     site.data_dir.join(".dynomite/checkpoints")
 }
@@ -108,7 +110,8 @@ impl Checkpoint {
         })
     }
 
-    /// The store has synced the files already.
+    /// Keeps the checkpoint by renaming it to `path`. No sync is needed, because the store has
+    /// synced the files already.
     pub(super) fn keep_as(self, path: &Path) -> io::Result<()> {
         remove_data(path)?;
         std::fs::rename(&self.directory, path)
@@ -131,7 +134,8 @@ impl Checkpoint {
         };
         let path = self.directory.join(&name);
         let file = File::open(&path).await?;
-        // A long upload gives the room of each file back as early as it can.
+        // Unlink each file once it is open, so that a long upload frees disk space as early as
+        // possible.
         fs::remove_file(path).await?;
         let bytes = file.metadata().await?.len();
         self.open = Some((file, bytes));

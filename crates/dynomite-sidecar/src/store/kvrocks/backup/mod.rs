@@ -1,8 +1,8 @@
-//! Backups of Kvrocks: the files of a [`checkpoint`] go out as one archive, and come back through
-//! the [`primary`].
+//! Backups of Kvrocks. A backup uploads the files of a [`checkpoint`] as one tar archive, and a
+//! restore loads them through a simulated [`primary`].
 //!
-//! `RocksDB` never changes a table file. So checkpoints, rollbacks and loads share these files by
-//! hard links, and copy only the logs.
+//! `RocksDB` never changes a table (SST) file. So checkpoints, rollbacks and loads share these
+//! files by hard links, and copy only the logs.
 
 mod checkpoint;
 mod primary;
@@ -36,7 +36,8 @@ use crate::volume::{bytes_below, check_room_to_save};
 /// Keys that one `SCAN` of a verification asks for.
 const SCAN_STEP: usize = 1000;
 
-/// How long that `SCAN` may take. It passes over any number of expired keys.
+/// Timeout for one `SCAN` of a verification. It is long because a single `SCAN` may have to skip
+/// any number of expired keys.
 const SCAN_PATIENCE: Duration = Duration::from_hours(1);
 
 #[async_trait]
@@ -60,7 +61,7 @@ impl StoreBackups for Kvrocks {
             let message = "the store loads or saves; the snapshot waits until that has ended";
             return Err(JobFailure::retryable("StoreBusy", message));
         }
-        // A checkpoint writes only what is in no table file yet.
+        // A checkpoint needs new space only for the memtables, which are not in a table file yet.
         let unflushed = info.number("cur_mem_tables");
         check_room_to_save(site, unflushed, "make it larger")?;
         let database = site.store_dir().join(files::DATABASE);
@@ -121,7 +122,8 @@ impl StoreBackups for Kvrocks {
 
     async fn check_loaded(&self, site: &Site, entry: &Snapshot) -> Result<u64, JobFailure> {
         let mut store = connect_own(site).await?;
-        // RocksDB silently drops the rest of a damaged log.
+        // Check the sequence number, because RocksDB silently drops the rest of a corrupt
+        // write-ahead log.
         let has = sequence(&mut store).await?;
         if has < entry.source.offset {
             let message = format!(
@@ -130,7 +132,8 @@ impl StoreBackups for Kvrocks {
             );
             return Err(JobFailure::permanent("KeysDiffer", message));
         }
-        // `DBSIZE SCAN` would only log a damaged table.
+        // Count the keys with `SCAN`, which fails on a corrupt table file. `DBSIZE SCAN` would only
+        // log the error.
         store.set_response_timeout(SCAN_PATIENCE);
         let (mut cursor, mut keys) = (0, 0);
         loop {
@@ -160,7 +163,7 @@ async fn sequence(store: &mut MultiplexedConnection) -> RedisResult<u64> {
     Ok(Info::parse(&info(store).await?).number("master_repl_offset"))
 }
 
-/// The next cursor, and the number of keys before it.
+/// Runs one `SCAN`. Returns the next cursor, and the number of keys in the reply.
 async fn scan(
     store: &mut MultiplexedConnection,
     cursor: u64,

@@ -9,8 +9,9 @@
 //!     PSYNC            ------->  +OK, because db/ is now that directory
 //! ```
 //!
-//! Kvrocks neither syncs fetched files nor notices a failed write. Linking avoids both faults, and
-//! needs no room for a second copy. A store that cannot open the files keeps its old database.
+//! Kvrocks neither syncs fetched files nor notices a failed write. Hard-linking the files avoids
+//! both problems, and needs no space for a second copy. A store that cannot open the files keeps
+//! its old database.
 
 use std::fs::{self, File};
 use std::io;
@@ -39,7 +40,7 @@ const REQUESTS: Limits = Limits {
     max_args: 32,
 };
 
-/// The default of `db-name`. A replica follows only a primary with its own name.
+/// The default of `db-name`. A Kvrocks replica follows only a primary with the same `db-name`.
 const DATABASE_NAME: &str = "change.me.db";
 
 /// `CURRENT` holds the name of one file.
@@ -51,7 +52,8 @@ pub(super) struct FilePrimary {
     names: Vec<String>,
     current: String,
     store_dir: PathBuf,
-    /// The directory with all linked files. While it is open, no other directory gets its inode.
+    /// The directory with all linked files. It is kept open so that no other directory can reuse
+    /// its inode number, by which `is_loaded` recognises it.
     offered: Mutex<Option<File>>,
 }
 
@@ -73,7 +75,7 @@ impl FilePrimary {
             b"replconf" if request.arg_is(1, "ack") => String::new(),
             b"replconf" => "+OK\r\n".to_owned(),
             b"psync" if self.is_loaded().await => {
-                // The store does not sync its renaming.
+                // The store does not fsync after it renames the directory, so do that here.
                 tokio::fs::File::open(&self.store_dir)
                     .await?
                     .sync_all()
@@ -99,7 +101,8 @@ impl FilePrimary {
         let (source, target) = (self.source.clone(), self.store_dir.join(PARTIAL_COPY));
         let emptied = target.clone();
         let bytes = spawn_blocking(move || {
-            // A file of an earlier copy may have the same name and other content.
+            // Empty the directory first: a file of an earlier copy may have the same name but other
+            // content.
             remove_data(&emptied)?;
             fs::create_dir(emptied).map(|()| bytes_below(&source))
         });
@@ -114,7 +117,8 @@ impl FilePrimary {
         Ok(())
     }
 
-    /// Sequence numbers cannot tell: other data may have the same number.
+    /// Whether the store has opened the offered files, judged by the directory's inode. Sequence
+    /// numbers cannot show that, because other data may have the same number.
     async fn is_loaded(&self) -> bool {
         let offered = self.offered.lock().await.as_ref().map(File::metadata);
         let database = tokio::fs::metadata(self.store_dir.join(DATABASE)).await;
@@ -122,14 +126,15 @@ impl FilePrimary {
     }
 }
 
-/// Returns the file's size. Files that the store may change are copied, so that the staged data
-/// also serves another attempt. Some volumes have no hard links.
+/// Hard-links an immutable file, and returns the file's size. Files that the store may change are
+/// copied instead, so that the staged data stays valid for another attempt. Also copies on volumes
+/// without hard links.
 fn link_or_copy(from: &Path, to: &Path) -> io::Result<u64> {
     let is_immutable = from
         .extension()
         .is_some_and(|it| it == "sst" || it == "blob");
     if !is_immutable || fs::hard_link(from, to).is_err() {
-        // An existing file could be a link to staged data.
+        // Never overwrite an existing file, which could be a hard link to the staged data.
         let mut copy = File::create_new(to)?;
         io::copy(&mut File::open(from)?, &mut copy)?;
         copy.sync_all()?;

@@ -78,9 +78,10 @@ pub(super) async fn save(
         return Err(JobFailure::retryable("SaveFailed", message));
     }
     let is_unneeded = match persistence {
-        // A store without persistence must find nothing when it starts.
+        // A store without persistence must not find a file to load when it starts.
         Persistence::None => true,
-        // Until the store restarts with an append-only file, this is its only file.
+        // Keep the file if the store does not write an append-only file yet. Until it restarts with
+        // one, the RDB is its only file.
         Persistence::Aof => writes_log,
         Persistence::Rdb => false,
     };

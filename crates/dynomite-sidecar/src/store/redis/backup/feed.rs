@@ -19,17 +19,18 @@ use crate::copy_stream::{Ended, FileSource, Gate, Primary, Source as _, garbled}
 
 const ASK_OFFSET: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 
-/// The store's connection has ended.
+/// The store's connection was closed.
 #[derive(Debug)]
 pub struct LinkLost;
 
-/// Gives the store one batch of commands at a time. It sends no pings, so the store needs a long `repl-timeout`.
+/// Sends the store one batch of commands at a time. The feed sends no pings, so the store needs a
+/// long `repl-timeout`.
 pub struct Feed {
     batches: mpsc::Sender<Part>,
     executed: mpsc::Receiver<()>,
 }
 
-/// Bytes of a batch, cut anywhere.
+/// A part of a batch. A batch may be split at any byte.
 pub struct Part {
     pub commands: Bytes,
     pub ends_batch: bool,
@@ -43,7 +44,7 @@ struct FeedingPrimary {
 }
 
 impl Feed {
-    /// The feed, and the primary that the tunnel must serve for it.
+    /// Returns the feed, and the simulated primary that the tunnel must serve for it.
     pub fn new(copy: PathBuf, history: String) -> (Self, Arc<dyn Primary>) {
         let (batches, received) = mpsc::channel(1);
         let (confirmations, executed) = mpsc::channel(1);
@@ -55,12 +56,14 @@ impl Feed {
         (Self { batches, executed }, Arc::new(primary))
     }
 
-    /// A batch has only whole commands and transactions. Call [`executed`](Self::executed) after its last part.
+    /// Sends a part of a batch. A batch must consist of complete commands and transactions. Call
+    /// [`executed`](Self::executed) after its last part.
     pub async fn send(&mut self, part: Part) -> Result<(), LinkLost> {
         self.batches.send(part).await.map_err(|_| LinkLost)
     }
 
-    /// Waits until the store's offset has passed the batch. It also passes rejected commands.
+    /// Waits until the store's replication offset has passed the batch. The offset also advances
+    /// over commands that the store has rejected.
     pub async fn executed(&mut self) -> Result<(), LinkLost> {
         self.executed.recv().await.ok_or(LinkLost)
     }
@@ -98,10 +101,10 @@ impl Primary for FeedingPrimary {
                 continue;
             }
             to(&mut store, ASK_OFFSET).await?;
-            // The store's answer does not count the question.
+            // The acknowledged offset does not include the `REPLCONF GETACK` request itself.
             while offsets.next(&mut store).await.map_err(Ended::Store)? < sent {}
             sent += ASK_OFFSET.len() as u64;
-            // An error means that the replay has ended.
+            // A failed send means that the replay has ended.
             let _ = confirmations.send(()).await;
         }
         Ok(())

@@ -1,5 +1,5 @@
-//! Backups of Redis: an RDB comes from [`psync`] or [`bgsave`], and goes back through the
-//! [`primary`], or through the [`feed`] if writes follow it.
+//! Backups of Redis. A backup gets its RDB from [`psync`] or [`bgsave`]. A restore loads it through
+//! the simulated [`primary`], or through the [`feed`] if archived writes are replayed after it.
 
 mod bgsave;
 pub mod feed;
@@ -115,7 +115,8 @@ impl StoreBackups for Redis {
 
     fn scratch_configuration(&self, site: &Site, entry: &Snapshot) -> io::Result<String> {
         let highest = entry.keys.keys().max().map_or(0, |last| last + 1);
-        // A replay uses the store's numbers of databases.
+        // Add the engine's internal databases, because a replay uses the database numbers of a
+        // ring's store.
         let databases = highest.max(DATABASES).saturating_add(ENGINE_DATABASES);
         Ok(configuration::scratch_conf(site, databases))
     }
@@ -134,8 +135,9 @@ impl StoreBackups for Redis {
         }
     }
 
-    /// The store is copied itself, which shows what it has understood. A replica with a live link
-    /// removes no expired keys, so the counts must match the manifest exactly.
+    /// Takes a new snapshot of the scratch store, which shows what the store has really loaded. A
+    /// replica with a live link removes no expired keys, so the counts must match the manifest
+    /// exactly.
     async fn check_loaded(&self, site: &Site, entry: &Snapshot) -> Result<u64, JobFailure> {
         let mut snapshot = stream(site).await?;
         let mut verifier = Verifier::new(Timestamp::now());
@@ -163,8 +165,9 @@ async fn stream(site: &Site) -> Result<SnapshotStream, JobFailure> {
     SnapshotStream::ask(&[&site.store_private_socket(), &site.store_socket()]).await
 }
 
-/// A replica gives no snapshot while its link is down, as after a restart of its engine. The restore
-/// is about to replace the data, so the store need not wait for its feed.
+/// Promotes the store to a primary if its link to the engine's feed is down, for example after a
+/// restart of the engine. A replica refuses to send a snapshot while its link is down. The restore
+/// is about to replace the data, so the store need not wait for the feed.
 async fn leave_dead_feed(socket: &Path) -> Result<(), JobFailure> {
     let text = ask(socket, &["INFO"]).await?;
     let info = Info::parse(&text);
@@ -187,7 +190,7 @@ fn check_against_manifest(expected: &Snapshot, found: &Summary) -> Result<u64, J
         let held = all.iter().filter(|(_, counts)| counts.total() > 0);
         held.map(|(number, counts)| {
             let mut counts = counts.clone();
-            // This count depends on the time of reading.
+            // Ignore the count of expired keys, which depends on the time of reading.
             counts.expired = 0;
             counts.keys.retain(|_, count| *count > 0);
             (*number, counts)

@@ -12,9 +12,10 @@
 //!                          <-------  PING now and then, as a primary does
 //! ```
 //!
-//! Replication works with any persistence settings, and the store rewrites its own files
-//! afterwards. At startup, in contrast, the settings decide which kind of file a store loads. Each
-//! connection gets the full copy, because there is no backlog to resume from.
+//! The data is loaded by replication because that works with any persistence settings, and the
+//! store rewrites its own files afterwards. At startup, in contrast, the settings decide which kind
+//! of file a store loads. Each connection gets the full copy, because there is no backlog to resume
+//! from.
 
 use std::io;
 use std::time::Duration;
@@ -37,13 +38,13 @@ const REQUESTS: Limits = Limits {
     max_args: 32,
 };
 
-/// Time between two PINGs, the stores' default. A replica drops its link after a minute without
-/// one.
+/// Interval between two PINGs, the same as the stores' default. A replica drops its link after a
+/// minute without a PING.
 const PING_PERIOD: Duration = Duration::from_secs(10);
 
 const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
-/// The data that the store gets instead of a donor's data.
+/// A simulated primary that sends the store this data instead of a donor's data.
 #[derive(Debug)]
 pub struct Play {
     /// A new replication id for the copy, 40 hexadecimal digits.

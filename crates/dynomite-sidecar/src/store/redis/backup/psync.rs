@@ -15,22 +15,24 @@ use tokio::net::UnixStream;
 use crate::job_failure::JobFailure;
 use crate::store::SnapshotBytes;
 
-/// How long the store may be silent. It sends newlines while it prepares the snapshot.
+/// How long the store may send nothing. It sends newlines as keepalives while it prepares the
+/// snapshot.
 const SILENCE: Duration = Duration::from_mins(1);
 
 /// Bytes that are read and processed in one step.
 const PIECE: usize = 256 << 10;
 
-/// The requests before `PSYNC`. A store answers an unknown option with an error and goes on.
+/// The requests before `PSYNC`. A store answers an unknown option with an error, and keeps the
+/// connection open.
 fn offers() -> [String; 3] {
     let (major, minor) = Vendor::Valkey.newest();
     [
-        // The store can send the snapshot while it makes it.
+        // Allows the store to stream the snapshot while creating it (diskless sync).
         "REPLCONF capa eof\r\n".to_owned(),
         // The store need not buffer later writes.
         "REPLCONF rdb-only 1\r\n".to_owned(),
-        // Valkey picks the format by its replica's version, and its oldest format has no
-        // expiring hash fields.
+        // Claim the newest version: Valkey picks the RDB format by its replica's version, and its
+        // oldest format cannot store TTLs of hash fields.
         format!("REPLCONF version {major}.{minor}.0\r\n"),
     ]
 }

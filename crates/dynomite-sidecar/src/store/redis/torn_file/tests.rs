@@ -166,7 +166,8 @@ fn files_with_holes_open_with_every_write_and_are_flawed_until_their_rewrite() {
             TRANSACTION,
             &TRANSACTION[..45],
         ]);
-        // A rewrite that has failed leaves a further file, and its own unfinished file.
+        // A failed rewrite leaves an additional incremental file, and its own unfinished temporary
+        // file.
         let manifest = bare.last_file().with_file_name("appendonly.aof.manifest");
         if let Ok(mut lines) = File::options().append(true).open(&manifest) {
             let file = File::options().write(true).open(bare.last_file()).unwrap();

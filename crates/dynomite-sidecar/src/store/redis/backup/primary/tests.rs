@@ -12,7 +12,8 @@ use crate::fixture::real_store::Store;
 
 const HISTORY: &str = "00112233445566778899aabbccddeeff00112233";
 
-/// A PING moves the offset of the replica, and a slow machine may look at the offset late.
+/// A ping interval that never fires in a test. A PING advances the replica's offset, which would
+/// break a check of that offset on a slow machine.
 const NO_PINGS: Duration = Duration::from_hours(1);
 
 /// Replication commands and state of a test store.
@@ -59,7 +60,7 @@ impl Source for Cut {
     }
 }
 
-/// A primary on a free port, until it is dropped.
+/// A primary that listens on a free port until it is dropped.
 struct Primary {
     port: u16,
     ends: Option<tokio::sync::oneshot::Sender<()>>,
@@ -136,7 +137,7 @@ fn a_store_takes_the_whole_copy_whatever_it_had_and_however_it_persists() {
             let _: String = store.ask(&[b"SET", b"later", b"write"]);
             drop(primary);
             if append == "yes" {
-                // It is in its files as well, the write after it too.
+                // The copy is also in the store's own files, and so is the write that followed it.
                 store.until("it is synced", |store| {
                     store.info("aof_pending_bio_fsync") == "0"
                 });
@@ -166,7 +167,7 @@ fn a_copy_that_is_cut_off_is_never_called_whole_and_comes_again() {
                 let _: String = store.ask(&[b"SET", b"old", b"data"]);
             }
             store.replica_of(primary.port);
-            // Whenever it calls itself synchronised, it has all of it.
+            // Whenever the store reports that it is synchronised, it has all the data.
             store.until("synchronised", Store::is_synchronised);
             assert!(store.contents() == expected, "{server:?} {had}");
         }
