@@ -112,7 +112,7 @@ pub(crate) async fn export(arguments: &Arguments, out: &mut impl Write) -> anyho
     let tokens = manifest.ring.tokens.iter().map(ToString::to_string);
     let tokens = tokens.collect::<Vec<_>>().join(", ");
     if let Some(missing) = arguments.token.iter().find(|token| !has(token)) {
-        bail!("the backup has no token {missing}, but {tokens}");
+        bail!("the backup has no token {missing}: its tokens are {tokens}");
     }
     if let [first, _, ..] = &manifest.snapshots[..]
         && first.tar.is_some()

@@ -137,7 +137,7 @@ impl Scratch {
         restore_files::tidy(&self.site.restore_dir(), "");
         tracing::info!(
             ?answer,
-            "the scratch store has ended its work on a snapshot"
+            "the scratch store has finished its work on a snapshot"
         );
         if !matches!(answer, BucketAnswer::Failed { retry: true, .. }) {
             done.insert(question, answer.clone());
@@ -176,9 +176,9 @@ impl Scratch {
         let ended = process.wait_for(|process| process.launcher && !process.running);
         if tokio::time::timeout(STORE_PATIENCE, ended).await.is_err() {
             let message = if self.process.borrow().launcher {
-                "the scratch store does not end"
+                "the scratch store does not exit"
             } else {
-                "the scratch store's container does not run"
+                "the scratch store's container is not running"
             };
             return Err(away(message));
         }
@@ -207,7 +207,7 @@ impl Scratch {
         let began = tokio::time::timeout(STORE_PATIENCE, answers).await;
         began.map_err(|_| {
             let exit = process.borrow().last_exit.clone();
-            let message = format!("the scratch store does not answer; it ended last: {exit:?}");
+            let message = format!("the scratch store does not answer; its last exit: {exit:?}");
             away(message)
         })
     }
@@ -238,8 +238,8 @@ impl Scratch {
         let _ = self.process.clone().wait_for(|it| !it.running).await;
         let exit = self.process.borrow().last_exit.clone();
         let message = format!(
-            "the store ended while it loaded: {exit}; its log says why, and where it was \
-             killed for its memory, raise spec.store.resources"
+            "the store exited while it was loading: {exit}; its log says why. If it ran \
+             out of memory, raise spec.store.resources"
         );
         JobFailure::permanent("StoreEnded", message)
     }

@@ -74,7 +74,7 @@ pub async fn main(site: Site) -> anyhow::Result<ExitCode> {
         () = report(&snapshots, &view) => {}
         _ = terminate.recv() => return Ok(ExitCode::SUCCESS),
     }
-    anyhow::bail!("a server ended")
+    anyhow::bail!("a server of the sidecar stopped unexpectedly")
 }
 
 /// Connects the snapshot service to the scratch store of this pod.

@@ -230,7 +230,7 @@ fn a_sidecar_that_ends_is_run_again_until_it_is_terminated() {
     let runs = log
         .lines()
         .map_while(Result::ok)
-        .filter(|line| line.contains("is run again"));
+        .filter(|line| line.contains("is restarted"));
     assert_eq!(runs.take(3).count(), 3);
     launcher.signal(Signal::TERM);
     assert!(!ended(&mut launcher), "it ends as its sidecar ended");

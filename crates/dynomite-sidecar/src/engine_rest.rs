@@ -34,7 +34,7 @@ pub(crate) enum EngineError {
     Connect(#[source] io::Error),
     #[error(transparent)]
     Request(#[from] hyper::http::Error),
-    #[error("broke off at {path}: {source}")]
+    #[error("failed during a request for {path}: {source}")]
     Transport { path: String, source: BoxError },
     #[error("answered {path} with {status}")]
     Status { path: String, status: StatusCode },

@@ -113,6 +113,6 @@ impl From<dynomite_snapshot::transfer::TransferError> for JobFailure {
     reason = "map_err passes the error by value"
 )]
 pub fn unwritable(error: std::io::Error) -> JobFailure {
-    let message = format!("it cannot be written to the data volume: {error}; give it more room");
+    let message = format!("it cannot be written to the data volume: {error}; enlarge the volume");
     JobFailure::retryable("DiskFull", message)
 }

@@ -112,7 +112,7 @@ impl Tunnel {
         match play.serve(local, &self.gate).await {
             Ok(()) => {}
             Err(Ended::Store(error)) => {
-                tracing::debug!(%error, "the store left the copy it was given");
+                tracing::debug!(%error, "the store disconnected from the simulated primary");
             }
             Err(Ended::Source(error)) => {
                 tracing::warn!(%error, history = play.history(), "the data of the copy cannot be read");
@@ -133,7 +133,7 @@ impl Tunnel {
             () = self.carry(local, &donor, &ask) => {}
             // An error means that the driver has exited, and the node is shutting down.
             _ = view.wait_for(|view| !view.donor.as_ref().is_some_and(|now| same(now, &donor))) => {
-                tracing::info!(donor = donor.name, "the stream from the donor was cut");
+                tracing::info!(donor = donor.name, "closed the replication stream from the donor");
             }
         }
     }

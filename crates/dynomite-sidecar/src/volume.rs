@@ -73,7 +73,7 @@ pub(crate) fn make_room(site: &Site, needed: u64) -> io::Result<u64> {
         .map(|it| it.len());
     let room = sizes.fold(free, u64::saturating_add);
     if free < needed && needed <= room {
-        tracing::info!(needed, free, "deleting the backlog to make room");
+        tracing::info!(needed, free, "deleting the backlog to free disk space");
         for file in backlog {
             // The engine may have removed the file meanwhile.
             let _ = std::fs::remove_file(file.path());

@@ -134,7 +134,7 @@ async fn answer(
             tracing::info!(
                 backup = asked.backup,
                 replace = asked.replace,
-                "bringing back keys from a backup"
+                "restoring keys from a backup"
             );
             caller
                 .attend(job, recovery.write())

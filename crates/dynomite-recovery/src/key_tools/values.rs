@@ -55,7 +55,7 @@ fn line(dumped: &DumpedKey) -> Result<String> {
         write!(line, "{} {name}", command.escape_ascii())?;
         for (done, word) in words.iter().enumerate() {
             if line.len() >= LINE_MAX {
-                write!(line, " (and {} more words)", words.len() - done)?;
+                write!(line, " (and {} more arguments)", words.len() - done)?;
                 break;
             }
             write!(line, " {}", shown_up_to(word, LINE_MAX))?;

@@ -106,7 +106,7 @@ impl<'a> Batches<'a> {
                     .write(&piece.effects, time, &mut commands)
                     .map_err(|_| {
                         let message = format!(
-                            "the archived write at {time} is no command: choose an earlier time"
+                            "the archived write at {time} is not a valid command: choose an earlier time"
                         );
                         JobFailure::permanent(FAILURE_DAMAGED, message)
                     })?;

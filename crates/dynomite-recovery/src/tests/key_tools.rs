@@ -347,7 +347,7 @@ async fn a_recovery_changes_only_the_keys_that_were_asked_for() {
 
     let mut foreign = recovery("*", false, None);
     foreign["task"]["recover"]["backup"] = json!(format!("../other/{BACKUP}"));
-    assert_refused(&bench, &foreign, "no name of a backup").await;
+    assert_refused(&bench, &foreign, "not the name of a backup").await;
     put(&bench, &object, "damaged").await;
     assert_refused(&bench, &recovery("*", true, None), "object").await;
 }

@@ -94,8 +94,8 @@ impl LocalStore {
             return Err(Broken {
                 reason: "WouldTouchKeys".to_owned(),
                 message: format!(
-                    "the store evicts what is used least, and reading its keys would count as \
-                     use: a store that knows CLIENT NO-TOUCH can be compared ({why})"
+                    "the store evicts keys by LRU or LFU, and a comparison would count as an access \
+                     to every key: use a store that supports CLIENT NO-TOUCH ({why})"
                 ),
             });
         }
@@ -332,6 +332,6 @@ fn text(value: &Value) -> Option<String> {
 pub(super) fn away(why: &StoreError) -> Broken {
     Broken {
         reason: "StoreAway".to_owned(),
-        message: format!("the node's own store cannot be asked: {why}"),
+        message: format!("the node's own store cannot be queried: {why}"),
     }
 }

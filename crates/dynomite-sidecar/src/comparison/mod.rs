@@ -128,9 +128,9 @@ pub(crate) enum CompareError {
     Json(#[from] serde_json::Error),
     #[error("this node was not told of this comparison")]
     NoOrder,
-    #[error("this cannot be asked now, or not for so many keys")]
+    #[error("this request is not allowed now, or has too many keys")]
     NotAllowed,
-    #[error("this node is no replica of the token")]
+    #[error("this node is not a replica of the token")]
     NoReplica,
     #[error("the engine does not say which replica leads: {0}")]
     Engine(#[from] EngineError),
@@ -138,9 +138,9 @@ pub(crate) enum CompareError {
         "it is unknown whether the leader or its followers have the right value: if the next comparison says so too, replace the node whose data you trust least, which loses its values of the differing keys"
     )]
     Undecided,
-    #[error("this node lags behind its leader: the next comparison looks again")]
+    #[error("this node lags behind its leader: the next comparison checks the key again")]
     Lags,
-    #[error("it was written meanwhile: the next comparison looks again")]
+    #[error("the key was written meanwhile: the next comparison checks it again")]
     WrittenMeanwhile,
     #[error(
         "the key is too large, or this store cannot repair single keys, so the node needs a copy of a replica: replace the node if no copy begins, which loses its values of the differing keys"

@@ -51,19 +51,19 @@ pub struct Copied {
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum GateError {
-    #[error("no stream comes from the donor")]
+    #[error("there is no replication stream from the donor")]
     NoStream,
     #[error("the stream is not paused")]
     NotPaused,
-    #[error("the stream is of the history {stream}, the cut of {cut}")]
+    #[error("the stream has the replication id {stream}, but the cutover point has {cut}")]
     OtherHistory { stream: String, cut: String },
-    #[error("the stream is at {at} already, past the cut at {cut}")]
+    #[error("the stream is already at offset {at}, past the cutover point at {cut}")]
     PastCut { at: u64, cut: u64 },
-    #[error("the stream broke off before it reached the cut")]
+    #[error("the stream broke before it reached the cutover point")]
     BrokeOff,
-    #[error("a whole copy would begin in the middle of the cut")]
+    #[error("a full resync would begin during the cutover")]
     CopyDuringCut,
-    #[error("the stream would go on from beyond the cut")]
+    #[error("the stream would resume beyond the cutover point")]
     ResumesPastCut,
     #[error("another connection carries the stream now")]
     Replaced,

@@ -128,10 +128,10 @@ async fn read_hello(stream: &mut TcpStream) -> anyhow::Result<(Accepted, Vec<u8>
     let mut bytes = Vec::with_capacity(2048);
     loop {
         let known = bytes.len();
-        ensure!(known < HELLO_LIMIT, "the first message is too long");
+        ensure!(known < HELLO_LIMIT, "the TLS ClientHello is too long");
         ensure!(
             stream.read_buf(&mut bytes).await? > 0,
-            "the first message is cut short"
+            "the TLS ClientHello is truncated"
         );
         let mut fresh = &bytes[known..];
         while !fresh.is_empty() && acceptor.read_tls(&mut fresh)? > 0 {}

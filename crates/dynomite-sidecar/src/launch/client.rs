@@ -75,7 +75,7 @@ impl Reconnector {
                     Ok(Disconnect::Lost) => {}
                     Err(error) => {
                         let (process, socket) = (self.process.name(), socket.display());
-                        tracing::warn!(process, %socket, %error, "lost the launcher");
+                        tracing::warn!(process, %socket, %error, "lost the connection to the launcher");
                     }
                 }
                 if !self.tell(ProcessEvent::LauncherGone).await {
@@ -145,7 +145,7 @@ impl Reconnector {
             Message::Exited { how } => vec![ProcessEvent::Exited { how }],
             Message::Terminating => vec![ProcessEvent::Terminating],
             Message::Refused { why } => {
-                tracing::warn!(process = self.process.name(), why, "the launcher refused");
+                tracing::warn!(process = self.process.name(), why, "the launcher refused a command");
                 Vec::new()
             }
         };

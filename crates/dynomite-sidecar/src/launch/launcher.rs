@@ -114,7 +114,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     };
     let mut next_id = 0;
     let mut looks = ShortageMeter::timer();
-    tracing::info!(launcher = %launcher.options.name, "holding until the sidecar says start");
+    tracing::info!(launcher = %launcher.options.name, "waiting for the sidecar's start command");
     while !launcher.exit {
         let deadline = launcher.machine.deadline();
         let due = launcher.begun + deadline.unwrap_or_default();
@@ -138,7 +138,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
             }
         }
     }
-    tracing::info!(launcher = %launcher.options.name, "the launcher ended");
+    tracing::info!(launcher = %launcher.options.name, "the launcher exits");
     Ok(())
 }
 
@@ -337,7 +337,7 @@ fn listen(options: &Options, extension: &str) -> anyhow::Result<UnixListener> {
     let _ = fs::remove_file(&fresh);
     let listener = UnixListener::bind(&fresh)
         .with_context(|| format!("cannot listen on {}", fresh.display()))?;
-    fs::rename(&fresh, &path).with_context(|| format!("cannot make {}", path.display()))?;
+    fs::rename(&fresh, &path).with_context(|| format!("cannot create {}", path.display()))?;
     Ok(listener)
 }
 

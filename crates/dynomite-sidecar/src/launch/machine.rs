@@ -171,13 +171,13 @@ impl Machine {
     fn start(&mut self) -> Vec<Effect> {
         let refused = |why: &str| vec![Effect::Reply(Message::Refused { why: why.into() })];
         if self.terminating_since.is_some() {
-            return refused("the container is to end; nothing is started any more");
+            return refused("the container is terminating, so nothing is started");
         }
         match self.state {
             State::Holding => vec![Effect::Spawn],
             State::Running(_) => vec![Effect::Reply(Message::Status(self.status()))],
             State::Stopping { .. } => {
-                refused("the program is stopping; start it when it has ended")
+                refused("the program is stopping; start it when it has exited")
             }
         }
     }

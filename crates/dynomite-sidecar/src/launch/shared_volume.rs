@@ -13,7 +13,7 @@ use crate::site::sockets_dir;
 pub fn prepare(run_dir: &Path, binary: &Path) -> anyhow::Result<()> {
     for name in ["bin", "conf"] {
         let path = run_dir.join(name);
-        fs::create_dir_all(&path).with_context(|| format!("cannot make {}", path.display()))?;
+        fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
     }
     make_private_dir(&run_dir.join("private"))?;
     make_private_dir(&sockets_dir(run_dir))?;
@@ -27,7 +27,7 @@ pub fn prepare(run_dir: &Path, binary: &Path) -> anyhow::Result<()> {
     let fresh = run_dir.join("bin/.dynomite-sidecar");
     fs::copy(binary, &fresh).with_context(|| format!("cannot write {}", fresh.display()))?;
     fs::set_permissions(&fresh, fs::Permissions::from_mode(0o755))?;
-    fs::rename(&fresh, &target).with_context(|| format!("cannot make {}", target.display()))
+    fs::rename(&fresh, &target).with_context(|| format!("cannot create {}", target.display()))
 }
 
 fn are_equal(one: &Path, other: &Path) -> io::Result<bool> {
@@ -47,9 +47,9 @@ fn are_equal(one: &Path, other: &Path) -> io::Result<bool> {
 
 /// Creates a directory that only this user can access.
 pub(super) fn make_private_dir(path: &Path) -> anyhow::Result<()> {
-    fs::create_dir_all(path).with_context(|| format!("cannot make {}", path.display()))?;
+    fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))?;
     fs::set_permissions(path, fs::Permissions::from_mode(0o700))
-        .with_context(|| format!("cannot close {} to other users", path.display()))
+        .with_context(|| format!("cannot restrict the permissions of {}", path.display()))
 }
 
 #[cfg(test)]

@@ -103,7 +103,7 @@ impl ShortageMeter {
         if found != read(&self.file)
             && let Err(error) = fs::write(&self.file, encode(&found))
         {
-            tracing::warn!(%error, "cannot publish what the program lacks");
+            tracing::warn!(%error, "cannot publish the program's CPU or memory shortage");
         }
     }
 

@@ -113,7 +113,7 @@ async fn supervise(
             return Ok(ExitCode::from(exit.code()));
         }
         let how = exit.words(next_patience.is_some(), meter.end_run());
-        tracing::warn!(%how, "the sidecar ended and is run again");
+        tracing::warn!(%how, "the sidecar exited and is restarted");
         news = how
             .ends_with(MEMORY_EXHAUSTED)
             .then(|| OsString::from("--after-out-of-memory"));

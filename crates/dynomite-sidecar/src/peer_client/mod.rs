@@ -98,7 +98,7 @@ pub(crate) enum PeerError {
     Json(#[from] serde_json::Error),
     #[error("{node} did not answer in time")]
     Timeout { node: String },
-    #[error("{node} names itself {named:?}")]
+    #[error("{node} identifies itself as {named:?}")]
     WrongNode {
         node: String,
         named: Option<HeaderValue>,

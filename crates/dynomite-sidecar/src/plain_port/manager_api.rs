@@ -136,7 +136,7 @@ pub(super) fn refuse_mutating(view: &SidecarView) -> Answer {
          restore at https://{host}:{PORT_SECURE}{PREFIX_ADMIN} with the client certificate of \
          Secret {cluster}-admin-tls; nothing is left for repair and drain to do"
     );
-    let error = "this path needs credentials, and this port takes none";
+    let error = "this path needs credentials, and this port accepts none";
     failure(StatusCode::FORBIDDEN, error, &remedy)
 }
 

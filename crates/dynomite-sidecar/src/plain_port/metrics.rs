@@ -107,7 +107,7 @@ impl Page {
         }
         let help = "Whether the node may get client traffic";
         self.gauge("node_ready", help, view.ready.into());
-        let help = "Whether the node's data is known to be whole";
+        let help = "Whether the node's data is known to be complete";
         let proven = report.proof.kind != ProofKind::Unproven;
         self.gauge("node_proven", help, proven.into());
         let phases = PHASES.map(|phase| {
@@ -118,7 +118,7 @@ impl Page {
         let help = "Settings that wait for a restart of their process";
         let waiting = report.restart_required.len() as u64;
         self.gauge("node_restart_required_settings", help, waiting);
-        let help = "Remedies tried for each current finding of the node";
+        let help = "Automatic fixes tried for each current finding of the node";
         let findings = report.findings.iter().map(|finding| {
             let labels = vec![("reason", finding.reason.clone())];
             (labels, u64::from(finding.remedies))
@@ -130,7 +130,7 @@ impl Page {
         let silence = now.saturating_duration_since(heard).as_secs();
         self.seconds(
             "operator_silence",
-            "Time since the operator last spoke",
+            "Time since the operator last contacted the node",
             silence,
         );
     }
@@ -142,7 +142,7 @@ impl Page {
         let repaired = Counter::<u64>::default();
         repaired.inc_by(compare.repaired_here);
         let help =
-            "Keys of the own store that were replaced because most replicas had another value";
+            "Keys of the node's store that were replaced because most replicas had another value";
         self.0.register("compare_keys_repaired", help, repaired);
         let Some(last) = &compare.last else {
             return;
@@ -195,9 +195,9 @@ impl Page {
         self.bytes("store_memory_used", help, store.used_memory_bytes);
         let help = "Memory the store may use; 0 is unlimited";
         self.bytes("store_memory_limit", help, store.max_memory_bytes);
-        let help = "How far the store's replication stream has come";
+        let help = "The store's replication offset";
         self.bytes("store_replication_offset", help, store.replication_offset);
-        let help = "Whether the store complained when it was last asked";
+        let help = "Whether the store reported a problem at its last health check";
         let complains = store.complaint.is_some();
         self.gauge("store_complaining", help, complains.into());
     }
@@ -221,7 +221,7 @@ impl Page {
 
     fn copies(&mut self, view: &SidecarView, traffic: &Traffic) {
         if let Some(progress) = &view.report.warm_up {
-            let help = "Which attempt to warm up this is";
+            let help = "The number of the current warm-up attempt";
             self.gauge("warm_up_attempt", help, progress.attempt.into());
             let help = "How much of the first copy has arrived";
             self.bytes("warm_up_copied", help, progress.bytes_done);

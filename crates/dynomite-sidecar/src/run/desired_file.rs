@@ -44,9 +44,9 @@ impl DesiredFile {
         while !self.inputs.is_closed() {
             match self.look().await {
                 ReadOutcome::Same => {}
-                ReadOutcome::Taken => tracing::info!(path, "took the desired document"),
+                ReadOutcome::Taken => tracing::info!(path, "accepted the desired document"),
                 ReadOutcome::Refused(why) => {
-                    tracing::warn!(path, why, "the desired document is not taken");
+                    tracing::warn!(path, why, "rejected the desired document");
                 }
             }
             crate::rhythm::wait(PAUSE).await;

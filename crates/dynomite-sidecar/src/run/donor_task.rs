@@ -93,7 +93,7 @@ pub async fn attend(
                 let through = reach.gate.let_through(&history, offset);
                 match tokio::time::timeout(COMMAND_LIMIT, through).await {
                     Ok(outcome) => answer(id, outcome),
-                    Err(_) => Event::Failed(id, "the stream stands still".to_owned()),
+                    Err(_) => Event::Failed(id, "the replication stream has stalled".to_owned()),
                 }
             }
         };

@@ -44,7 +44,7 @@ pub async fn attend(site: Arc<Site>, mut inbox: Inbox<EngineCommand>, events: mp
             TaskAction::Command(id, command) => {
                 match tokio::time::timeout(COMMAND_LIMIT, obey(&site, command)).await {
                     Ok(outcome) => answer(id, outcome),
-                    Err(_) => Event::Failed(id, "the engine's REST did not answer".to_owned()),
+                    Err(_) => Event::Failed(id, "the engine's REST port did not answer".to_owned()),
                 }
             }
             TaskAction::Look(pace) => look(&site, &mut reader, &mut timer, pace).await,

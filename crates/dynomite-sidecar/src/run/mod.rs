@@ -166,7 +166,7 @@ pub async fn main(
             last_upload.await;
             Ok(ExitCode::SUCCESS)
         }
-        () = plain.run(listener) => anyhow::bail!("the plain port ended"),
+        () = plain.run(listener) => anyhow::bail!("the plain port stopped unexpectedly"),
         ended = secure => ended_early("the mutual-TLS port", ended),
         ended = tunnel => ended_early("the replication tunnel", ended),
     }
@@ -174,7 +174,7 @@ pub async fn main(
 
 fn ended_early(what: &str, ended: anyhow::Result<()>) -> anyhow::Result<ExitCode> {
     ended.with_context(|| format!("{what} failed"))?;
-    anyhow::bail!("{what} ended")
+    anyhow::bail!("{what} stopped unexpectedly")
 }
 
 /// Forwards SIGTERM and SIGINT to the driver.

@@ -120,7 +120,7 @@ impl Drop for PendingCall {
 pub(super) enum ParameterError {
     #[error("give from or date, not both")]
     FromAndDate,
-    #[error("date {0:?} is no day such as 20261120")]
+    #[error("date {0:?} is not a day such as 20261120")]
     Date(String),
     #[error("there is no parameter {name:?}: it knows {known}")]
     Unknown { name: String, known: String },
@@ -235,13 +235,13 @@ impl SecureServer {
             Some(CallOutcome::Refused { why }) => failure(
                 StatusCode::CONFLICT,
                 why,
-                "see what it says, and call again",
+                "fix the reported problem, and call again",
             ),
             None => {
                 let within = PATIENCE.as_secs();
                 let error = format!("the operator has not answered within {within} seconds");
-                let remedy = "see whether it runs and the cluster is not paused; `kubectl get \
-                              dynb,dynr` shows what it has made; then call again";
+                let remedy = "check that the operator runs and the cluster is not paused; `kubectl get \
+                              dynb,dynr` shows what it has created; then call again";
                 failure(StatusCode::GATEWAY_TIMEOUT, error, remedy)
             }
         }

@@ -127,7 +127,7 @@ impl Archiver {
                 };
                 tokio::select! {
                     () = self.drain(&task, has_ended) => {}
-                    () = patience => tracing::warn!("the bucket has not taken the archive's last writes"),
+                    () = patience => tracing::warn!("timed out uploading the archive's last writes"),
                 }
                 (self.writer, self.snapshots.results().archive) = (None, None);
                 self.backlog.release_buffers();
@@ -347,8 +347,8 @@ impl Archiver {
         let start =
             start.filter(|((at, _), now)| (now.history, now.term) == (at.history, at.entry.term));
         let (Some(((first, stamp), position)), Some(writer)) = (start, &mut self.writer) else {
-            let message = "the backlog has no entries with times yet. That is usual for some seconds after a start, and \
-                during a rescale. If it lasts, check that the data volume has room and that the engine has the \
+            let message = "the backlog has no entries with timestamps yet. That is usual for some seconds after a start, and \
+                during a rescale. If it lasts, check that the data volume has free space and that the engine has the \
                 operator's release";
             return Err(JobFailure::retryable("NoStamps", message));
         };

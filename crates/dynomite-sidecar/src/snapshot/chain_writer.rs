@@ -249,7 +249,7 @@ impl ChainWriter {
         let release = release.map(Release::to_string).ok_or_else(|| {
             JobFailure::retryable(
                 "StoreAway",
-                "the archive waits until the store has named its release",
+                "the archive waits until the store has reported its version",
             )
         })?;
         let id = self.order.encryption_key.as_deref();

@@ -43,13 +43,13 @@ pub(super) async fn inspect(bucket: &Bucket, key: &str) -> Result<BucketAnswer, 
             return Err(JobFailure::permanent("AppendOnlyFile", message));
         }
         head.read(&mut reader, &piece).map_err(|error| {
-            let message = format!("{key} is no RDB file that can be read here: {error}");
+            let message = format!("{key} is not an RDB file that this release can read: {error}");
             JobFailure::permanent("NotRdb", message)
         })?;
     }
     let Some(version) = reader.version() else {
         let message = format!(
-            "{key} is no RDB file: it ends after {} bytes",
+            "{key} is not an RDB file: it ends after {} bytes",
             reader.offset()
         );
         return Err(JobFailure::permanent("NotRdb", message));

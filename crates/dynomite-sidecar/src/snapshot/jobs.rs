@@ -99,7 +99,7 @@ fn follow_snapshot(
         return;
     }
     *taking = None;
-    let state = JobFailure::retryable("Beginning", "the order was taken").into_waiting();
+    let state = JobFailure::retryable("Beginning", "the node has accepted the order").into_waiting();
     snapshots.results().snapshot = Some(report(&order, state));
     let work = SnapshotJob {
         snapshots: Arc::clone(snapshots),
@@ -222,7 +222,7 @@ fn begun(order: &RestoreOrder) -> RestoreReport {
         bytes_total: None,
         state: RestoreState::Waiting {
             reason: "Beginning".to_owned(),
-            message: "the order was taken".to_owned(),
+            message: "the node has accepted the order".to_owned(),
         },
         expired: None,
     }

@@ -48,7 +48,7 @@ fn for_staging(site: &Site, staged: u64, needed: u64) -> Result<(), JobFailure> 
         return Ok(());
     }
     let message = format!(
-        "{staged} bytes are to be staged beside the data, which takes {needed} until they are \
+        "{staged} bytes are to be staged beside the data, the restore needs {needed} bytes until they are \
          loaded, and the volume has {free} free: make it larger"
     );
     Err(JobFailure::retryable("NoRoom", message))

@@ -93,14 +93,14 @@ impl SnapshotService {
         let held = self.credentials.borrow().clone();
         let Some(text) = held.encryption_keys.get(id) else {
             let what = format!(
-                "the key of encryption `{id}` is not at hand: it must be in the Secret that spec.backup.encryption names"
+                "the encryption key `{id}` is missing: it must be in the Secret that spec.backup.encryption names"
             );
             return Err(JobFailure::retryable("EncryptionKeyMissing", what));
         };
         let bytes = STANDARD.decode(text.trim()).ok();
         let bytes: Option<[u8; 32]> = bytes.and_then(|bytes| bytes.try_into().ok());
         bytes.map(EncryptionKey::new).ok_or_else(|| {
-            let what = format!("the key of encryption `{id}` is not 32 bytes in Base64");
+            let what = format!("the encryption key `{id}` is not 32 bytes in Base64");
             JobFailure::permanent("EncryptionKeyInvalid", what)
         })
     }

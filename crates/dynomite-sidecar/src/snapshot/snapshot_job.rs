@@ -98,7 +98,7 @@ impl SnapshotJob {
         let outcome = tokio::select! {
             outcome = self.upload(&upload, &ready) => outcome,
             broken = self.proof_lost() => Err(broken),
-            _ = &mut gone => Err(JobFailure::retryable("Cancelled", "the order is gone")),
+            _ = &mut gone => Err(JobFailure::retryable("Cancelled", "the order was withdrawn")),
         };
         if outcome.is_err() {
             upload.remove().await;

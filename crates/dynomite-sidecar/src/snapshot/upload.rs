@@ -215,7 +215,7 @@ pub fn directory(
     let id = BackupId::parse(backup).ok_or_else(|| {
         JobFailure::permanent(
             "Invalid",
-            format!("`{backup}` is no name of a backup's directory"),
+            format!("`{backup}` is not the name of a backup's directory"),
         )
     })?;
     Ok(Directory { place, id })
@@ -224,6 +224,6 @@ pub fn directory(
 pub(super) fn random<const N: usize>() -> Result<[u8; N], JobFailure> {
     let mut bytes = [0; N];
     let filled = dynomite_tls::provider().secure_random.fill(&mut bytes);
-    filled.map_err(|_| JobFailure::permanent("Internal", "the machine gives no random numbers"))?;
+    filled.map_err(|_| JobFailure::permanent("Internal", "cannot get random numbers from the system"))?;
     Ok(bytes)
 }

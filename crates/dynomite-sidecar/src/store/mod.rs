@@ -210,8 +210,8 @@ pub enum DonorError {
     Timeout,
     #[error("{0} as spec.store.image")]
     Format(#[from] Unreadable),
-    #[error("the donor's INFO says nothing of its replication")]
+    #[error("the donor's INFO has no replication fields")]
     NoReplication,
-    #[error("this node's store did not say its version, so it may be too old for the copy: {0}")]
+    #[error("this node's store did not report its version, so it may be too old for the copy: {0}")]
     OwnStore(StoreError),
 }

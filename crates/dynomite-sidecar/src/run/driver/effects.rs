@@ -166,7 +166,7 @@ impl Driver {
             Command::ReadCut => donor(DonorCommand::Cut),
             Command::AskPeers => donor(DonorCommand::Peers),
         };
-        (!passed).then(|| Event::Failed(id, "too many orders wait already".to_owned()))
+        (!passed).then(|| Event::Failed(id, "too many commands are queued".to_owned()))
     }
 
     /// Makes the tunnel serve the data of a restore to the store.

@@ -104,7 +104,7 @@ impl SecureServer {
 
     async fn connection(self, stream: TcpStream, from: SocketAddr) {
         let Some(configs) = self.credentials.configs() else {
-            tracing::warn!(%from, "a connection came before there were certificates");
+            tracing::warn!(%from, "closed a connection, because no certificates are loaded yet");
             return;
         };
         let desired = self.view.borrow().desired.clone();
@@ -117,7 +117,7 @@ impl SecureServer {
                 return;
             }
             Err(_) => {
-                tracing::warn!(%from, "a handshake did not end in time");
+                tracing::warn!(%from, "a TLS handshake timed out");
                 return;
             }
         };
@@ -157,7 +157,7 @@ impl SecureServer {
             return failure(
                 StatusCode::FORBIDDEN,
                 format!("a certificate with the common name {identity} does not open this path"),
-                "use the certificate that the operator made for this",
+                "use the certificate that the operator has issued for this purpose",
             );
         }
         if !route.methods().contains(request.method()) {
@@ -260,7 +260,7 @@ impl SecureServer {
         };
         match tokio::time::timeout(DRIVER_TIMEOUT, asked).await {
             Ok(Some(answer)) => Ok(answer),
-            Ok(None) => Err("the sidecar is ending"),
+            Ok(None) => Err("the sidecar is shutting down"),
             Err(_) => Err("the sidecar did not decide in time"),
         }
         .map_err(|error| refusal(StatusCode::SERVICE_UNAVAILABLE, error, "try again"))

@@ -205,7 +205,7 @@ impl Pipe {
         if piece.is_empty() {
             return Ok(());
         }
-        let gone = |_| JobFailure::retryable("StoreAway", "the store does not take it any more");
+        let gone = |_| JobFailure::retryable("StoreAway", "the store has stopped reading the data");
         self.full.send(Ok(piece)).await.map_err(gone)
     }
 

@@ -47,8 +47,8 @@ impl KeyMarks {
 
     pub(super) async fn refuse_duplicates(self) -> Result<(), JobFailure> {
         if self.find(0).await.map_err(unwritable)?.is_none() {
-            let message = "two of the files have the same key, and nobody says which of them is \
-                           right: name in from.files only files of stores that share no key";
+            let message = "two of the files have the same key, and it is unknown which value is \
+                           right: in from.files, list only files of stores that share no key";
             return Err(JobFailure::permanent("SameKeyTwice", message));
         }
         Ok(())
@@ -58,7 +58,7 @@ impl KeyMarks {
     pub(super) async fn duplicates(self) -> Result<Duplicates, JobFailure> {
         self.find(MAX_MARKS).await.map_err(unwritable)?.ok_or_else(|| {
             let message = format!(
-                "more than {MAX_MARKS} keys outside database 0 lie in several of the files: write \
+                "more than {MAX_MARKS} keys outside database 0 occur in several of the files: write \
                  the keys of each token into the ring with `dynomite-sidecar export --token`"
             );
   JobFailure::permanent("SameKeyTwice", message)

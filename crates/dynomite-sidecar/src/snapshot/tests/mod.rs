@@ -150,7 +150,7 @@ async fn a_file_of_yesterday_is_no_snapshot_of_today() {
     bench.order(|order| order.source = SnapshotSource::File);
     let state = bench.ended().await;
     assert_eq!(failure(&state), ("SaveFailed", true), "{state:?}");
-    assert!(format!("{state:?}").contains("the one from before"));
+    assert!(format!("{state:?}").contains("its RDB file is unchanged"));
     assert!(elsewhere.join("dump.rdb").exists(), "it has saved");
     // The store's directory is deleted, so it cannot save at all.
     std::fs::remove_dir_all(&elsewhere).expect("can be removed");

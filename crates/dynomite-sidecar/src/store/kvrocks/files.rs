@@ -217,7 +217,7 @@ impl Room {
             Ok(Self::InPlaceOfOldData)
         } else {
             let why = format!(
-                "a copy needs {needed} bytes, and this node's volume has room for {room}: raise spec.storage.size"
+                "a copy needs {needed} bytes, and this node's volume has space for {room}: raise spec.storage.size"
             );
             Err(io::Error::new(ErrorKind::StorageFull, why))
         }

@@ -104,7 +104,7 @@ async fn prepare_volume(site: &Site, bytes: u64) -> io::Result<()> {
     if Room::for_copy(site, bytes).await? == Room::InPlaceOfOldData {
         tracing::warn!(
             bytes,
-            "the store drops its old data first, to make room for the copy"
+            "the store drops its old data first, to free disk space for the copy"
         );
         let set = command("CONFIG", &["SET", EMPTY_BEFORE_COPY, "yes"]);
         let mut store = connect_own(site).await.map_err(io::Error::other)?;

@@ -51,7 +51,7 @@ const FIGURES: [Figure; 9] = [
     (
         "rusage_system",
         "processor_seconds_total{mode=\"system\"}",
-        "Processor time of the store",
+        "CPU time of the store",
     ),
     ("rusage_user", "processor_seconds_total{mode=\"user\"}", ""),
 ];

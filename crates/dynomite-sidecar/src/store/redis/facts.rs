@@ -129,13 +129,13 @@ fn out_of_memory(info: &Info<'_>) -> Option<String> {
 /// Why the store is too busy for another fork, if it is.
 pub(crate) fn forks(info: &Info<'_>) -> Option<String> {
     let jobs = [
-        ("rdb_bgsave_in_progress", "the store saves"),
-        ("aof_rewrite_in_progress", "the store rewrites its log"),
+        ("rdb_bgsave_in_progress", "the store is saving"),
+        ("aof_rewrite_in_progress", "the store is rewriting its AOF"),
         (
             "aof_rewrite_scheduled",
-            "the store is about to rewrite its log",
+            "the store is about to rewrite its AOF",
         ),
-        ("loading", "the store loads"),
+        ("loading", "the store is loading"),
     ];
     if let Some((_, words)) = jobs.iter().find(|(name, _)| info.flag(name)) {
         return Some((*words).to_owned());

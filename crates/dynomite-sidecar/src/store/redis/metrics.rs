@@ -35,12 +35,12 @@ const FIGURES: [Figure; 23] = [
     (
         "used_memory_rss",
         "memory_resident_bytes",
-        "Memory that the system has given to the store",
+        "Resident memory (RSS) of the store",
     ),
     (
         "used_memory_lua",
         "memory_scripts_bytes",
-        "Memory of the engine that runs scripts",
+        "Memory of the store's Lua interpreter",
     ),
     (
         "rdb_changes_since_last_save",
@@ -97,7 +97,7 @@ const FIGURES: [Figure; 23] = [
     (
         "used_cpu_sys",
         "processor_seconds_total{mode=\"system\"}",
-        "Processor time of the store",
+        "CPU time of the store",
     ),
     (
         "used_cpu_user",
@@ -107,12 +107,12 @@ const FIGURES: [Figure; 23] = [
     (
         "db.expires",
         "keys_expiring",
-        "Keys that have a time to live",
+        "Keys that have a TTL",
     ),
     (
         "db.avg_ttl",
         "keys_time_to_live_seconds",
-        "Mean time to live of the expiring keys",
+        "Mean TTL of the keys that have one",
     ),
 ];
 

@@ -79,7 +79,7 @@ pub(super) fn mend(site: &Site, desired: &NodeDesired) -> io::Result<Option<Unme
             file.set_len(end)?;
             tracing::info!(
                 bytes = rest,
-                "cut the torn end off the store's append-only file"
+                "truncated the incomplete end of the store's append-only file"
             );
             file.sync_data()?;
         }

@@ -74,7 +74,7 @@ pub(super) async fn save(
     };
     let file = File::open(&path).await.map_err(unreadable)?;
     if identity(&path).await == before {
-        let message = "the store says that it has saved, and its file is the one from before";
+        let message = "the store reports a successful save, but its RDB file is unchanged";
         return Err(JobFailure::retryable("SaveFailed", message));
     }
     let is_unneeded = match persistence {

@@ -50,7 +50,7 @@ impl StoreBackups for Redis {
         let text = ask(&sockets::current(site), &["INFO"]).await?;
         let info = Info::parse(&text);
         if let Some(busy) = facts::forks(&info) {
-            let message = format!("{busy}; the snapshot waits until that has ended");
+            let message = format!("{busy}; the snapshot waits until that has finished");
             return Err(JobFailure::retryable("StoreBusy", message));
         }
         let memory = info.number("used_memory");
@@ -60,7 +60,7 @@ impl StoreBackups for Redis {
         }
         if source == SnapshotSource::File {
             let advice =
-                "make it larger, or take backups with source: Replication, which need no room";
+                "make it larger, or take backups with source: Replication, which need no disk space";
             volume::check_room_to_save(site, memory, advice)?;
         }
         Ok(state_before(&info))

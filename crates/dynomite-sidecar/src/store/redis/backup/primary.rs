@@ -105,7 +105,7 @@ pub(super) async fn handshake(
         }
         answers.flush().await?;
         if store.read_buf(&mut buffer).await? == 0 {
-            let why = "the store left before it asked for a copy";
+            let why = "the store disconnected before it asked for a copy";
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
         }
     }
@@ -150,7 +150,7 @@ pub(super) async fn send_copy(
         let length = opened.data.read(&mut buffer[..most]).await;
         let length = length.map_err(Ended::Source)?;
         if length == 0 {
-            let why = format!("the data ended {left} bytes before its end");
+            let why = format!("the data ended {left} bytes too early");
             let why = io::Error::new(io::ErrorKind::UnexpectedEof, why);
             return Err(Ended::Source(why));
         }
