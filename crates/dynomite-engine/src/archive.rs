@@ -1,4 +1,5 @@
-//! What the tools for keys need to show the writes of an archived log. None of it needs a running engine.
+//! What the key recovery tools need to decode the writes in an archived log. Nothing here needs a
+//! running engine.
 
 pub use crate::command::glob::matches;
 pub use crate::store::{Write, writes};

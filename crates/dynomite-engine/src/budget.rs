@@ -1,10 +1,11 @@
-//! Memory that many connections share, and that is given back when its holder is dropped.
+//! Memory limits that many connections share. Counted bytes are released when their [`Charge`] is
+//! dropped.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// A limit on the bytes that are held for one purpose. A clone draws on the same bytes.
+/// A limit on the bytes that are held for one purpose. Clones share the same counter.
 ///
 /// The sum is atomic only so that the engine may move between threads. One thread uses it at a time.
 #[derive(Debug, Clone)]
@@ -33,7 +34,7 @@ impl Budget {
         !self.has_room(0)
     }
 
-    /// Counts bytes even beyond the limit. The caller decides what then has to give way.
+    /// Counts bytes even if they exceed the limit. The caller then decides what to drop.
     pub(crate) fn charge(&self, bytes: usize) -> Charge {
         let mut charge = Charge {
             budget: self.clone(),
@@ -43,7 +44,7 @@ impl Budget {
         charge
     }
 
-    /// Counts bytes if they fit.
+    /// Counts bytes only if they fit within the limit.
     pub(crate) fn try_charge(&self, bytes: usize) -> Option<Charge> {
         self.has_room(bytes).then(|| self.charge(bytes))
     }

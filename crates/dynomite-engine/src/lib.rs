@@ -5,16 +5,17 @@
 //!
 //! # The path of a quorum `SET`
 //!
-//! Each line is called by the line that it hangs from. Each block is a call of the driver.
+//! Each function is called by its parent in the tree. Each numbered block is one call from the
+//! driver.
 //!
 //! ```text
 //! Engine::handle_session_bytes                  1. the client's bytes arrive
 //! └ Engine::settle ─ take_requests
 //!   ├ Sessions::next_input                      parses the request, and opens a slot for its answer
-//!   ├ Features::plan ─ plan_for_client          checks the command and the client's rights
+//!   ├ Features::plan ─ plan_for_client          checks the command and the client's permissions
 //!   │ └ … Router::plan_keyed                    the key gives the token and its replicas
 //!   └ Engine::follow ─ Replication::start
-//!     └ Replication::launch                     makes a job, on the way that way_of has chosen
+//!     └ Replication::launch                     creates a job, on the path that way_of has chosen
 //!       └ Ordered::submit                       queues it for the token's leader
 //!
 //! Engine::poll_output                           2. the driver asks what to send
@@ -32,7 +33,7 @@
 //! Engine::poll_output                           5. the entry is committed, and in the replica's store
 //! ├ Replication::advance
 //! │ ├ … Replica::answer_pending                 queues the reply
-//! │ ├ Ordered::next_event                       takes it; a peer's comes by Engine::handle_link_bytes
+//! │ ├ Ordered::next_event                       takes it; a peer's arrives via Engine::handle_link_bytes
 //! │ └ Replication::take_reply … Jobs::finish_part
 //! ├ Engine::settle ─ deliver_answers
 //! │ └ Sessions::answer                          fills the slot
@@ -60,20 +61,22 @@
 //! | `link` | `Links` | connections to the store and to peers |
 //! | `ring` | `Ring` | which nodes own a key, and which racks count |
 //! | `guard` | | what scripts and functions may do |
-//! | `answer` | | the form of answers |
+//! | `answer` | | merges and converts the stores' replies |
 //! | `store` | | the store's side of a connection |
 //! | `command` | `Catalog` | each command's keys and class |
-//! | `buffer`, `budget`, `lua` | | bytes, the accounting of memory, and Lua files as one line |
+//! | `buffer`, `budget`, `lua` | | connection buffers, memory accounting, and minified Lua |
 //! | `interface`, [`error_text`], [`limits`] | | plain values |
 //!
-//! A part's fields are private to its folder. A higher part gets the lower parts that it may use as a
-//! `Context`, and calls their methods. A lower part never calls upwards: it returns or queues what has
-//! happened, and the engine passes that on. Only plain values, such as a plan, have open fields.
+//! The engine consists of components, here called *parts*. A part's fields are private to its
+//! folder. A higher part gets the lower parts that it may use as a `Context`, and calls their
+//! methods. A lower part never calls upwards: it returns or queues events, and the engine passes
+//! them on. Only plain values, such as a plan, have public fields.
 //!
-//! # Seams
+//! # Where stores and protocols differ
 //!
-//! `store/kind.rs` chooses what depends on the kind of store. The clients' protocol is chosen once in
-//! each part that depends on it: `session/protocol.rs` reads and answers, `feature/protocol.rs` plans,
+//! `store/kind.rs` selects everything that depends on the kind of store. The clients' protocol,
+//! RESP or memcached, is selected in one place in each part that depends on it:
+//! `session/protocol.rs` reads requests and writes answers, `feature/protocol.rs` plans requests,
 //! and `link/codec.rs` talks to peers and to the store.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]

@@ -1,13 +1,14 @@
 //! Turns a `.lua` file into one short line, at compile time.
 //!
-//! A guard shares the first line of a client's script, so that Lua's errors keep their line numbers.
-//! It must be short too: a store hashes the whole text at each call, and peers allow a request to grow
-//! only by [`MAX_GROWTH`](crate::limits::MAX_GROWTH).
+//! A guard is Lua code that the engine puts before a client's script. It shares the script's first
+//! line, so that Lua's errors keep their line numbers. It must be short too: a store hashes the
+//! whole text at each call, and peers allow a request to grow only by
+//! [`MAX_GROWTH`](crate::limits::MAX_GROWTH).
 //!
-//! This is no parser for all of Lua. A file must have no block comment, no punctuation inside `[[ ]]`,
-//! no `- -`, and no number or `...` beside `..`. Placeholders are words in capitals.
+//! This is not a full Lua parser. A file must have no block comment, no punctuation inside `[[ ]]`,
+//! no `- -`, and no number or `...` next to `..`. Placeholders are words in capitals.
 
-/// The text of a Lua file, without its comments and its layout.
+/// The text of a Lua file, without comments and unnecessary whitespace.
 macro_rules! include_lua {
     ($path:literal) => {{
         const SOURCE: &[u8] = include_bytes!($path);
@@ -20,14 +21,16 @@ pub(crate) use include_lua;
 /// Pops from the first key that is not empty. Stores before Redis 7 have no command for that.
 pub(crate) const POP_SCRIPT: &str = include_lua!("feature/blocking/pop.lua");
 
-/// A script with a guard before its code. A line that begins with `#!` must stay the first.
+/// Puts a guard before a script's code. A `#!` line must stay the first line, so the guard goes
+/// after it.
 pub(crate) fn with_guard(script: &[u8], guard: &str) -> Vec<u8> {
     let line_end = memchr::memchr(b'\n', script).filter(|_| script.starts_with(b"#!"));
     let (flags, code) = script.split_at(line_end.map_or(0, |at| at + 1));
     [flags, guard.as_bytes(), code].concat()
 }
 
-/// The code in one line, padded with spaces. A long text may be split as `'a' .. 'b'`, which is joined.
+/// Minifies Lua code to one line, padded with spaces to `N` bytes. A long string may be split as
+/// `'a' .. 'b'` in the source, and is joined here.
 pub(crate) const fn minify<const N: usize>(mut source: &[u8]) -> [u8; N] {
     let (mut out, mut end) = ([b' '; N], 0);
     let (mut quote, mut is_escaped, mut in_comment, mut has_gap) = (None, false, false, false);
@@ -58,7 +61,8 @@ pub(crate) const fn minify<const N: usize>(mut source: &[u8]) -> [u8; N] {
     out
 }
 
-/// Spaces beside operators and inside brackets are only layout.
+/// Whether a space before `next` must be kept. Spaces next to operators and just inside brackets
+/// are dropped.
 const fn keeps_space(before: &[u8], next: u8) -> bool {
     let follows_operand = match before {
         [.., b'.', b'.', b'.'] => true,

@@ -1,15 +1,16 @@
 //! The map of the ring: which nodes own a key, and which racks count for a quorum.
 //!
 //! Every rack gets every write. A rack that is still copying its data, or cannot start yet, must
-//! not keep a quorum from being reached, so the operator names the racks that count:
+//! not prevent a quorum. So the operator lists the racks that count:
 //!
 //! ```text
 //!   racks of the ring     a   b   c   d   e   f
 //!   racks that count      a   b   c                 a quorum is 2 of 3; d, e and f get the write too
 //! ```
 //!
-//! Two coordinators may use two lists for a moment. The operator changes the list by one rack and
-//! only when every coordinator has the current list: then two majorities always share a rack.
+//! For a moment, two coordinators may use different lists. The operator changes the list by one
+//! rack at a time, and only when every coordinator has the current list. So any two majorities
+//! always share a rack.
 
 use std::sync::Arc;
 
@@ -24,19 +25,21 @@ use smallvec::SmallVec;
 use crate::error_text;
 use crate::interface::{LinkId, Range};
 
-/// Where a key belongs. Unlike its segment, that outlasts a change of the ring.
+/// A key's position in the ring. Unlike the index of its segment (range of key hashes), it stays
+/// valid when the ring changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Place {
     Token(Token),
-    /// For all keys of databases 1 to 15.
+    /// The place of all keys of databases 1 to 15, which one replica group holds.
     FirstGroup,
 }
 
-/// A range that is being handed over.
+/// A key range that a rescale is handing over to a new owner. Requests for the range are held back
+/// meanwhile.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Hold {
     pub range: Range,
-    /// The hold has outlasted the timeout of requests, so they fail at once.
+    /// The hold has lasted longer than the request timeout, so requests for the range fail at once.
     pub is_overdue: bool,
 }
 
@@ -50,7 +53,7 @@ pub(crate) struct Ring {
     first_group: Option<Token>,
     /// Derived from `first_group` and `topology`.
     first_segment: Option<usize>,
-    /// Whether the file or a seeds provider has named the peers.
+    /// Whether the peers are known, from the configuration file or from a seeds provider.
     is_known: bool,
     /// The racks that count for a quorum; empty means all.
     quorum_racks: Vec<String>,
@@ -94,7 +97,8 @@ impl Ring {
 
     /// The group that holds databases 1 to 15; `None` if clients have only database 0.
     pub(crate) fn first_group(&self) -> Option<Token> {
-        // The copies for datacenters without a home name no database.
+        // Several datacenters without a home have only database 0, because the writes that are
+        // copied between them do not carry a database number.
         self.first_group
             .filter(|_| self.topology.datacenters().len() == 1)
     }
@@ -104,7 +108,8 @@ impl Ring {
         self.first_group().map_or(1, |_| Database::COUNT)
     }
 
-    /// Fails with the client's error if the seeds lack the first group.
+    /// The segment that contains a place. Fails with the error for the client if the group that
+    /// holds databases 1 to 15 is not among the seeds.
     pub(crate) fn segment_at(&self, place: Place) -> Result<usize, Bytes> {
         match place {
             Place::Token(token) => Ok(self.topology.segment_of(token)),
@@ -114,12 +119,12 @@ impl Ring {
         }
     }
 
-    /// Whether a group has a range, or databases 1 to 15.
+    /// Whether a replica group owns a key range, or holds databases 1 to 15.
     pub(crate) fn has_keys(&self, group: Token) -> bool {
         self.segment_of_group(group).is_some() || self.first_group() == Some(group)
     }
 
-    /// Returns the former racks, if they differ.
+    /// Sets the racks that count for a quorum. Returns the previous list if the list has changed.
     pub(crate) fn set_quorum_racks(&mut self, mut racks: Vec<String>) -> Option<Vec<String>> {
         racks.sort_unstable();
         racks.dedup();
@@ -147,13 +152,14 @@ impl Ring {
         self.is_known
     }
 
-    /// Fails with the client's error until the peers are known.
+    /// Fails with the error for the client until the peers are known.
     pub(crate) fn check_known(&self) -> Result<(), Bytes> {
         let unknown = || error_text::reply(error_text::STATE);
         self.is_known.then_some(()).ok_or_else(unknown)
     }
 
-    /// The segment for requests without keys: that of this node, if it has a range.
+    /// The segment for requests without keys: this node's segment, or the first segment if this
+    /// node owns no range.
     pub(crate) fn own_segment(&self) -> usize {
         self.segment_of_group(self.own.token).unwrap_or(0)
     }
@@ -175,22 +181,23 @@ impl Ring {
             .filter(|(group, _)| self.segment_of_group(*group).is_some())
     }
 
-    /// `None` in a ring that has never changed its size.
+    /// Which group owns each range. Returns `None` in a ring that has never been rescaled.
     pub(crate) fn owners(&self) -> Option<&Owners> {
         self.owners.as_deref()
     }
 
-    /// The keys of a group; `None` if its stores have no others.
+    /// The keys that a group owns. Returns `None` if the ring has never been rescaled, so that a
+    /// store has only its own keys.
     pub(crate) fn range_of(&self, placement: Placement, group: Token) -> Option<Range> {
         Some(Range::owned_by(placement, self.owners.clone()?, group))
     }
 
-    /// The epoch since which the owners are the same.
+    /// The epoch of the ring map in which the owners last changed.
     pub(crate) fn changed_at(&self) -> u64 {
         self.changed_at
     }
 
-    /// Returns whether keys have got another owner.
+    /// Applies a ring map. Returns whether any keys have changed their owner.
     pub(crate) fn set_map(&mut self, map: &RingMap) -> bool {
         let has_moved = std::mem::replace(&mut self.changed_at, map.changed_at) != map.changed_at;
         if has_moved || self.owners.is_none() {
@@ -209,7 +216,7 @@ impl Ring {
         std::mem::replace(&mut self.hold, hold)
     }
 
-    /// The number of nodes in the own rack, once the peers are known.
+    /// The number of nodes in the local rack, once the peers are known.
     pub(crate) fn rack_size(&self) -> Option<usize> {
         let rack = self.topology.racks().get(self.topology.local_rack());
         rack.filter(|_| self.is_known).map(|it| it.nodes.len())
@@ -222,7 +229,7 @@ impl Ring {
     }
 }
 
-/// The racks in the order in which they are asked; racks that count come first.
+/// The racks in the order in which they are asked. The racks that count for a quorum come first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Voters {
     /// Position of each rack in [`Segment::local`](dynomite_protocol::topology::Segment::local).
@@ -236,8 +243,8 @@ pub(crate) struct Voters {
 }
 
 impl Voters {
-    /// The racks of the local datacenter, of which `counted` count; all if it is empty. A rack on
-    /// the list that the ring does not have counts as one that is down.
+    /// Orders the racks of the local datacenter. The racks in `counted` count for a quorum, or all
+    /// racks if that list is empty. A listed rack that the ring does not have is treated as down.
     pub(crate) fn new(topology: &Topology<LinkId>, counted: &[String]) -> Self {
         let racks = topology.racks();
         let counts = |name: &str| counted.is_empty() || counted.iter().any(|rack| rack == name);

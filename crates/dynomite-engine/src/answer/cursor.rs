@@ -1,11 +1,12 @@
 //! Scans that can continue at any node of the ring.
 //!
-//! A store's cursor means nothing to another store, nor to the same store after a restart: each
-//! process orders its keys in its own way. The next page may be asked of another node. So the cursor
-//! that a client gets names the node and the run of its store as well:
+//! A store's cursor is invalid in any other store, and in the same store after a restart, because
+//! each process orders its keys differently. A client may request the next page through another
+//! node. So the client's cursor also encodes the node that is being scanned, and the `run_id` of
+//! that node's store:
 //!
 //! ```text
-//!   bits 52..32   1 + place of the node in its datacenter + places × digest of ring and run
+//!   bits 52..32   1 + node's index in its datacenter + node count × digest of ring and run_id
 //!   bits 31..0    cursor of the node's store
 //! ```
 //!
@@ -21,7 +22,7 @@ pub(crate) const PREFIX_SHIFT: u32 = 32;
 
 pub(crate) const PREFIXES: u64 = (1 << 21) - 1;
 
-/// This leaves eight bits for the digest.
+/// The largest supported node count. It leaves eight bits of the prefix for the digest.
 pub(crate) const MAX_PLACES: u64 = PREFIXES >> 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,7 +33,8 @@ pub(crate) struct ScannedNode {
 }
 
 impl ScannedNode {
-    /// The upper part of a cursor. The run is empty before the store's first page.
+    /// The upper part of a cursor. `run` is the store's `run_id`, or empty before the store's first
+    /// page.
     pub(crate) fn prefix(self, run: &str) -> u64 {
         let places = u64::from(self.places);
         let digest = u64::from(digest(self.ring_digest, run.bytes())) % (PREFIXES / places);
@@ -52,13 +54,13 @@ pub(crate) struct Continuation {
     pub node: ScannedNode,
     /// The upper part of the client's cursor; 0 for the store's first page.
     pub given: u32,
-    /// Whether the next node follows after the store's last page.
+    /// Whether the scan continues at the next node after this store's last page.
     pub has_next: bool,
 }
 
 impl Continuation {
-    /// The page with the ring's cursor in the place of the store's. `answers` are the store's `INFO`,
-    /// if it was asked, and its page.
+    /// Returns the page with the store's cursor replaced by the ring's cursor. `answers` holds the
+    /// store's answer to `INFO`, if that was sent, and then the page.
     pub(crate) fn apply(self, answers: &[Bytes]) -> Option<Bytes> {
         let (answer, info) = answers.split_last()?;
         let info = String::from_utf8_lossy(info.first().map_or(&[], |info| &info[..]));

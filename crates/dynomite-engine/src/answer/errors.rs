@@ -1,4 +1,5 @@
-//! What an error says about its request: whether it was executed, and whether another node may try.
+//! Classifies error replies: whether the request was executed, and whether it may be retried at
+//! another node.
 
 use crate::error_text;
 
@@ -17,19 +18,20 @@ const ELSEWHERE: &[&[u8]] = &[
     b"-TRYAGAIN",
 ];
 
-/// Prefixes of errors by which a store refuses writes for lack of memory, disk or replicas. The
-/// client sees them, and the write is not on that node.
+/// Prefixes of the errors with which a store refuses writes because it has too little memory, disk
+/// space or replicas. The client gets such an error, and that node has not stored the write.
 const NOT_WRITTEN: &[&[u8]] = &[b"-OOM", b"-MISCONF", b"-NOREPLICAS"];
 
-/// Why a ring refuses a request that a single server takes.
+/// Why a ring refuses a request that a single Redis server would accept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum RingLimit {
     SeveralNodes,
     Unsupported,
 }
 
-/// Words of the errors that come again whenever the client repeats its request. The guard of a script
-/// fails inside the store, so only the text tells.
+/// Substrings of the errors that a retry cannot fix, because they come from a limitation of the
+/// ring. The check that the engine adds to a script fails inside the store, so such errors can only
+/// be recognised by their text.
 const RING_LIMITS: &[(&str, RingLimit)] = &[
     ("CROSSSLOT Dynomite", RingLimit::SeveralNodes),
     ("cannot span multiple nodes", RingLimit::SeveralNodes),
@@ -45,7 +47,8 @@ const RING_LIMITS: &[(&str, RingLimit)] = &[
     (error_text::NO_SENTINEL, RingLimit::Unsupported),
 ];
 
-/// The rest of a longer error is the text of a script.
+/// How many bytes at the start of an error are searched. The rest of a longer error is the text of
+/// a script.
 const SEARCHED_BYTES: usize = 1024;
 
 #[inline]
@@ -62,25 +65,26 @@ pub(crate) fn is_refusal(reply: &[u8]) -> bool {
     reply.first() == Some(&b'-') && ELSEWHERE.iter().any(|text| reply.starts_with(text))
 }
 
-/// Whether a reply to a write says that the write is not on that node though it should be.
+/// Whether a reply shows that the node did not apply a write that it should have applied.
 pub(crate) fn is_missed_write(reply: &[u8]) -> bool {
     (is_refusal(reply) && reply != error_text::PAST)
         || reply == error_text::OUT_OF_STEP
         || (reply.first() == Some(&b'-') && NOT_WRITTEN.iter().any(|text| reply.starts_with(text)))
 }
 
-/// Whether the store did not execute a write that another rack may have executed. `NOSCRIPT` counts
-/// only by the write's number: a script that no rack has loaded is no reason for a warm-up.
+/// Whether the store did not execute a write that another rack may have executed. Unlike
+/// [`is_missed_write`], this includes `NOSCRIPT`, which only the tracking by write numbers counts
+/// as a miss: a script that no rack has loaded must not cause a warm-up.
 pub(crate) fn is_lost_write(reply: &[u8]) -> bool {
     is_missed_write(reply) || reply.starts_with(b"-NOSCRIPT")
 }
 
-/// Whether the text of an error says that a key has another type. Kvrocks puts words before the code.
+/// Whether an error is a `WRONGTYPE` error. Kvrocks puts other text before that code.
 pub(crate) fn is_wrong_type(error: &[u8]) -> bool {
     memchr::memmem::find(error, b"WRONGTYPE").is_some()
 }
 
-/// Whether a reply leaves open if the write took effect.
+/// Whether a reply means that it is unknown if the write took effect.
 pub(crate) fn is_unknown_outcome(reply: &[u8]) -> bool {
     matches!(
         reply,

@@ -1,7 +1,9 @@
-//! `INFO` for clients: the contacted node's store, with the key counts of the whole ring.
+//! `INFO` for clients: the `INFO` of the contacted node's store, with the key counts of the whole
+//! ring.
 //!
-//! Clients use `INFO` as a health check. So it is answered while a token has no replica in service,
-//! but without key counts; and by another replica while the own store is away.
+//! Clients use `INFO` as a health check, so it must work during failures. If a token has no replica
+//! in service, the answer omits the key counts. If this node's store is down, another replica
+//! answers.
 
 use std::borrow::Cow;
 
@@ -14,7 +16,8 @@ use crate::error_text;
 
 const HEADING: &str = "# Keyspace\r\n";
 
-/// A primary without replicas and without a history, as `ROLE` describes every node.
+/// The replication section of a primary that has never had replicas. `ROLE` describes every node in
+/// the same way.
 const REPLICATION: &str = "# Replication\r\nrole:master\r\nconnected_slaves:0\r\n\
     master_failover_state:no-failover\r\n\
     master_replid:0000000000000000000000000000000000000000\r\n\
@@ -24,15 +27,18 @@ const REPLICATION: &str = "# Replication\r\nrole:master\r\nconnected_slaves:0\r\
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KeyCounts {
-    /// The own store has all keys, or the client asks for no counts.
+    /// The local store's answer is enough: that store has all keys, or the client did not ask for
+    /// key counts.
     Own,
-    /// The further parts; without them the counts are left out.
+    /// The key counts come from one extra request per token. If any of these fails, the counts are
+    /// left out.
     Ring,
-    /// The same, but the client asks for nothing else: without counts it gets an error.
+    /// Like `Ring`, but the client asked only for key counts, so it gets an error if they are
+    /// unavailable.
     RingOnly,
 }
 
-/// The answer from the own store's `INFO`, and the `INFO keyspace` of each token.
+/// Builds the answer from the local store's `INFO` and the `INFO keyspace` of each token.
 pub(super) fn merged(
     counts: KeyCounts,
     first: Option<usize>,
@@ -57,7 +63,7 @@ pub(super) fn merged(
     }
 }
 
-/// A store's `INFO` without the engine's databases.
+/// Removes the key counts of the engine's internal databases from a store's `INFO`.
 pub(crate) fn with_clients_databases(info: Bytes, has_further: bool) -> Bytes {
     let text = String::from_utf8_lossy(&info);
     let counts = text.split_inclusive('\n').filter(|line| is_count(line));
@@ -69,7 +75,7 @@ pub(crate) fn with_clients_databases(info: Bytes, has_further: bool) -> Bytes {
     with_counts(&info, Some(&(zero + &further.unwrap_or_default())))
 }
 
-/// A store's lines for databases 1 to 15, with the clients' numbers.
+/// The store's key count lines for databases 1 to 15, with the database numbers that clients use.
 fn further_counts(info: &[u8]) -> String {
     let text = String::from_utf8_lossy(info);
     let line = |database: Database| {
@@ -83,8 +89,8 @@ fn is_count(line: &str) -> bool {
     line.starts_with("db") && line.contains(":keys=")
 }
 
-/// A line of the section `keysizes` with the clients' number for its database; `None` for a database
-/// of the engine.
+/// Rewrites a line of the section `keysizes` to the database number that clients use. Returns
+/// `None` for an internal database of the engine.
 fn renumbered(line: &str) -> Option<Cow<'_, str>> {
     let parts = line
         .strip_prefix("db")
@@ -96,8 +102,9 @@ fn renumbered(line: &str) -> Option<Cow<'_, str>> {
     Some(format!("db{database}_distrib_{rest}").into())
 }
 
-/// A store's `INFO` without its part in the ring's replication. Clients that see a follower's role
-/// refuse to write. A leader's store counts its engine, and some clients would `WAIT` for that replica.
+/// Rewrites a store's `INFO` so that the store looks like a primary without replicas. Clients that
+/// see a follower's replica role refuse to write. A leader's store lists its engine as a replica,
+/// and some clients would `WAIT` for that replica.
 pub(crate) fn as_primary(info: &Bytes) -> Bytes {
     let Some(text) = reply::string(info) else {
         return info.clone();
@@ -112,7 +119,7 @@ pub(crate) fn as_primary(info: &Bytes) -> Bytes {
     write::bulk_reply(text.as_bytes())
 }
 
-/// An answer to `INFO` with another line of key counts, or without that section.
+/// Replaces the key counts in an answer to `INFO` with `line`. `None` removes the keyspace section.
 pub(crate) fn with_counts(info: &Bytes, line: Option<&str>) -> Bytes {
     let whole = String::from_utf8_lossy(info);
     let text = whole.split_once("\r\n").map(|(_, text)| text);
@@ -129,7 +136,8 @@ pub(crate) fn with_counts(info: &Bytes, line: Option<&str>) -> Bytes {
     write::bulk_reply(format!("{before}{section}{after}").as_bytes())
 }
 
-/// The line for database 0; empty without keys, as in Redis.
+/// Adds up the key counts of all tokens into the line for database 0. The line is empty if there
+/// are no keys, as in Redis.
 fn sum(tokens: &[Bytes]) -> String {
     let (mut keys, mut expires, mut time_to_live) = (0, 0, 0);
     for answer in tokens {

@@ -1,4 +1,5 @@
-//! Merges the answers to the parts of a request.
+//! Merges the answers to the parts of a request. A request that involves several nodes is split
+//! into *parts*, which are sent separately.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::memcached::MetaForm;
@@ -19,52 +20,57 @@ use crate::store::memcached::HitOrder;
 pub(crate) enum Merge {
     /// There is one part; its answer is the answer.
     Only,
-    /// Part and element of it, for each element of the answer.
+    /// For each element of the merged array: the index of its part, and its index in that part's
+    /// answer.
     Array(Vec<(u32, u32)>),
-    /// The hits of memcached.
+    /// The hits of a memcached retrieval, in the order of the requested keys.
     Hits(Box<HitOrder>),
     /// One part, for a meta command of memcached.
     Meta(Box<MetaForm>),
-    /// One list of all elements.
+    /// The lists of all parts are concatenated.
     Lists,
-    /// The first non-null answer, starting at this index.
+    /// The first non-null answer. The search starts at the part with this index.
     Any(usize),
     Page(Continuation),
     Sum,
-    /// All give the same answer, such as `+OK`.
+    /// All parts give the same answer, such as `+OK`.
     AllOk,
     /// The store's `INFO`, as a primary would give it, and the key counts of all tokens. The token at this
     /// index has databases 1 to 15.
     Info(KeyCounts, Option<usize>),
-    /// The own store's settings, or its description of commands.
+    /// The local store's answer to `CONFIG` or `COMMAND`.
     Question(Box<StoreQuestion>),
-    /// An answer that may show libraries of functions.
+    /// An answer that may contain the code of function libraries, from which the engine's guards
+    /// must be removed.
     Libraries,
     Transaction(Box<ExecLayout>),
     /// One part, for a client's first `WATCH`, which the leader may defer.
     Watch(Box<Request>),
-    /// One part, for the blocked client with this ticket.
+    /// One part: a non-blocking attempt on behalf of the blocked client with this ticket.
     Attempt(u64),
-    /// One part, which a move or a sweep has sent.
+    /// One part, which the engine itself has sent during a rescale, to move keys or to delete keys
+    /// that have moved.
     OwnRequest,
-    /// Each part counts only with the keys in its range.
+    /// Like the inner merge, but each part's answer is first filtered to the keys in that part's
+    /// range.
     Owned(Box<(Merge, Vec<Range>)>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum AnswerSource {
     Store,
-    /// The store, but its replication is not that of the ring.
+    /// The store answers `INFO`, and the engine replaces the replication section.
     Info,
-    /// The same, and neither are its key counts.
+    /// Like `Info`, and the engine also removes the key counts, which cover only one node.
     InfoWithoutCounts,
-    /// The store, but its libraries may have guards.
+    /// The store answers, and the engine removes its guards from the code of function libraries.
     Libraries,
-    /// The coordinator, once the store has executed the transaction.
+    /// The coordinator answers this command itself, after the store has executed the transaction.
     Engine(&'static Command, Request),
 }
 
-/// How the store's answer to a block becomes the answer to `EXEC`.
+/// How the store's answer to a transaction's block of commands becomes the client's answer to
+/// `EXEC`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ExecLayout {
     pub answers: Vec<(AnswerSource, Shape)>,
@@ -74,13 +80,15 @@ pub(crate) struct ExecLayout {
 }
 
 impl ExecLayout {
-    /// Whether the engine executes some commands, which must keep their place among the client's requests.
+    /// Whether the engine itself executes some of the commands. These must run in order with the
+    /// client's other requests.
     pub(crate) fn has_own_commands(&self) -> bool {
         let mut sources = self.answers.iter();
         sources.any(|(source, _)| matches!(source, AnswerSource::Engine(..)))
     }
 
-    /// The store has one protocol for a whole transaction, and the engine reads `INFO` and libraries only in RESP2.
+    /// Whether the store should answer in RESP3. A store uses one protocol for a whole transaction,
+    /// and the engine can rewrite `INFO` and function libraries only in RESP2.
     pub(crate) fn takes_store_resp3(&self) -> bool {
         let is_passed_on =
             |it: &(_, _)| matches!(it.0, AnswerSource::Store | AnswerSource::Engine(..));
@@ -89,7 +97,8 @@ impl ExecLayout {
 }
 
 impl Merge {
-    /// The first error stands for all parts, except where the engine can answer without a part.
+    /// Merges the answers. If a part has failed, the first error is the answer, unless the engine
+    /// can answer without that part.
     pub(crate) fn apply(&self, answers: &[Bytes]) -> Bytes {
         let error = answers.iter().find(|answer| reply::is_error(answer));
         if let Some(error) = error.filter(|_| !matches!(self, Self::Info(..) | Self::Question(_))) {

@@ -1,10 +1,10 @@
-//! The form of answers: how the replies of stores become what a client gets. Nothing here has state.
+//! Turns the replies of stores into the answers that clients get. This module has no state.
 //!
 //! | files | contents |
 //! |---|---|
 //! | `merge` | one answer from the answers to a request's parts |
-//! | `cursor`, `info`, `store_question` | the same for scans, `INFO`, `CONFIG` and `COMMAND` |
-//! | `errors` | what an error says about its request |
+//! | `cursor`, `info`, `store_question` | the answers to scans, `INFO`, `CONFIG` and `COMMAND` |
+//! | `errors` | classifies error replies |
 //! | `resp3/` | the types of RESP3 |
 
 mod cursor;

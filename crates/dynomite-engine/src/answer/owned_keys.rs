@@ -1,4 +1,6 @@
-//! Hides the keys that a store has and its group does not own: a move's copy, or keys that await a sweep.
+//! Hides the keys that a store holds but whose range its replica group does not own. During a
+//! rescale, these are keys that are still being copied in, or keys that have moved away and are not
+//! yet deleted.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{reply, write};

@@ -12,8 +12,9 @@ use dynomite_protocol::store::lifted_limits::{
 use super::errors::is_refusal;
 use crate::error_text::shown;
 
-/// Settings in which a ring differs from its store. A follower's store is a replica of its engine, and
-/// each store has its own files.
+/// Settings for which clients see these fixed values in place of the store's. The store's values
+/// would expose internals: a follower's store is configured as a replica of its engine, and each
+/// store has its own files.
 const OF_RING: &[(&str, &str)] = &[
     ("replica-priority", "100"),
     ("slave-priority", "100"),
@@ -26,8 +27,8 @@ const OF_RING: &[(&str, &str)] = &[
     ("unixsocket", ""),
 ];
 
-/// Parts of the names of secret settings. Modules and later stores add settings, so no list of whole
-/// names would stay complete.
+/// Substrings that mark a setting's name as secret. Modules and newer stores add settings, so a
+/// list of full names would not stay complete.
 const SECRET: &[&str] = &["pass", "auth", "secret", "token", "credential"];
 
 /// The classes of keyspace events for which the letter `A` stands.
@@ -36,8 +37,9 @@ const ALL_EVENTS: &str = "g$lshzxetd";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Asked {
     Settings,
-    /// A `CONFIG SET`. The store is only asked for these settings: a request that changes nothing
-    /// succeeds, because libraries set what they need whenever they start.
+    /// A `CONFIG SET`. The store only gets a `CONFIG GET` for the same settings. The request
+    /// succeeds if it would change nothing, because client libraries set the values that they need
+    /// at every start.
     Change {
         request: Request,
         is_before_redis_7: bool,
@@ -45,7 +47,8 @@ pub(crate) enum Asked {
     Other,
 }
 
-/// A question to the store, and the engine's own answer.
+/// A `CONFIG` or `COMMAND` request for the store, with the engine's fallback answer in case the
+/// store cannot answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoreQuestion {
     pub asked: Asked,
@@ -56,7 +59,7 @@ pub(crate) struct StoreQuestion {
 }
 
 impl StoreQuestion {
-    /// What the store gets for a client's request.
+    /// The request that is sent to the store in place of the client's request.
     pub(crate) fn for_store(&self, request: &Request) -> Request {
         if !matches!(self.asked, Asked::Change { .. }) {
             return request.clone();
@@ -67,7 +70,8 @@ impl StoreQuestion {
     }
 
     pub(crate) fn answer(&self, of_store: &Bytes) -> Bytes {
-        // Stores before Redis 7 lack some of these subcommands, or their forms.
+        // Stores before Redis 7 do not support some of these subcommands, or some of their
+        // arguments.
         let is_unknown = of_store
             .get(..23)
             .is_some_and(|it| it.eq_ignore_ascii_case(b"-ERR unknown subcommand"));
@@ -110,7 +114,7 @@ impl StoreQuestion {
         write::OK
     }
 
-    /// Names, each with its value.
+    /// The settings in the store's answer as pairs of name and value, without the secret settings.
     fn public_settings(&self, of_store: &Bytes) -> Vec<[Bytes; 2]> {
         let elements = reply::elements(of_store).unwrap_or_default();
         let text = |element| reply::string(element).unwrap_or_default();
@@ -152,7 +156,8 @@ fn is_same(name: &[u8], one: &[u8], other: &[u8]) -> bool {
     one.eq_ignore_ascii_case(&other) || bytes.is_some() && bytes == parse_bytes(&other)
 }
 
-/// The value of a limit in `CONFIG GET`, where the store has answered with its lifted value.
+/// The value that `CONFIG GET` shows for a client limit. The engine enforces these limits and has
+/// lifted them in the store, so the store's value would be misleading.
 fn shown_limit(limits: &ClientLimits, name: &str, of_store: &str) -> Option<String> {
     Some(match name {
         MAX_CLIENTS => limits.max_clients?.to_string(),

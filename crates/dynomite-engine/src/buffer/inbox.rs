@@ -1,9 +1,10 @@
-//! Adds arriving bytes to an inbox, with few copies.
+//! Appends received bytes to a connection's input buffer, the *inbox*, with few copies.
 
 use bytes::BytesMut;
 
-/// Cuts arriving bytes behind the `missing` bytes of an incomplete string. That string mostly ends its
-/// message. So only the first piece is copied: the second piece finds the inbox empty.
+/// Splits received bytes after the `missing` bytes that complete a partly received string. That
+/// string is usually the end of its message, so parsing the first piece empties the inbox. The
+/// second piece then becomes the inbox without being copied.
 pub(crate) fn pieces(mut bytes: BytesMut, missing: usize) -> impl Iterator<Item = BytesMut> {
     let first = (1..bytes.len()).contains(&missing);
     let first = first.then(|| bytes.split_to(missing));

@@ -1,4 +1,4 @@
-//! The bytes of a connection that have arrived, and those that wait to leave.
+//! The input and output buffers of a connection.
 
 pub(crate) mod inbox;
 mod outgoing;

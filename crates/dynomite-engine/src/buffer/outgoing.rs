@@ -6,27 +6,30 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::dnode;
 use dynomite_protocol::dnode::{Header, Kind, Tag};
 
-/// From this size on, bytes are passed on as they are; smaller ones are copied together, so that
-/// one write carries many.
+/// Smaller chunks are copied into one buffer, so that one socket write sends many of them. Chunks
+/// of at least this size are queued without a copy.
 const COPY_BELOW: usize = 16 * 1024;
-/// The same for requests and entries. A slice keeps its whole buffer in memory, which costs nothing
-/// while its owner keeps that buffer too.
+/// Like [`COPY_BELOW`], but for requests and log entries. An uncopied slice keeps its whole buffer
+/// in memory, which costs nothing as long as the request or entry keeps that buffer anyway.
 const SHARE_FROM: usize = 2 * 1024;
 
-/// Bytes of one piece of copies. A buffer that grows beyond would be moved again and again.
+/// The size limit of a buffer into which small chunks are copied. A buffer that kept growing would
+/// be reallocated again and again.
 const PIECE_BYTES: usize = 64 * 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
     whole: VecDeque<Bytes>,
     tail: BytesMut,
-    /// The length of the last piece of copies. The next piece is mostly as long.
+    /// The length of the last buffer of copied chunks. It is the capacity of the next buffer, which
+    /// is usually as long.
     last_piece: usize,
     /// Bytes that were pushed and not yet reported as sent.
     unsent: usize,
-    /// Whether its owner has listed it among the connections that have bytes to send.
+    /// Whether the owner has put this connection on its list of connections with bytes to send.
     listed: bool,
-    /// The bytes wait for another connection.
+    /// Nothing may be sent: the bytes are kept for the connection that replaces the current
+    /// connection.
     is_held: bool,
 }
 
@@ -111,7 +114,8 @@ impl Outgoing {
         self.is_held = is_held;
     }
 
-    /// Returns whether the owner must add the connection to its list.
+    /// Marks the connection as listed. Returns true if it was not listed before, so that the owner
+    /// must add it to its list of connections with bytes to send.
     pub(crate) fn enlist(&mut self) -> bool {
         !std::mem::replace(&mut self.listed, true)
     }
@@ -123,7 +127,7 @@ impl Outgoing {
         bytes
     }
 
-    /// Imitates a reader that has stopped, without the memory that this takes.
+    /// Simulates a receiver that has stopped reading, without allocating the unsent bytes.
     #[cfg(any(test, feature = "mutations"))]
     pub(crate) fn pretend_unsent(&mut self, bytes: usize) {
         self.unsent = bytes;

@@ -1,5 +1,5 @@
-//! The commands that this node knows: the table, and the further commands of the local store, such as
-//! those of later releases and of modules.
+//! The commands that this node knows: the built-in command table, and the additional commands that
+//! the local store lists, such as commands of newer releases and of modules.
 
 use std::collections::HashMap;
 
@@ -18,24 +18,25 @@ use super::{
 use crate::error_text;
 use crate::limits::MAX_LEARNED_COMMANDS;
 
-/// Clients would take "unknown command" for a lasting error.
+/// The error for a module's command before the store has listed its commands. Clients would treat
+/// "unknown command" as a permanent error.
 const NO_MODULES_YET: &[u8] =
     b"-LOADING Dynomite: Not executed: this node's store has not listed its modules yet; try again, or use another node\r\n";
 
 /// Something that not every store can do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StoreAbility {
-    /// `SET ... PXAT`, which came with `GETEX` in Redis 6.2.
+    /// `SET ... PXAT`, which Redis 6.2 introduced together with `GETEX`.
     AbsoluteExpiry,
     /// The commands of Redis 7, such as `LMPOP`.
     MultiPop,
     /// `CLIENT TRACKING`.
     Tracking,
-    /// `COMMAND` has the true keys and flags of each command.
+    /// The store's answer to `COMMAND` has the correct keys and flags of each command.
     Descriptions,
-    /// Its limits for clients can be lifted, so that the engine enforces them.
+    /// The store's client limits can be lifted, so that the engine can enforce them instead.
     LiftedLimits,
-    /// It gives Redis' types after `HELLO 3`.
+    /// After `HELLO 3`, the store answers with the same RESP3 types as Redis.
     Resp3,
 }
 
@@ -50,7 +51,8 @@ impl StoreAbility {
     ];
 }
 
-/// Flags of commands that could disturb the shared connection, or have no fixed places for keys.
+/// Flags of commands that could disturb the shared connection to the store, or whose keys have no
+/// fixed positions.
 const UNSUITABLE: &[&str] = &["admin", "blocking", "movablekeys", "noscript", "pubsub"];
 
 #[derive(Debug)]
@@ -58,7 +60,8 @@ const UNSUITABLE: &[&str] = &["admin", "blocking", "movablekeys", "noscript", "p
 pub(crate) struct Catalog {
     vocabulary: &'static Vocabulary,
     by_name: HashMap<Vec<u8>, &'static Command>,
-    /// A store that does not list its commands is presumed to lack nothing.
+    /// The abilities that the store does not have. A store that does not list its commands is
+    /// assumed to have all abilities.
     lacks: Vec<StoreAbility>,
     /// See [`Greeting::fatal_commands`].
     fatal_commands: Option<Vec<&'static str>>,
@@ -89,7 +92,8 @@ fn described(name: &str, description: &Bytes) -> Option<Command> {
         .map_or(&[][..], |it| categories_in(it, has(&"write")));
     if let Some(known) = lookup(name.as_bytes()) {
         return Some(Command {
-            // A module that declares no arity checks the arguments itself, but the keys must be there.
+            // A module that declares no arity checks the arguments itself. Keep the table's arity
+            // then, because the engine needs the keys to be present.
             arity: if arity == -1 { known.arity } else { arity },
             needs_decider: in_table(name.as_bytes()).is_none(),
             categories,
@@ -106,7 +110,8 @@ fn described(name: &str, description: &Bytes) -> Option<Command> {
         _ if name.starts_with("ft.") => Class::Refused(Refusal::OfModule(NOT_OFFERED)),
         _ if UNSUITABLE.iter().any(has) => Class::Refused(Refusal::NotBuilt),
         ([1, 1, _], _) => Class::Keyed(Keys::First),
-        // A repair takes the first argument of an unknown write for its only key, unless a module has made it.
+        // Writes with other key positions are refused unless they come from a module, because the
+        // repair of a replica assumes that the first argument of an unknown write is its only key.
         ([first @ (1..), last, step @ (1..)], _) if access == Access::Read || is_of_module => {
             let keys = Keys::Declared(
                 first.try_into().ok()?,
@@ -118,14 +123,15 @@ fn described(name: &str, description: &Bytes) -> Option<Command> {
         _ => Class::Refused(Refusal::NotBuilt),
     };
     Some(Command {
-        // Nothing says whether two stores would come to the same result.
+        // The command may be non-deterministic, so one store must execute it for all replicas.
         needs_decider: true,
         categories,
         ..row("", arity, access, class)
     })
 }
 
-/// The list is leaked with its command. A command that `writes` is in `@write`, even if its module leaves that out.
+/// Parses a command's ACL categories. The list is leaked, like the command itself. If `writes` is
+/// set, the command is put into `@write`, even if its module omits that category.
 fn categories_in(list: &Bytes, writes: bool) -> &'static [usize] {
     let mut names = reply::elements(list).unwrap_or_default();
     if writes && !names.is_empty() {
@@ -191,7 +197,7 @@ impl Catalog {
         }
     }
 
-    /// Takes the elements of a store's answer to `COMMAND`.
+    /// Adds the commands from the elements of a store's answer to `COMMAND`.
     pub(crate) fn learn(&mut self, descriptions: &[Bytes]) {
         for description in descriptions {
             let is_new = |name: &String| {
@@ -203,7 +209,8 @@ impl Catalog {
                 && self.by_name.len() < MAX_LEARNED_COMMANDS
                 && let Some(command) = described(&name, description)
             {
-                // Requests refer to commands for any time. The leak is bounded, and once per name.
+                // Requests hold `&'static` references to their commands. The leak is bounded, and
+                // happens once per name.
                 let name: &'static str = name.leak();
                 let command = Box::leak(Box::new(Command { name, ..command }));
                 self.by_name.insert(name.into(), command);
@@ -222,7 +229,7 @@ impl Catalog {
         }
     }
 
-    /// The commands that only some stores have, in no order.
+    /// The commands that only some stores have, in no particular order.
     pub(crate) fn of_store(&self) -> impl Iterator<Item = &'static Command> {
         self.vocabulary
             .commands
@@ -230,13 +237,15 @@ impl Catalog {
             .chain(self.by_name.values().copied())
     }
 
-    /// Whether the store's modules are Redis' own. Valkey's modules answer alike in both protocols.
+    /// Whether the store's modules are Redis' own. Valkey's modules give the same answers in RESP2
+    /// and RESP3.
     pub(crate) fn has_redis_modules(&self) -> bool {
         self.has_redis_modules
     }
 
-    /// Whether the store has the module Search with the settings that a ring needs. The image of Redis 8 loads that
-    /// module unasked, and a ring beside such a store must keep its databases.
+    /// Whether the store has the Search module with the settings that a ring needs. The module
+    /// alone is not enough: the Redis 8 image loads it by default, and a ring that uses this image
+    /// must keep its numbered databases.
     pub(crate) fn has_search(&self) -> bool {
         self.has_search
     }
@@ -253,7 +262,9 @@ impl Catalog {
         self.has_touch
     }
 
-    /// Whether the store would close the connection of all clients. A script has a fence, which is an unknown command.
+    /// Whether this command would make the store close the connection that all clients share. That
+    /// includes scripts, because the engine sends an unknown command after each script to mark the
+    /// end of its answer (see `store/fence.rs`).
     pub(crate) fn is_fatal(&self, command: &Command) -> bool {
         self.fatal_commands.as_ref().is_some_and(|fatal| {
             let needs_script = matches!(

@@ -1,8 +1,9 @@
-//! Makes writes deterministic before they fan out: the racks execute them at different moments,
-//! and must still come to the same data.
+//! Makes writes deterministic before the coordinator sends them to all racks. The racks execute a
+//! write at different times, and must still end up with the same data.
 //!
-//! Times to live become moments of expiry by the coordinator's wall clock, and a stream entry gets
-//! its id here. `SPOP`, and scripts that read time or randomness, cannot be helped this way.
+//! Relative TTLs become absolute expiry times by the coordinator's wall clock, and the coordinator
+//! chooses the id of a new stream entry. This cannot fix `SPOP`, or scripts that use the time or
+//! random numbers.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::limits::Limits;
@@ -10,7 +11,8 @@ use dynomite_protocol::resp::{Request, RequestParser};
 
 use crate::interface::Now;
 
-/// The last stream id given out, so that ids of one coordinator only grow.
+/// The last stream id that this coordinator has generated. It keeps the coordinator's ids
+/// increasing.
 #[derive(Debug, Default)]
 pub(crate) struct StreamClock {
     millis: u64,
@@ -29,8 +31,8 @@ impl StreamClock {
     }
 }
 
-/// The deterministic form of a write, or `None` when it already has it. A time that the store
-/// would refuse is left to it: its error is the same in every rack.
+/// The deterministic form of a write, or `None` if the write needs no change. An invalid TTL is not
+/// rewritten, because the store returns the same error for it in every rack.
 pub(crate) fn rewrite(
     name: &str,
     request: &Request,
@@ -52,7 +54,7 @@ pub(crate) fn rewrite(
 
 /// Parses a request in wire form, if it has one of these names. Other requests are not copied.
 pub(crate) fn parse_if_named(payload: &[u8], names: &[&str], limits: &Limits) -> Option<Request> {
-    // The most frequent write has no option to rewrite.
+    // A `SET` without options is the most frequent write, and has nothing to rewrite.
     let is_plain_set = payload.starts_with(b"*3\r") && super::is_named(payload, &["set"]);
     if is_plain_set || !super::is_named(payload, names) {
         return None;
@@ -61,19 +63,20 @@ pub(crate) fn parse_if_named(payload: &[u8], names: &[&str], limits: &Limits) ->
     parsed.ok()?
 }
 
-/// A request with its time to live as a moment; `None` if it has no time to live.
+/// Rewrites a request's relative TTL to an absolute expiry time. Returns `None` if the request has
+/// no relative TTL.
 pub(crate) fn absolute_times(request: &Request, now: Now) -> Option<Request> {
     let name = String::from_utf8_lossy(request.arg(0)).to_ascii_lowercase();
     rewrite(&name, request, now, &mut StreamClock::default())
 }
 
-/// The moment `amount` units from now, in milliseconds.
+/// The Unix time in milliseconds that is `amount` units from now.
 fn moment(now: Now, amount: i64, unit: i64) -> Option<String> {
     let now = i64::try_from(now.unix_millis).ok()?;
     Some(amount.checked_mul(unit)?.checked_add(now)?.to_string())
 }
 
-/// The moment a positive time to live ends.
+/// The absolute expiry time for the TTL in argument `at`; `None` unless that TTL is positive.
 fn expiry(request: &Request, at: usize, now: Now, unit: i64) -> Option<String> {
     let amount = request.number(at).filter(|&amount| amount > 0)?;
     moment(now, amount, unit)
@@ -145,14 +148,15 @@ fn add_to_stream(request: &Request, now: Now, streams: &mut StreamClock) -> Opti
     Some(request.with_arg(at, id.as_bytes()))
 }
 
-/// A `SET ... PXAT` as `SET ... PX`; `None` for every other request. Stores before Redis 6.2 have no
-/// `PXAT`. The write is translated on its way into the store, not by its coordinator: during an
-/// upgrade the coordinator's own store may be newer.
+/// Rewrites `SET ... PXAT` to `SET ... PX`, because stores before Redis 6.2 have no `PXAT`. Returns
+/// `None` for every other request. The node that owns the store translates the write, not the
+/// coordinator, because during an upgrade the coordinator's store may be newer.
 pub(crate) fn without_pxat(payload: &Bytes, limits: &Limits, now: Now) -> Option<Bytes> {
     let request = parse_if_named(payload, &["set"], limits)?;
     let option = (3..request.len()).find(|&at| request.arg_is(at, "pxat"))?;
     let expires = u64::try_from(request.number(option + 1)?).ok()?;
-    // The store refuses 0, and an expired write must still replace the old value.
+    // Use at least 1 ms: the store refuses `PX 0`, and an already expired write must still replace
+    // the old value.
     let left = expires.saturating_sub(now.unix_millis).max(1).to_string();
     let mut args: Vec<&[u8]> = request.args_from(0).collect();
     args[option] = b"PX";

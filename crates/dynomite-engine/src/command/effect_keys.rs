@@ -1,10 +1,11 @@
 //! Which keys a command writes when it appears in a store's replication stream.
 
-/// Commands with arguments, of which none is a key.
+/// Commands that have arguments but no keys.
 pub(crate) const KEYLESS_EFFECTS: &[&str] =
     &["function", "publish", "script", "select", "spublish"];
 
-/// The keys that the command `name` may write, out of the places of all its keys.
+/// Given the positions of all keys of the command `name`, returns the positions of the keys that it
+/// may write.
 pub(crate) fn without_sources<'a>(name: &str, places: &'a [usize]) -> &'a [usize] {
     match (name, places) {
         ("copy" | "georadius" | "georadiusbymember" | "sort", [_, destinations @ ..]) => {

@@ -1,4 +1,4 @@
-//! The patterns of Redis: `*`, `?`, `[a-c]`, `[^a]`, and `\` before a literal character.
+//! The glob patterns of Redis: `*`, `?`, `[a-c]`, `[^a]`, and `\` before a literal character.
 
 /// Matches the first element of a pattern, which is not `*`. Returns the rest of the pattern.
 pub(crate) fn step(pattern: &[u8], byte: u8) -> Option<&[u8]> {
@@ -11,7 +11,8 @@ pub(crate) fn step(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     }
 }
 
-/// Whether a class has this byte, and the pattern behind the class.
+/// Returns whether a character class matches this byte, and the rest of the pattern after the
+/// class.
 fn class(mut pattern: &[u8], byte: u8) -> (bool, &[u8]) {
     let mut has = false;
     loop {
@@ -29,7 +30,8 @@ fn class(mut pattern: &[u8], byte: u8) -> (bool, &[u8]) {
 
 /// Whether `text` matches a pattern, as in `KEYS`.
 pub fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
-    // Only the last `*` ever takes more, so the time is at most the product of the lengths.
+    // After a mismatch, only the last `*` backtracks. So the time is at most the product of the two
+    // lengths.
     let mut star: Option<(&[u8], &[u8])> = None;
     while let [byte, later @ ..] = text {
         if let [b'*', rest @ ..] = pattern {

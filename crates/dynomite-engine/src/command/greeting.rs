@@ -1,4 +1,5 @@
-//! What the driver asks over a new connection to the store, before the store gets a request.
+//! The handshake with the store: the commands that the driver sends over a new connection, before
+//! any request.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::reply;
@@ -7,7 +8,8 @@ use super::{Class, all};
 
 pub(super) const UNKNOWN_NAME: &str = "dyno_unknown";
 
-/// The store's answers. A store gives them even while it loads, but any of them may be an error.
+/// The store's answers to the handshake. A store answers even while it loads its data, but any
+/// answer may be an error.
 #[derive(Debug, Clone, Default)]
 pub struct Greeting {
     pub commands: Bytes,
@@ -15,8 +17,9 @@ pub struct Greeting {
     pub server: Bytes,
     pub switches: Bytes,
     pub unknown: Bytes,
-    /// Present if the store closes its connection at an unknown command: those of the [trials](Self::trials) at
-    /// which it does so. Such a store gives no other answer.
+    /// Set if the store closes its connection when it gets an unknown command. Lists the commands
+    /// from [`trials`](Self::trials) that make the store do so. For such a store, all other fields
+    /// are empty.
     pub fatal_commands: Option<Vec<&'static str>>,
 }
 
@@ -38,7 +41,9 @@ impl Greeting {
     /// No store has this command.
     pub const UNKNOWN: &str = UNKNOWN_NAME;
 
-    /// The commands that a store may get from clients, and that change nothing without arguments.
+    /// The commands with which the driver probes a store that closes its connection at unknown
+    /// commands. Clients may send these commands to a store, and without arguments they change
+    /// nothing.
     pub fn trials() -> impl Iterator<Item = &'static str> {
         let of_store = all().filter(|it| {
             matches!(
@@ -53,14 +58,14 @@ impl Greeting {
         of_store.map(|it| it.name).chain(["config", "acl"])
     }
 
-    /// Whether the store has given this value for this setting.
+    /// Whether the store has reported this value for this setting.
     pub(super) fn has_setting(&self, name: &str, value: &str) -> bool {
         let words = reply::elements(&self.switches).unwrap_or_default();
         let words: Vec<_> = words.iter().filter_map(reply::string).collect();
         words.chunks(2).any(|pair| pair == [name, value])
     }
 
-    /// Takes the answers to [`QUESTIONS`](Self::QUESTIONS), in their order.
+    /// Builds a greeting from the answers to [`QUESTIONS`](Self::QUESTIONS), in the same order.
     pub fn new(answers: impl IntoIterator<Item = Bytes>) -> Self {
         let mut answers = answers.into_iter();
         let mut next = || answers.next().unwrap_or_default();

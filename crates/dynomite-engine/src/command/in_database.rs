@@ -1,10 +1,11 @@
-//! A request for another database than 0:
+//! The wrapper around a request for a database other than 0:
 //!
 //! ```text
-//!   dyno_database <the clients' number, as one byte> <the request, or a block>
+//!   dyno_database <the client's database number, as one byte> <the request, or a transaction's block>
 //! ```
 //!
-//! No store knows this command, so an engine that does not unpack the request executes nothing.
+//! No store knows this command. So if an engine forwards the wrapper without unpacking it, the
+//! store executes nothing.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use dynomite_protocol::database::Database;
@@ -12,7 +13,7 @@ use dynomite_protocol::resp::write;
 
 const HEAD: &[u8] = b"*3\r\n$13\r\ndyno_database\r\n$1\r\n";
 
-/// A request for database 0 stays as it is.
+/// Wraps a request for `database`. A request for database 0 is returned unchanged.
 pub(crate) fn in_database(database: Database, request: Bytes) -> Bytes {
     if database.is_zero() {
         return request;

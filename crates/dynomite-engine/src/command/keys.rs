@@ -7,7 +7,8 @@ use smallvec::SmallVec;
 use super::{Class, Command, Keys, Scanned, Split};
 
 impl Keys {
-    /// The first key, the last key and the step, as in `COMMAND`. Keys that move are left out.
+    /// The first key, the last key and the step, as in `COMMAND`. Keys without a fixed position are
+    /// left out.
     pub(crate) fn fixed_places(self) -> (i64, i64, i64) {
         match self {
             Self::First | Self::FirstAndStore | Self::CountedWithDestination => (1, 1, 1),
@@ -35,8 +36,8 @@ impl Split {
     }
 }
 
-/// The positions of the keys, in order; `None` when the request does not have the shape of its
-/// command (a count that is not there, a `STORE` without a name).
+/// The positions of the keys, in order. Returns `None` if the request is malformed, for example if
+/// a key count is missing, or `STORE` has no destination.
 pub fn keys_of(keys: Keys, request: &Request) -> Option<SmallVec<usize, 4>> {
     let count = request.len();
     let found: SmallVec<usize, 4> = match keys {
@@ -82,7 +83,7 @@ pub fn all_keys_of(command: &Command, request: &Request) -> Option<SmallVec<usiz
     }
 }
 
-/// The keys at the places that [`all_keys_of`] finds.
+/// The keys at the positions that [`all_keys_of`] finds.
 pub(crate) fn key_args<'a>(
     command: &Command,
     request: &'a Request,
@@ -91,7 +92,7 @@ pub(crate) fn key_args<'a>(
     places.into_iter().map(|at| request.arg(at))
 }
 
-/// A store's error if the keys of a request cannot be found.
+/// The error that a store would return for a request whose keys cannot be found.
 pub fn key_error(command: &Command, request: &Request) -> Bytes {
     let name = command.name;
     let count = match command.class {
@@ -154,7 +155,7 @@ fn first_and_store(request: &Request) -> Option<SmallVec<usize, 4>> {
     Some(found)
 }
 
-/// The option by which a `SORT` reads keys that it names by a pattern.
+/// The option, `BY` or `GET`, with which a `SORT` reads other keys through a pattern.
 pub fn sort_pattern(request: &Request) -> Option<&'static str> {
     let mut places = (2..request.len()).filter(|at| request.arg(at + 1).contains(&b'*'));
     places.find_map(|at| {
@@ -164,7 +165,8 @@ pub fn sort_pattern(request: &Request) -> Option<&'static str> {
     })
 }
 
-/// The place of the database that gets the key of a `MOVE` or `COPY`. A store takes the last `DB`.
+/// The position of the argument that has the destination database of a `MOVE` or `COPY`. If `DB` is
+/// repeated, a store uses the last occurrence.
 pub(crate) fn target_database(command: &Command, request: &Request) -> Option<usize> {
     match command.name {
         "move" => Some(2),
@@ -178,8 +180,8 @@ pub(super) fn is_set_with_expiry(request: &Request) -> bool {
     request.len() == 5 && words.iter().any(|word| is(request, 3, word))
 }
 
-/// The position of an option of `XREAD` or `XREADGROUP`. Groups, consumers and streams may have the
-/// names of options.
+/// The position of an option of `XREAD` or `XREADGROUP`. The names of groups, consumers and streams
+/// are skipped, because they may look like options.
 pub fn stream_option(request: &Request, word: &[u8]) -> Option<usize> {
     let mut at = 1;
     while at < request.len() {

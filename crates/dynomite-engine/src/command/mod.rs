@@ -92,9 +92,9 @@ pub enum Split {
     Sum,
     /// Pairs of key and value; every part must be `+OK`.
     Pairs,
-    /// Like `Array`, and every part gets the last argument, which is a path.
+    /// Like `Array`, and the last argument, a JSON path, is sent to every node (`JSON.MGET`).
     Documents,
-    /// Like `Array`, and each key has two arguments.
+    /// Like `Array`, but each key is followed by a timestamp and a value (`TS.MADD`).
     Samples,
 }
 
@@ -106,7 +106,7 @@ pub enum Compare {
     AsSets,
     /// One value per key or field; each value needs its own majority.
     ByElement,
-    /// The hits of memcached; a key without a majority is a miss.
+    /// The hits of memcached are compared key by key. A key without a majority counts as a miss.
     ByHit,
     /// The replies are random or change over time: replicas must only agree on whether there is a value.
     ByPresence,
@@ -115,12 +115,12 @@ pub enum Compare {
 /// How the replies of all nodes of a rack are merged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Gather {
-    /// One list with the elements of all.
+    /// The lists of all nodes are concatenated.
     Lists,
     Sum,
     /// A non-null reply, if there is one.
     Any,
-    /// They cannot be merged, so one node must have all keys.
+    /// The replies cannot be merged, so the command works only if one node has all keys.
     OneNode,
 }
 
@@ -134,9 +134,9 @@ pub enum Scanned {
 /// The effect of a write on the previous values of its keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
-    /// Overwrites them.
+    /// Overwrites the previous values.
     Replaces,
-    /// Adds to them; such writes give the same result in any order.
+    /// Adds to the previous values. Such writes give the same result in any order.
     Adds,
     /// Any other change.
     Changes,
@@ -146,19 +146,21 @@ pub enum Effect {
 pub enum Class {
     /// Sent to the one node that has all its keys.
     Keyed(Keys),
-    /// Keyed, but waits for data: no store gets it, except in a transaction.
+    /// Like `Keyed`, but waits for data. The command itself is sent to a store only inside a
+    /// transaction, where it does not block.
     Blocking(Keys),
     /// Split by node: its keys may be anywhere.
     Split(Split),
-    /// A script: keyed, with its own error text.
+    /// A script: routed by its keys like `Keyed`, but with different error texts.
     Script,
     /// Sent to every node of one rack.
     WholeRing(Gather),
-    /// Sent to the leader of the only token, at quorum.
+    /// A command of the Search module. The ring must have a single token, whose leader gets the
+    /// command at quorum consistency.
     Search(IndexUse),
-    /// Empties the deciding store of every token.
+    /// Deletes all keys of every token, through the token's leader or only replica.
     Flush,
-    /// Reads the libraries of one token, or changes those of every token.
+    /// Reads the function libraries of one token, or changes the libraries of every token.
     Function,
     /// Answered page by page, with a cursor.
     Scan(Scanned),
@@ -168,9 +170,9 @@ pub enum Class {
     Everywhere,
     /// Answered by the engine itself.
     Own,
-    /// Begins, ends or guards a transaction.
+    /// Begins or ends a transaction, or watches keys for it.
     Transaction,
-    /// Publish and subscribe, between the engines.
+    /// Pub/sub, which the engines handle among themselves.
     PubSub,
     Refused(Refusal),
 }
@@ -179,34 +181,36 @@ pub enum Class {
 pub struct Command {
     /// Name in lower case.
     pub name: &'static str,
-    /// Arguments, the name included; negative: at least that many. As `COMMAND` shows it.
+    /// The number of arguments, including the name, as `COMMAND` shows it. A negative number means
+    /// at least that many.
     pub arity: i16,
     pub access: Access,
     pub class: Class,
     /// How the answers of two nodes are compared.
     pub compare: Compare,
-    /// Whether one store must decide it for all racks.
+    /// Whether a single store must execute the command on behalf of all racks, for example because
+    /// it is non-deterministic.
     pub needs_decider: bool,
     /// The subcommands that a ring serves, in lower case; empty if there is no restriction.
     pub subcommands: &'static [&'static str],
-    /// The categories of a module's command in users' rules, if the store names them.
+    /// The ACL categories of a module's command, if the store lists them.
     pub categories: &'static [usize],
 }
 
 impl Command {
-    /// Whether a request of `count` arguments, the name included, can be this command.
+    /// Whether `count` arguments, including the name, fit this command's arity.
     pub fn accepts(&self, count: usize) -> bool {
         fits(self.arity, count)
     }
 
-    /// Whether this is one of its listed subcommands.
+    /// Whether `word` is one of the command's allowed subcommands.
     fn serves(&self, word: &[u8]) -> bool {
         let mut known = self.subcommands.iter();
         known.any(|it| word.eq_ignore_ascii_case(it.as_bytes()))
     }
 
-    /// The command for this request: some subcommands have a row of their own, and any store
-    /// answers `HELP`.
+    /// The table row that applies to this request. Some subcommands have a row of their own, and
+    /// any store can answer `HELP`.
     pub fn for_request(&'static self, request: &Request) -> &'static Self {
         if self.subcommands.is_empty() {
             return self;
@@ -219,7 +223,7 @@ impl Command {
         found.unwrap_or(self)
     }
 
-    /// Whether a store would hold back the answer until it has data.
+    /// Whether a store would block on this request until it has data.
     pub fn blocks(&self, request: &Request) -> bool {
         match self.class {
             Class::Blocking(_) => true,
@@ -250,10 +254,12 @@ fn fits(arity: i16, count: usize) -> bool {
 
 const MAX_NAME: usize = 32;
 
-/// Places for the commands of the table; few names share one.
+/// The number of buckets in the hash table of commands. It is large enough that collisions are
+/// rare.
 const PLACES: usize = 512;
 
-/// The same for a name in any case. The table is fixed, so no client can fill a place.
+/// The bucket of a name, ignoring case. A simple hash is safe, because the table is fixed and
+/// clients cannot add collisions.
 fn place_of(name: &[u8]) -> usize {
     let mix = |sum: usize, byte: &u8| sum.wrapping_mul(31).wrapping_add(usize::from(byte | 0x20));
     name.iter().fold(0, mix) % PLACES
@@ -267,7 +273,8 @@ static BY_PLACE: LazyLock<Vec<SmallVec<&'static Command, 2>>> = LazyLock::new(||
     places
 });
 
-/// The command of this name, in any case, whether or not the store has its module.
+/// The command with this name, ignoring case. A module's command is found even if the store has not
+/// loaded that module.
 pub fn lookup(name: &[u8]) -> Option<&'static Command> {
     in_table(name).or_else(|| modules::find(name))
 }

@@ -1,8 +1,10 @@
-//! What the engine must know about the commands of modules, beyond the store's descriptions.
+//! What the engine must know about the commands of modules, beyond what the store reports in
+//! `COMMAND`.
 //!
-//! Clients get such a command only if the store lists it. But effects are read where no store is at hand, so every
-//! write has a row. Any word of a write without a row may be a key. Writes that use the clock or chance are in the
-//! table of faults.
+//! Clients can use such a command only if the store lists it. But replicated effects are also
+//! parsed where no store is available to ask, so every write has a row here. For a write without a
+//! row, any argument is treated as a possible key. Writes that use the clock or random numbers are
+//! listed in `store/redis/order/faults/table.rs`.
 
 use super::Access::{Read, Write};
 use super::Class::{Keyed, Refused, Split, WholeRing};
@@ -26,20 +28,21 @@ const fn reads_all(name: &'static str) -> Command {
 
 #[rustfmt::skip]
 const COMMANDS: &[Command] = &[
-    // Some releases declare only the first key of these, or call a write a read.
+    // Some module releases declare only the first key of these commands, or declare a write as a
+    // read.
     row("json.mset", -4, Write, Keyed(Triples)), row("ts.deleterule", 3, Write, Keyed(FirstTwo)),
     row("cms.merge", -4, Write, Keyed(CountedWithDestination)),
     row("tdigest.merge", -4, Write, Keyed(CountedWithDestination)), writes("cf.compact"),
     only(&["depth", "fields", "memory"], row("json.debug", -2, Read, Keyed(Second))),
     // Each sample succeeds or fails by itself.
     row("ts.madd", -4, Write, Split(super::Split::Samples)),
-    // These find their keys by labels.
+    // These commands select their keys by labels.
     reads_all("ts.mget"), reads_all("ts.mrange"), reads_all("ts.mrevrange"), reads_all("ts.queryindex"),
     row("ts.createrule", -1, Write, Refused(Refusal::OfModule(RULES))),
     row("ts.read", -1, Read, Refused(Refusal::OfModule(BLOCKS))),
-    // valkey-bloom sends it to replicas as an insertion of the whole payload.
+    // valkey-bloom replicates this command as an insertion of the whole payload as one item.
     row("bf.load", -1, Write, Refused(Refusal::OfModule(LOADS))),
-    // The main table has the further writes of JSON that Netflix's engine knows.
+    // The JSON writes that Netflix's engine knows are in the main table.
     writes("json.arrpop"), writes("json.arrtrim"), writes("json.clear"), writes("json.forget"), writes("json.merge"),
     writes("json.numincrby"), writes("json.nummultby"), writes("json.numpowby"), writes("json.strappend"),
     writes("json.toggle"), writes("bf.add"), writes("bf.insert"), writes("bf.loadchunk"),
@@ -51,7 +54,8 @@ const COMMANDS: &[Command] = &[
     writes("ts.incrby"),
 ];
 
-/// Modules put a prefix and a dot before their names, and stores never do.
+/// Whether a command belongs to a module. Such names have a prefix and a dot, as in `json.set`, and
+/// built-in commands never do.
 pub(crate) fn is_of_module(name: &[u8]) -> bool {
     name.contains(&b'.')
 }

@@ -1,4 +1,5 @@
-//! The commands that a following datacenter may answer without its home.
+//! The commands that a following datacenter may answer locally, without waiting for the home
+//! datacenter.
 
 use dynomite_order::WriteKind;
 use dynomite_protocol::resp::Request;
@@ -6,7 +7,9 @@ use dynomite_protocol::resp::Request;
 use super::keys::{is, is_set_with_expiry};
 use super::{Access, Class, Command, lookup};
 
-/// What a plain write does to each of its keys; `None` for a write whose result needs one decision.
+/// What a *plain* write does to each of its keys. A write is plain if it may be acknowledged as a
+/// local write. Returns `None` for a write whose result only the home datacenter can decide, such
+/// as `SET ... NX`.
 pub(crate) fn plain_kind(command: &Command, request: &Request) -> Option<WriteKind> {
     let is_any = |at, words: &[&str]| words.iter().any(|it| is(request, at, it.as_bytes()));
     match command.name {
@@ -31,11 +34,12 @@ pub(crate) fn plain_kind(command: &Command, request: &Request) -> Option<WriteKi
     }
 }
 
-/// Whether the request is a plain write, or reads only the keys that it names.
+/// Whether the request is a plain write, or a read of only the keys in its arguments.
 pub(crate) fn may_be_local(command: &Command, request: &Request) -> bool {
     match (command.access, command.class) {
         (Access::Write, _) => plain_kind(command, request).is_some(),
-        // A replica finds the keys by the table, which lacks the commands that were learned from a store.
+        // A replica finds a read's keys through the built-in table, which does not have the
+        // commands that were learned from a store.
         (Access::Read, Class::Keyed(_) | Class::Split(_)) => {
             command.name != "sort_ro" && lookup(request.arg(0)).is_some()
         }

@@ -1,15 +1,17 @@
-//! The commands that a ring refuses, and why. Where a store refuses too, `wording.rs` has its words.
+//! The commands that a ring refuses, and why. If a store would refuse the request too, `wording.rs`
+//! supplies the store's error text.
 //!
-//! A command with subcommands names the allowed ones in `table.rs`. All others are refused.
+//! For a command with subcommands, `table.rs` lists the allowed subcommands. All other subcommands
+//! are refused.
 //!
 //! Other files decide these refusals:
 //!
-//! - `command/catalog`: a command of the store that the table lacks and that a ring cannot route
+//! - `command/catalog`: a command of the store that is not in the table and that a ring cannot route
 //! - `store/kvrocks/vocabulary`: commands that a ring of Kvrocks cannot support
 //! - `route/databases`: `SELECT`, `MOVE` and `COPY` for a database that they cannot reach
 //! - `feature/description`: a `CONFIG SET` that would change something
 //! - `route/whole_ring`: `FLUSHALL` and `FLUSHDB` without `allow_flush`
-//! - `route/decider`: transactions, blocking commands and consumer groups, if no single store decides
+//! - `route/decider`: transactions, blocking commands and consumer groups, if replicas have no leader
 //! - `feature/transaction/`: commands that cannot be part of a transaction
 //! - `feature/refusals`: commands that follow a refused `MULTI` or `SELECT`
 //! - `users/`: commands that the client's user may not run
@@ -34,8 +36,8 @@ pub(super) const COMMANDS: &[Command] = &[
     no("pfdebug", Dangerous), no("pfselftest", OneNode),
 ];
 
-/// Refused commands and subcommands, and what to do instead. A subcommand has a `|`, or else shares
-/// the advice of its command.
+/// Refused commands and subcommands, and what to do instead. A subcommand is written as
+/// `command|subcommand`. An unlisted subcommand gets the advice of its command.
 #[rustfmt::skip]
 const ALTERNATIVES: &[(&str, &str)] = &[
     ("bgsave save", "create a DynomiteBackup to save the ring's data"),
@@ -56,7 +58,8 @@ const ALTERNATIVES: &[(&str, &str)] = &[
     ("hotkeys", "use redis-cli --hotkeys"),
 ];
 
-/// The end of the error for a name such as `client pause`; empty if it has no alternative.
+/// The advice to append to the error for a name such as `client pause`; empty if there is no
+/// alternative.
 fn alternative(name: &str) -> String {
     let name = name.to_ascii_lowercase().replace(' ', "|");
     let is_named = |it: &str| it == name || name.split('|').next() == Some(it);
@@ -71,8 +74,9 @@ const fn no(name: &'static str, reason: Refusal) -> Command {
 }
 
 impl Command {
-    /// Why a request must not reach a store, from a client or a peer. All requests share one
-    /// connection to the store: none may change its mode, as `SCRIPT DEBUG` does.
+    /// The error for a request that must not reach a store, whether it comes from a client or a
+    /// peer. All requests share one connection to the store, so no request may change that
+    /// connection's mode, as `SCRIPT DEBUG` would.
     pub fn objection(&self, request: &Request) -> Option<Bytes> {
         let word = request.arg(1);
         let allowed = self.subcommands.is_empty() || request.len() == 1 || self.serves(word);
@@ -80,7 +84,7 @@ impl Command {
     }
 }
 
-/// Bytes of a subcommand that an error message repeats.
+/// The most bytes of a subcommand that an error message quotes.
 const SHOWN: usize = 32;
 
 /// The error for a subcommand that must not reach a store.
@@ -97,23 +101,24 @@ fn subcommand(command: &Command, word: &[u8]) -> Bytes {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
-    /// It would wipe, stop or re-wire one store behind the back of its replicas.
+    /// The command would wipe, stop or reconfigure one store without its replicas knowing.
     Dangerous,
-    /// One blocked client would hold up every other on the same link.
+    /// The command would block the shared connection to the store, and so all other clients.
     Blocking,
-    /// It would act on, or show, one node where a client means the ring.
+    /// The command would affect or show only one node, while the client means the whole ring.
     OneNode,
-    /// The resource of the ring decides the settings of all stores.
+    /// The settings of all stores come from the `DynomiteCluster` resource.
     StoreSettings,
-    /// The resource of the ring decides its users.
+    /// The users of the ring come from the `DynomiteCluster` resource.
     Users,
-    /// It would exchange whole databases.
+    /// The command would swap whole databases.
     Databases,
-    /// It belongs to Redis Cluster. Clients recognise a single server by the exact text.
+    /// The command belongs to Redis Cluster. Clients recognise a standalone server by the exact
+    /// error text.
     NoCluster,
     /// A command of the store that a ring cannot route.
     NotBuilt,
-    /// The ring's kind of store cannot support it, for this reason.
+    /// The ring's kind of store cannot support the command, for this reason.
     KindOfStore(&'static str),
     /// A ring cannot support this command of a module, for this reason.
     OfModule(&'static str),

@@ -1,7 +1,8 @@
-//! The commands of the module Search that a ring offers.
+//! The commands of the Search module that a ring supports.
 //!
-//! An index is derived from the keys, so only its definition is replicated. Replicas with equal keys still differ in
-//! their scores and their nearest neighbours, so the leader answers every query.
+//! An index is derived from the keys, so only its definition is replicated. Replicas with the same
+//! keys can still return different scores and nearest neighbours, so the leader answers every
+//! query.
 
 use dynomite_protocol::resp::Request;
 
@@ -9,12 +10,13 @@ use super::Access::{Read, Write};
 use super::table::row;
 use super::{Class, Command, first_words, is};
 
-/// What a command does with an index. Its first argument names that index, if there is one.
+/// What a command does with an index. If the command concerns one index, its first argument is the
+/// index's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IndexUse {
-    /// It reads documents, so the index must be complete.
+    /// The command reads documents, so the index must be completely built.
     Query,
-    /// It reads only the definition or the statistics, or continues a query.
+    /// The command reads only the definition or the statistics, or continues a query.
     Report,
     Change,
 }
@@ -39,13 +41,14 @@ pub(super) const COMMANDS: &[Command] = &[
     query("ft.search"), query("ft.aggregate"), query("ft.hybrid"), query("ft.profile"), query("ft.spellcheck"),
     query("ft.tagvals"),
     report("ft.info"), report("ft._list"), report("ft.explain"), report("ft.explaincli"),
-    // A read may be executed twice, which would skip a page.
+    // `FT.CURSOR` counts as a write. A read may be executed twice, which would skip a page.
     row("ft.cursor", -2, Write, Class::Search(IndexUse::Report)),
     change("ft.create"), change("ft.alter"), change("ft.dropindex"), change("ft.aliasadd"), change("ft.aliasdel"),
     change("ft.aliasupdate"),
 ];
 
-/// Whether an effect changes a definition. Stores send replicas an internal form of each change.
+/// Whether an effect changes the definition of an index. Stores replicate each such change as an
+/// internal `_FT.` command.
 pub(crate) fn is_definition(name: &[u8]) -> bool {
     name.get(..4)
         .is_some_and(|it| it.eq_ignore_ascii_case(b"_ft."))
@@ -60,7 +63,8 @@ pub(crate) fn queried_index(request: &[u8]) -> Option<&[u8]> {
         .filter(|_| class == Class::Search(IndexUse::Query))
 }
 
-/// Why the replicas of the index that this request defines could come to differ.
+/// The error for an index definition with an option that could make the replicas of the index
+/// diverge.
 pub(crate) fn unsafe_option(command: &Command, request: &Request) -> Option<&'static str> {
     const WITH_VALUE: [&[u8]; 6] = [
         b"filter",

@@ -26,7 +26,8 @@ pub(crate) const fn row(name: &'static str, arity: i16, access: Access, class: C
     }
 }
 
-/// A command that depends on a store's clock, or that earlier engines do not pass on.
+/// A command that one store must execute for all racks: it depends on the store's clock, or engines
+/// of older releases do not forward it.
 const fn decided(name: &'static str, arity: i16, access: Access, class: Class) -> Command {
     Command {
         needs_decider: true,
@@ -58,7 +59,7 @@ const fn set(name: &'static str, arity: i16, class: Class) -> Command {
     }
 }
 
-/// A read that two equal stores answer differently.
+/// A read that two stores with the same data may answer differently.
 const fn varying(command: Command) -> Command {
     Command {
         compare: Compare::ByPresence,
@@ -68,7 +69,7 @@ const fn varying(command: Command) -> Command {
 
 pub(super) static HELP: Command = row("help", -2, Read, Store);
 
-/// Subcommands that take another way than the rest of their command.
+/// Subcommands that are routed differently from the rest of their command.
 #[rustfmt::skip]
 pub(super) static VARIANTS: &[Command] = &[
     only(&["delete", "flush", "load", "restore"], row("function", -2, Write, Function)),
@@ -116,7 +117,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     varying(row("hrandfield", -2, Read, Keyed(First))), row("hscan", -3, Read, Scan(Scanned::Key)),
     row("hset", -4, Write, Keyed(First)), row("hsetnx", 4, Write, Keyed(First)),
     row("hstrlen", 3, Read, Keyed(First)), set("hvals", 2, Keyed(First)),
-    // Fields that expire; a store without them answers that it does not know the command
+    // Hash fields with a TTL. A store without this feature answers that the command is unknown.
     decided("hexpire", -6, Write, Keyed(First)), decided("hexpireat", -6, Write, Keyed(First)),
     decided("hpexpire", -6, Write, Keyed(First)), decided("hpexpireat", -6, Write, Keyed(First)),
     decided("hpersist", -5, Write, Keyed(First)), decided("hgetdel", -5, Write, Keyed(First)),

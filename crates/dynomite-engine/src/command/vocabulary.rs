@@ -1,17 +1,17 @@
-//! How the commands of a kind of store differ from the table.
+//! How the commands of a kind of store differ from the built-in command table.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::Request;
 
 use super::{Class, Command, StoreAbility, all, in_table};
 
-/// Takes a request that has the arity of its command. Returns the command by which the request is
-/// routed, or the client's error.
+/// Checks a request whose number of arguments is already known to be valid. Returns the command by
+/// which the request is routed, or the error for the client.
 type Review = fn(&'static Command, &Request) -> Result<&'static Command, Bytes>;
 
 #[derive(Debug)]
 pub(crate) struct Vocabulary {
-    /// Further commands, and replacements for rows of the table.
+    /// Additional commands, and replacements for rows of the table.
     pub commands: &'static [Command],
     /// A command that only this kind of store has.
     pub signature: Option<&'static str>,
@@ -20,7 +20,7 @@ pub(crate) struct Vocabulary {
 }
 
 impl Vocabulary {
-    /// The table as it is.
+    /// The built-in table without changes.
     pub(crate) const TABLE: Self = Self {
         commands: &[],
         signature: None,

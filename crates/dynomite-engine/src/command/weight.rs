@@ -1,7 +1,8 @@
-//! Which requests may have ended a store.
+//! Which requests may have crashed a store.
 //!
-//! A store that dies does not say which request took its memory. Its open requests go to the next
-//! replica only if they are *light*: short, and with a cost that does not grow with a collection.
+//! When a store runs out of memory and dies, the engine cannot tell which request caused that. A
+//! retry could kill the next replica too. So the store's unanswered requests are retried only if
+//! they are *light*: short, and with a cost that does not grow with the size of a collection.
 
 use bytes::BytesMut;
 use dynomite_protocol::limits::Limits;

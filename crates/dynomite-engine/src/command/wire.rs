@@ -1,6 +1,6 @@
-//! Reads the start of a request that is in wire form already.
+//! Reads the first arguments of a request that is already encoded as RESP.
 
-/// The arguments at the start of a request in RESP. A large request is not copied for them.
+/// Iterates over the arguments of an encoded request, from the start and without copying.
 pub(crate) fn first_words(request: &[u8]) -> impl Iterator<Item = &[u8]> {
     fn line(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
         let end = bytes.iter().position(|byte| *byte == b'\r')?;
@@ -22,7 +22,8 @@ pub(crate) fn first_words(request: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Several parts ask this of every request, so names as short as `GET` and `SET` need no search.
+/// The name of a request's command. Several modules call this for every request, so three-letter
+/// names such as `GET` and `SET` have a fast path.
 #[inline]
 pub(crate) fn name_in(request: &[u8]) -> &[u8] {
     match request {

@@ -1,7 +1,8 @@
-//! The store's words for a request that it would refuse by its name or by its number of arguments.
+//! The store's exact error texts for an unknown command or a wrong number of arguments.
 //!
-//! Clients compare these texts, and such a request must not reach the shared connection. So the engine
-//! learns what it needs from the [`Greeting`](super::Greeting), and answers in the store's place.
+//! Clients compare these texts, but such a request must not reach the shared connection to the
+//! store. So the engine learns the store's wording from the [`Greeting`](super::Greeting), and
+//! returns the error itself.
 
 use std::collections::{HashMap, HashSet};
 
@@ -14,10 +15,11 @@ use super::greeting::{Greeting, UNKNOWN_NAME};
 use super::{Class, Command, MAX_NAME, fits, name_of};
 use crate::error_text::{NO_SENTINEL, wrong_arity};
 
-/// Bytes of a name, and of all arguments together, that a store repeats in an error.
+/// The most bytes of a command's name, and of all its arguments together, that a store quotes in an
+/// error.
 const REPEATED: usize = 128;
 
-/// The setting that opens some commands, and these commands.
+/// Commands that a store disables by default, each with the setting that enables them.
 const PROTECTED: [(&str, &[&str]); 2] = [
     ("enable-debug-command", &["debug"]),
     (
@@ -28,19 +30,20 @@ const PROTECTED: [(&str, &[&str]); 2] = [
 
 #[derive(Debug, Default)]
 pub(crate) struct Wording {
-    /// By the name of a command, or of a subcommand such as `client|id`. Empty if the store has not
-    /// described its commands.
+    /// The arity of each command, and of each subcommand such as `client|id`. Empty if the store
+    /// has not described its commands.
     arities: HashMap<String, i16>,
-    /// The commands that a module has named in upper case.
+    /// The commands that a module has registered in upper case.
     capitalised: HashSet<String>,
     is_before_redis_7: bool,
-    /// Whether the error for an unknown command without arguments ends behind the name.
+    /// Whether the store's error for an unknown command without arguments ends right after the
+    /// command's name.
     omits_no_arguments: bool,
     /// The rows of [`PROTECTED`] that the store refuses to remote clients.
     closed: Vec<(&'static str, &'static [&'static str])>,
 }
 
-/// As a store prints a word: up to its first NUL.
+/// An argument as a store quotes it in an error: up to its first NUL, and at most `most` bytes.
 fn repeated(word: &[u8], most: usize) -> String {
     let text = word.split(|byte| *byte == 0).next().unwrap_or_default();
     String::from_utf8_lossy(&text[..text.len().min(most)]).into_owned()
@@ -111,7 +114,7 @@ impl Wording {
         error_reply(&text)
     }
 
-    /// The error for a command or subcommand that lacks arguments, or has too many.
+    /// The error for a command or subcommand with too few or too many arguments.
     pub(crate) fn wrong_arity(&self, command: &Command, request: &Request) -> Bytes {
         match self.subcommand_of(request) {
             Some(_) if self.is_before_redis_7 => self.unknown_subcommand(request),
@@ -144,8 +147,9 @@ impl Wording {
         (has_subcommands && request.len() > 1).then(|| format!("{name}|{word}"))
     }
 
-    /// The store's error for a request that has a subcommand, or that a ring refuses. The engine serves
-    /// its own subcommands even if the store lacks them.
+    /// The error that the store itself would return, if any, for a request that has a subcommand or
+    /// that a ring refuses. The engine serves the subcommands that it implements even if the store
+    /// does not have them.
     pub(super) fn objection(&self, command: &'static Command, request: &Request) -> Option<Bytes> {
         let is_refused = matches!(command.class, Class::Refused(_));
         let is_served = || command.for_request(request).objection(request).is_none();
@@ -160,7 +164,8 @@ impl Wording {
                 return Some(self.wrong_arity(command, request));
             }
             None if subcommand.is_some() && (is_refused || !is_served()) => {
-                // An older store lists no subcommands, and checks for a cluster first.
+                // A store before Redis 7 does not list its subcommands. For `CLUSTER`, it reports
+                // that cluster support is disabled before it checks the subcommand.
                 let lacks = if self.arities.is_empty() || self.is_before_redis_7 {
                     !is_refused && AclCommand::named(name.as_bytes()).is_none()
                 } else {

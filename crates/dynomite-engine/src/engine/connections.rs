@@ -1,4 +1,4 @@
-//! Sessions and links that begin and end.
+//! Opens and closes sessions (accepted connections) and links (outgoing connections).
 
 use dynomite_order::ProcessorUse;
 
@@ -10,7 +10,8 @@ use crate::session::{Refused, SessionKind};
 use crate::store::{SideEvent, check_greeting};
 
 impl Engine {
-    /// Accepts a new connection, or turns it away: the node is full, or it stops.
+    /// Accepts a new connection, or refuses it because the node has reached its connection limit or
+    /// is shutting down.
     pub fn handle_accept(&mut self, kind: SessionKind) -> Result<SessionId, Refused> {
         let id = self.sessions.accept(&self.settings, kind)?;
         self.users.admit(&mut self.sessions, id);
@@ -37,19 +38,21 @@ impl Engine {
         }
     }
 
-    /// Makes a client the user that its certificate names, if that user exists and is on. Call it
-    /// before the client's first bytes.
+    /// Logs a client in as the user in its certificate's common name, if that user exists and is
+    /// enabled. Call this before passing the client's first bytes.
     pub fn authenticate_by_certificate(&mut self, _now: Now, id: SessionId, common_name: &str) {
         self.users.certify(&mut self.sessions, id, common_name);
     }
 
-    /// Lets a client do everything, whatever the users are. It is a program of this node: it takes
-    /// no client's place, and is never asked to leave for another node.
+    /// Gives a client all permissions, regardless of the configured users. This is for programs of
+    /// this node, such as the sidecar. Such a client does not count towards the client limit, and
+    /// is never disconnected to balance clients between nodes.
     pub fn trust_session(&mut self, id: SessionId) {
         self.users.trust(&mut self.sessions, id);
     }
 
-    /// A client or peer sends nothing more, but may still read: it gets its answers.
+    /// A client or peer has closed its sending side. It may still read, so it gets its outstanding
+    /// answers.
     pub fn handle_session_eof(&mut self, now: Now, id: SessionId) {
         self.end_source(now, id);
         self.sessions.end_input(id, &mut self.counters);
@@ -84,13 +87,14 @@ impl Engine {
         replication.close_lane(&mut cx, id);
     }
 
-    /// Takes no more requests from one session; it closes when its answers have left.
+    /// Stops reading requests from one session. The session closes when its answers have been sent.
     pub fn finish_session(&mut self, now: Now, id: SessionId) {
         self.sessions.close_after_answers(id);
         self.settle(now);
     }
 
-    /// Takes no more requests, except to finish a transaction; every session closes when its answers have left.
+    /// Stops reading requests, except to finish an open transaction. Every session closes when its
+    /// answers have been sent.
     pub fn handle_drain(&mut self, now: Now) {
         self.sessions.begin_drain(now);
         let (replication, mut cx) = self.replication(now);
@@ -114,7 +118,7 @@ impl Engine {
         is_wanted
     }
 
-    /// A connection ended, or could not be made.
+    /// A connection was closed, or could not be established.
     pub fn handle_link_down(&mut self, now: Now, id: LinkId, attempt: Attempt) {
         if id.is_side_link() {
             self.handle_side_link(now, id, attempt, SideEvent::Down);
@@ -124,8 +128,8 @@ impl Engine {
         }
     }
 
-    /// Gives an event on a further connection to the store to the part that has opened it. Returns
-    /// whether the connection is still wanted.
+    /// Passes an event on an additional connection to the store to the component that has opened
+    /// that connection. Returns whether the connection is still wanted.
     pub(super) fn handle_side_link(
         &mut self,
         now: Now,
@@ -153,7 +157,8 @@ impl Engine {
         is_wanted
     }
 
-    /// Call it before the store gets a request. Fails with the reason if the store must not be used.
+    /// Processes the store's answers to the handshake. Call this before the store gets a request.
+    /// Returns the reason as an error if the store must not be used.
     pub fn handle_store_greeting(&mut self, greeting: &Greeting) -> Result<(), String> {
         check_greeting(self.settings.store_kind, &greeting.commands)?;
         self.catalog.take_greeting(greeting);
@@ -161,17 +166,19 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether the driver must lift the store's limits for clients, and report them.
+    /// Whether the driver must lift the store's client limits, and report the original limits to
+    /// the engine.
     pub fn lifts_store_limits(&self) -> bool {
         self.catalog.has(StoreAbility::LiftedLimits)
     }
 
-    /// The store uses processor time: it works on a request, and is not frozen.
+    /// Reports that the store is using CPU time, so it is busy with a request and not frozen.
     pub fn note_store_works(&mut self, now: Now) {
         self.take_link_event(now, LinkEvent::StoreWorks);
     }
 
-    /// Call this about once a second, so that a loaded leader is not taken for a slow one.
+    /// Reports the CPU usage. Call this about once a second, so that a leader under heavy load is
+    /// not mistaken for a slow leader.
     pub fn set_processor_use(&mut self, used: ProcessorUse) {
         self.replication.replica_io().set_processor_use(used);
     }
@@ -180,7 +187,7 @@ impl Engine {
         self.links.note_trouble(id, why);
     }
 
-    /// Replaces the connection to a peer by a new connection. No request fails by that.
+    /// Replaces the connection to a peer with a new connection, without failing any request.
     pub fn renew_link(&mut self, now: Now, id: LinkId) {
         self.note_activity(now);
         self.links.renew(id);

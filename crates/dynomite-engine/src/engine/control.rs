@@ -43,8 +43,10 @@ impl Engine {
         }
     }
 
-    /// Sets whether the ring is to have one order, and the address at which the driver accepts the
-    /// store as a [`SessionKind::Store`](crate::SessionKind::Store). No order begins without it.
+    /// Sets whether the ring should use one order (leader-based replication). `feed` is the address
+    /// at which the driver accepts the store's connection as a
+    /// [`SessionKind::Store`](crate::SessionKind::Store). One order cannot start without that
+    /// address.
     pub fn set_order(
         &mut self,
         now: Now,
@@ -73,26 +75,28 @@ impl Engine {
         self.settings.write_consistency = level;
     }
 
-    /// Changes how long a request may take, before the factor.
+    /// Sets the request timeout, which is then multiplied by the timeout factor.
     pub fn set_timeout(&mut self, timeout: Duration) {
         self.settings.timeout = timeout;
         self.timeout = timeout * self.timeout_factor;
     }
 
-    /// Multiplies the timeout; from 1 to 10, as in Netflix's engine.
+    /// Sets the factor by which the timeout is multiplied. It is clamped to 1 to 10, as in
+    /// Netflix's engine.
     pub fn set_timeout_factor(&mut self, factor: u32) {
         self.timeout_factor = factor.clamp(1, 10);
         self.set_timeout(self.settings.timeout);
     }
 
-    /// Takes the limits that the store has reported. They stay while the store is away.
+    /// Sets the client limits that the store has reported. They remain in force while the store is
+    /// down.
     pub fn set_client_limits(&mut self, limits: ClientLimits) {
         self.sessions.set_client_limits(limits);
     }
 
-    /// Replaces the users. Connected clients get the new rules at once, and stay through a change of
-    /// passwords. With `allow_anonymous`, a client that has not authenticated is the default user
-    /// although that user has passwords.
+    /// Replaces the users. The new rules apply to connected clients at once, and a password change
+    /// does not disconnect them. With `allow_anonymous`, an unauthenticated client acts as the
+    /// default user even if that user has passwords.
     pub fn set_users(&mut self, now: Now, users: Vec<User>, allow_anonymous: bool) {
         self.users.replace(users, allow_anonymous);
         let (features, mut cx) = self.features(now);
@@ -102,22 +106,24 @@ impl Engine {
         self.settle(now);
     }
 
-    /// Changes the run state. Writes that were held back leave as soon as the new state and the
-    /// store let them; in STANDBY they are refused.
+    /// Changes the run state. Writes that were held back are sent to the store as soon as the new
+    /// state and the store allow it. In `STANDBY` they are refused.
     pub fn handle_state(&mut self, now: Now, state: RunState) {
         let (replication, mut cx) = self.replication(now);
         replication.set_state(&mut cx, state);
         self.settle(now);
     }
 
-    /// Asks the store where it is, between two writes. [`Output::Cut`](crate::Output::Cut) brings the result.
+    /// Starts the cutover of a warm-up at the donor: asks the store for its replication offset,
+    /// between two writes. [`Output::Cut`](crate::Output::Cut) delivers the result.
     pub fn handle_cut(&mut self, now: Now) -> Result<CutId, CutRefused> {
         let (replication, mut cx) = self.replication(now);
         replication.cut(&mut cx)
     }
 
-    /// The store is now a copy that has exactly the writes of `donor`. Releases the other held
-    /// writes in order and enters `RESUMING`. An error changes nothing.
+    /// Completes the cutover of a warm-up: the store has become a copy with exactly the writes in
+    /// `donor`. Sends the held-back writes that the copy does not have to the store, in order, and
+    /// enters `RESUMING`. After an error, nothing has changed.
     pub fn handle_commit(&mut self, now: Now, donor: &Received) -> Result<Committed, NotCaptured> {
         let (replication, mut cx) = self.replication(now);
         let committed = replication.commit(&mut cx, donor)?;
@@ -125,24 +131,27 @@ impl Engine {
         Ok(committed)
     }
 
-    /// The store of a memcached ring is about to get the items of a donor whose cut had this offset.
-    /// A write from before that cut then only deletes its key.
+    /// Announces that the store of a memcached ring is about to get a copy of a donor's items.
+    /// `offset` is the offset of the donor's cut. A write that is older than that cut and arrives
+    /// later only deletes its key.
     pub fn handle_copy_floor(&mut self, offset: u64) {
         self.links.begin_copy(offset);
     }
 
-    /// Goes on from the position in the store's files; [`order_facts`](Self::order_facts) shows how that
-    /// goes. Returns false unless the engine is on standby, and was asked for one order.
+    /// Starts to resume from the log position in the store's files.
+    /// [`order_facts`](Self::order_facts) shows the progress. Returns false unless the engine is in
+    /// `STANDBY` and is configured for one order.
     pub fn handle_resume(&mut self, now: Now) -> bool {
         self.replication.replica_io().resume(now)
     }
 
-    /// Gives a new engine a volume, before any other event. `hard_state` is empty if the volume has none.
+    /// Tells a new engine that it has a persistent volume. Call this before any other event.
+    /// `hard_state` is the saved Raft state, or empty if the volume has no such state.
     pub fn open_volume(&mut self, hard_state: Bytes) {
         self.replication.replica_io().open_volume(hard_state);
     }
 
-    /// Takes the outcome of an [`Output::Volume`](crate::Output::Volume).
+    /// Reports the outcome of an [`Output::Volume`](crate::Output::Volume).
     pub fn handle_volume(&mut self, now: Now, event: VolumeEvent) {
         self.replication
             .replica_io()
@@ -174,7 +183,7 @@ impl Engine {
         self.replication.replica_mut().check_invariants()
     }
 
-    /// Makes a link seem full, or empty again, without the memory that this takes.
+    /// Makes a link's send buffer seem full, or empty again, without allocating that memory.
     pub fn set_congested(&mut self, link: crate::interface::LinkId, congested: bool) {
         let bytes = usize::from(congested) * crate::limits::MAX_LINK_UNSENT_BYTES;
         self.links.pretend_unsent(link, bytes);

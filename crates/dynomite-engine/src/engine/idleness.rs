@@ -1,5 +1,6 @@
-//! A node of a healthy ring with one order is *idle* after [`IDLE_AFTER`] without work. An idle node
-//! probes few peers, asks its store less, and takes two ticks in one wake-up.
+//! A node of a healthy ring with one order is *idle* after [`IDLE_AFTER`] without work. To save
+//! CPU, an idle node probes few peers, polls its store less often, and processes two ticks in one
+//! wake-up.
 
 use std::time::Duration;
 
@@ -14,15 +15,17 @@ use crate::session::{AnyRequest, Input};
 #[derive(Debug, Default)]
 pub(super) struct Idleness {
     active_at: Duration,
-    /// The time, the end of a steady log, and the number of clients at the last tick.
+    /// This and the next two fields are from the last tick: its time, the last log index if the
+    /// replica group was healthy, and the number of clients.
     ticked_at: Duration,
     steady_end: Option<LogIndex>,
     clients: usize,
-    /// When a tick was last late.
+    /// The last time at which a tick came late.
     late_at: Duration,
 }
 
-/// Health checks and heartbeats are no work. The end of the log shows the work between replicas.
+/// Whether an input ends idleness. Health checks and heartbeats do not. Nor do messages between
+/// replicas: replicated writes are noticed by the growth of the log.
 pub(super) fn is_work(input: &Input) -> bool {
     match input {
         Input::Request(_, AnyRequest::Resp(request), _) => !request.arg_is(0, "ping"),
@@ -37,10 +40,12 @@ impl Engine {
         self.links.is_idle()
     }
 
-    /// Whether the driver may sleep through the next tick. It must make up for that tick when it wakes,
-    /// before it passes any input, so that silence is counted as without the sleep.
+    /// Whether the driver may sleep through the next tick. When the driver wakes, it must deliver
+    /// the missed tick before any input. Unresponsive peers are then detected as if it had not
+    /// slept.
     pub fn may_postpone_tick(&self) -> bool {
-        // The lateness of single ticks shows whether a leader is slow.
+        // A slow leader is detected by how late its ticks are, so no tick is skipped after a recent
+        // late tick.
         self.is_idle()
             && self.idleness.ticked_at >= self.idleness.late_at + IDLE_AFTER
             && !self.links.await_answers()

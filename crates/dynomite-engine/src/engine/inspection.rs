@@ -1,4 +1,5 @@
-//! Lets tests look into the parts, and imitate states that would take gigabytes to reach.
+//! Lets tests inspect the engine's components, and simulate states that would take gigabytes of
+//! memory to reach.
 
 use bytes::Bytes;
 
@@ -33,7 +34,7 @@ impl Engine {
         &mut self.links
     }
 
-    /// As if the own store had reported a change of these keys.
+    /// Simulates a report from the local store that these keys have changed.
     pub(crate) fn take_changed(&mut self, keys: &[Bytes]) {
         let notice = Notice::Changed(keys.to_vec());
         self.take_link_event(Now::default(), LinkEvent::Notice(LinkId::STORE, notice));

@@ -1,13 +1,14 @@
-//! Owns the parts, and passes events between them. This file is the path of a request.
+//! Owns the engine's components, and passes events between them. This file contains the path of a
+//! request.
 //!
 //! | files | contents |
 //! |---|---|
 //! | `mod` | requests, replies, outputs and the tick |
-//! | `connections` | sessions and links that begin and end |
+//! | `connections` | opening and closing sessions and links |
 //! | `control` | what the sidecar and the admin port change |
-//! | `idleness` | when a node without work does less |
-//! | `moves` | the ring map, and the range that is held |
-//! | `report` | what they read |
+//! | `idleness` | how an idle node saves CPU |
+//! | `moves` | during a rescale: the ring map, and the key range whose requests must wait |
+//! | `report` | the state and counters that the sidecar and the admin port read |
 
 mod connections;
 mod control;
@@ -70,7 +71,7 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// An engine that has not connected to anything yet; the first tick does.
+    /// Creates an engine without connections. The first tick opens them.
     pub fn new(settings: Settings) -> Self {
         let seeds = settings.seeds.clone();
         let catalog = Catalog::new(&StoreProfile::of(settings.store_kind).vocabulary);
@@ -99,7 +100,8 @@ impl Engine {
         engine
     }
 
-    /// Bytes have arrived from a client, from a peer, or from the store as a replica.
+    /// Bytes have arrived over an accepted connection: from a client, from a peer, or from a
+    /// follower's store, which connects as a Redis replica.
     pub fn handle_session_bytes(&mut self, now: Now, id: SessionId, bytes: BytesMut) {
         if !self.sessions.takes_input(id) {
             return;
@@ -117,14 +119,15 @@ impl Engine {
             self.sessions.receive(now, id, piece);
             self.settle(now);
         }
-        // A replica's entry must arrive whatever its size.
+        // The input limit does not apply to other replicas, because a log entry of any size must
+        // get through.
         if self.sessions.overflows_input(id) && !self.replication.order().is_replica(id) {
             self.sessions.abort(id);
         }
     }
 
-    /// Does all that an event has made possible. Every event that may finish a job or wake a session
-    /// ends here.
+    /// Does all the follow-up work after an event. Every event handler that may finish a job or
+    /// wake a session calls this at its end.
     fn settle(&mut self, now: Now) {
         self.take_link_events(now);
         if self
@@ -147,7 +150,7 @@ impl Engine {
         self.rescale.touch(now);
     }
 
-    /// Takes messages from a session until its input is empty or it must wait.
+    /// Processes a session's messages until its input is empty or the session must wait.
     fn take_requests(&mut self, now: Now, id: SessionId) {
         loop {
             self.deliver_answers(now);
@@ -213,7 +216,7 @@ impl Engine {
         }
     }
 
-    /// Goes on with the request for which a client is parked.
+    /// Continues the request for which a client is parked (suspended).
     fn resume(&mut self, now: Now, id: SessionId, step: ParkedStep) {
         let (features, mut cx) = self.features(now);
         match step {
@@ -229,7 +232,8 @@ impl Engine {
 
     /// The next thing to do, or `None` until something happens.
     pub fn poll_output(&mut self) -> Option<Output> {
-        // The order works only now, so that all requests of one turn share a batch.
+        // The replicated log advances only here, so that all requests from one iteration of the
+        // driver's loop share a batch.
         loop {
             if let Some(now) = self.replication.due_at() {
                 let (replication, mut cx) = self.replication(now);
@@ -244,7 +248,8 @@ impl Engine {
                 break;
             }
         }
-        // The order sends to the store over a session, and those bytes must leave before it is closed.
+        // A follower feeds its store over a session. Those bytes must be sent before an output
+        // closes that session.
         self.links
             .poll_output()
             .or_else(|| self.sessions.poll_bytes())
@@ -252,7 +257,7 @@ impl Engine {
             .or_else(|| self.sessions.poll_output())
     }
 
-    /// Bytes have arrived over a connection that this engine has made.
+    /// Bytes have arrived over a connection that this engine has opened.
     pub fn handle_link_bytes(&mut self, now: Now, id: LinkId, attempt: Attempt, bytes: BytesMut) {
         if id.is_side_link() {
             self.handle_side_link(now, id, attempt, SideEvent::Bytes(bytes));
@@ -346,7 +351,7 @@ impl Engine {
         self.replication.replica_io().feed_collected(now);
     }
 
-    /// Whether a leader's heartbeat will wake the driver about once in each tick.
+    /// Whether heartbeats from a leader will wake the driver about once per tick anyway.
     pub fn expects_heartbeat(&self) -> bool {
         self.replication.order().expects_heartbeat()
     }
@@ -373,7 +378,7 @@ impl Engine {
         self.settle(now);
     }
 
-    /// The features, with the parts that they may use.
+    /// The features, and a context with the components that they may use.
     fn features(&mut self, now: Now) -> (&mut Features, feature::Context<'_>) {
         let context = feature::Context {
             now,
@@ -393,7 +398,7 @@ impl Engine {
         (&mut self.features, context)
     }
 
-    /// The replication, with the parts that it may use.
+    /// The replication, and a context with the components that it may use.
     fn replication(&mut self, now: Now) -> (&mut Replication, replicate::Context<'_>) {
         let context = replicate::Context {
             now,

@@ -1,4 +1,5 @@
-//! Passes events to the rescaling, and makes the other parts follow its map and its hold.
+//! Passes events to [`Rescale`], and applies its results to the other components: the ring map, and
+//! the *hold*, which is the key range whose requests must wait while its owner changes.
 
 use dynomite_protocol::rescale::DesiredRescale;
 
@@ -10,14 +11,16 @@ use crate::session::WatchEnd;
 use crate::{replicate, rescale};
 
 impl Engine {
-    /// Takes the ring map and the operator's task. Call it for each answer of the seeds provider, before
-    /// [`handle_seeds`](Self::handle_seeds). A map that the engine knows stays until a later map arrives.
+    /// Sets the ring map and the operator's rescale task. Call this for each answer of the seeds
+    /// provider, before [`handle_seeds`](Self::handle_seeds). The engine keeps its current map
+    /// until a newer map arrives.
     pub fn set_rescale(&mut self, now: Now, desired: Option<DesiredRescale>) {
         self.with_rescale(now, |rescale, cx| rescale.set_desired(cx, desired));
         self.settle(now);
     }
 
-    /// Returns whether the map or the hold has changed, so that requests may go on.
+    /// Runs `act` and applies its results. Returns whether the map has changed or a hold has ended,
+    /// so that waiting requests may continue.
     pub(super) fn with_rescale(
         &mut self,
         now: Now,

@@ -27,12 +27,15 @@ pub struct Report<'a> {
     /// The racks that count for a quorum; empty means all.
     pub quorum_racks: &'a [String],
     pub order: OrderFacts,
-    /// Why this replica counts as slow, and how often it has given up the lead for that.
+    /// Why this replica counts as slow. The next field counts how often it has handed over
+    /// leadership for being slow.
     pub bottleneck: Option<Bottleneck>,
     pub slow_handovers: u64,
-    /// Entries that this replica has confirmed before its store had executed them.
+    /// Log entries that this replica has acknowledged on receipt, before its store had executed
+    /// them.
     pub confirmed_on_receipt: u64,
-    /// Quorum reads that this replica has answered from its own store, as a follower.
+    /// Follower reads: quorum reads that this replica has answered from its own store, as a
+    /// follower.
     pub rack_reads: u64,
 
     pub timeout_factor: u32,
@@ -45,17 +48,20 @@ pub struct Report<'a> {
     pub held_writes: usize,
     /// Whether the ring is known, from the file or from a seeds provider.
     pub topology_known: bool,
-    /// Store and peers.
+    /// The connections to the store and to the peers.
     pub links: Vec<LinkReport>,
     pub link_statistics: &'a LinkStatistics,
-    /// What a leader has exchanged with its store. It does not use the store's link for that.
+    /// The traffic between a leader and its store. That traffic does not use the store's ordinary
+    /// link.
     pub leader_traffic: StoreTraffic,
     pub datacenters: &'a [Datacenter<LinkId>],
-    /// Numbered writes that did not arrive here, as far as they are remembered.
+    /// Writes that did not arrive here, judged by gaps in the coordinators' write numbers. Only the
+    /// gaps that are still remembered count.
     pub missing_writes: u64,
     /// Coordinators that this node tracks writes for, including itself.
     pub sources: usize,
-    /// Connections to the store that were closed for a missing, surplus or misfitting answer.
+    /// Connections to the store that were closed because an answer was missing, was surplus, or did
+    /// not match its request.
     pub store_out_of_step: u64,
     pub refused: Vec<RefusedRequests>,
     /// Counters since the start.
@@ -133,20 +139,22 @@ impl Engine {
         self.replication.received(now, self.view())
     }
 
-    /// Whether the held writes can follow a copy that has exactly the writes of `donor`.
+    /// Checks that the held-back writes continue, without a gap, a copy that has exactly the writes
+    /// in `donor`.
     pub fn check_capture(&self, now: Now, donor: &Received) -> Result<(), NotCaptured> {
         self.replication.check_capture(now, self.view(), donor)
     }
 
-    /// Whether the store and every peer of the datacenter have answered or have failed once. Until
-    /// then a new engine would refuse requests that it can answer a moment later, so the driver
-    /// lets clients wait.
+    /// Whether the store and every peer of the datacenter have each answered or failed at least
+    /// once. Until then, a new engine would refuse requests that it can answer a moment later, so
+    /// the driver lets clients wait.
     pub fn has_met_its_peers(&self) -> bool {
         self.ring.is_known() && self.links.have_all_been_tried()
     }
 
-    /// Whether the store has owed an answer for a while. Only then must the driver look for signs
-    /// of work, and report them by [`note_store_works`](Self::note_store_works).
+    /// Whether an answer from the store has been outstanding for a while. Only then must the driver
+    /// check whether the store is still working, and report that with
+    /// [`note_store_works`](Self::note_store_works).
     pub fn awaits_store(&self) -> bool {
         self.links.awaits_store()
     }

@@ -1,4 +1,4 @@
-//! What all features together know about this node's clients, for `CLIENT` and `INFO`.
+//! Collects what all features know about this node's clients, for `CLIENT` and `INFO`.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, reply, write};
@@ -41,7 +41,8 @@ impl Features {
             .collect()
     }
 
-    /// Does this node's share of a query, and returns the lines of the clients that it has reached.
+    /// Runs a query on this node's clients, and returns the `CLIENT LIST` lines of the clients that
+    /// it has matched.
     fn run_query(&mut self, cx: &mut Context<'_>, asker: SessionId, query: &ClientQuery) -> String {
         let reached = match *query.action() {
             Action::List(_) => return self.client_lines(cx),
@@ -66,7 +67,7 @@ impl Features {
     ) -> String {
         let mut lines = String::new();
         for id in cx.sessions.ids() {
-            // No client may interrupt the sidecar's work.
+            // The sidecar's connections are trusted, and no client may kill them.
             if !cx.sessions.is_in(id, Mode::Trusted)
                 && let Some(line) = self.client_line(cx, id).filter(|it| selects(it))
             {
@@ -81,7 +82,8 @@ impl Features {
         lines
     }
 
-    /// The peer has checked its client's rights.
+    /// Runs a `CLIENT` request that a peer has forwarded. The peer has already checked its client's
+    /// permissions.
     pub(super) fn control_for_peer(
         &mut self,
         cx: &mut Context<'_>,
@@ -99,7 +101,7 @@ impl Features {
         }
     }
 
-    /// The answer without waiting for peers, as a transaction needs it.
+    /// Answers a `CLIENT` query without waiting for peers, as a transaction requires.
     pub(super) fn query_clients_at_once(
         &mut self,
         cx: &mut Context<'_>,
@@ -129,7 +131,7 @@ impl Features {
         RequestPlan::Later
     }
 
-    /// Ends a round that is over, and begins the next.
+    /// Finishes the current round of queries to the peers if it is over, and begins the next round.
     pub(super) fn advance_list_rounds(&mut self, cx: &mut Context<'_>) {
         if let Some((asked, node)) = self.client_lists.finish_round(cx)
             && cx.sessions.client(asked.session).is_some()
@@ -158,8 +160,8 @@ impl Features {
         })
     }
 
-    /// An answer to `INFO` with the ring's identity, and this engine's figures about clients. A store
-    /// counts only the connections of its engine.
+    /// Rewrites an answer to `INFO` with the ring's identity and this engine's client statistics.
+    /// The store's own statistics count only the connections from its engine.
     pub(super) fn with_own_info(&self, cx: &Context<'_>, info: Bytes) -> Bytes {
         let Some(text) = reply::string(&info) else {
             return info;

@@ -31,9 +31,10 @@ impl Features {
         RequestPlan::Answer(match command.name {
             "echo" => write::bulk_reply(request.arg(1)),
             "quit" => return RequestPlan::AnswerAndClose(write::OK),
-            // The level of consistency decides which replica answers a read.
+            // These have no effect, because the consistency level decides which replica answers a
+            // read.
             "readonly" | "readwrite" => write::OK,
-            // Every node takes writes, and `INFO` names the same role.
+            // Every node accepts writes, so every node reports the role of a primary, as in `INFO`.
             "role" => Bytes::from_static(b"*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n"),
             "select" => select(cx, id, request),
             "module" if request.len() > 2 => cx.catalog.wording().wrong_arity(command, request),
@@ -104,7 +105,8 @@ impl Features {
                 .map_or(write::OK, |client| client.set_library(request)),
             // A ring never redirects a client, and never pauses its clients.
             (b"capa", 3..) | (b"unpause", 2) => write::OK,
-            // These have no effect: no store sees the client, and a ring announces no maintenance.
+            // These have no effect: the client has no connection of its own to a store, and a ring
+            // sends no maintenance notifications.
             (b"no-evict" | b"no-touch", 3) | (b"maint_notifications", 3..) => {
                 match request.arg(2).to_ascii_lowercase().as_slice() {
                     b"on" | b"off" => write::OK,

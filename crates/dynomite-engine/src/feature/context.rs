@@ -1,4 +1,4 @@
-//! The lower parts of the engine, as a feature may use them.
+//! The lower-level components of the engine that a feature may use.
 
 use std::time::Duration;
 
@@ -18,10 +18,10 @@ use crate::route::Router;
 use crate::session::Sessions;
 use crate::users::Users;
 
-/// The parts that the engine lends to a feature for one event.
+/// The components that the engine lends to a feature for one event.
 pub(crate) struct Context<'a> {
     pub now: Now,
-    /// That of the request that is being planned.
+    /// The database of the request that is being planned.
     pub database: Database,
     /// How long a request may take.
     pub timeout: Duration,
@@ -30,7 +30,7 @@ pub(crate) struct Context<'a> {
     pub ring: &'a Ring,
     pub links: &'a mut Links,
     pub sessions: &'a mut Sessions,
-    /// The key or the store's answer at which the last failed move has stopped.
+    /// The key, or the store's answer, that made the last failed move of a key range stop.
     pub move_obstacle: Option<&'a Hidden<Bytes>>,
     pub users: &'a mut Users,
     pub jobs: &'a mut Jobs,
@@ -51,7 +51,7 @@ impl Context<'_> {
         }
     }
 
-    /// The replication, with the parts that it may use in turn.
+    /// The replication, and a context with the components that it may use.
     pub(super) fn replication(&mut self) -> (&mut Replication, replicate::Context<'_>) {
         let context = replicate::Context {
             now: self.now,
@@ -67,7 +67,7 @@ impl Context<'_> {
         (self.replication, context)
     }
 
-    /// Starts a job that no new request has asked for.
+    /// Starts a job that does not come from a new request, such as a retry for a blocked client.
     pub(super) fn start(&mut self, id: SessionId, sequence: u64, plan: JobPlan) {
         let (replication, mut cx) = self.replication();
         replication.start(&mut cx, id, sequence, plan);
@@ -84,7 +84,8 @@ impl Context<'_> {
         self.replication.is_trusted(self.links, node)
     }
 
-    /// Makes the newest request wait for the answers to earlier requests; `None` if there are none.
+    /// Makes the client's newest request wait until its earlier requests are answered. Returns
+    /// `None` if no earlier request is outstanding.
     pub(super) fn wait_for_turn(
         &mut self,
         id: SessionId,

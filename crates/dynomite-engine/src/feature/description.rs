@@ -1,6 +1,8 @@
-//! `CONFIG` and `COMMAND`. Changes are refused; the contacted node's store answers most questions.
+//! `CONFIG` and `COMMAND`. Changes are refused, and the contacted node's store answers most
+//! queries.
 //!
-//! Clients ask them when they connect. So the engine's own answer remains, for a store that is away.
+//! Clients send these commands when they connect. So the engine has a fallback answer for when the
+//! store is down.
 
 use bytes::{Bytes, BytesMut};
 
@@ -14,7 +16,7 @@ use crate::command::{
     Access, Catalog, Class, Command, Keys, Refusal, Scanned, StoreAbility, Vocabulary,
 };
 
-/// Settings that clients ask for, for when the store cannot be asked.
+/// Fallback values of the settings that clients commonly read, for when the store cannot answer.
 const CONFIG: &[(&str, &str)] = &[
     ("save", ""),
     ("appendonly", "no"),
@@ -22,7 +24,8 @@ const CONFIG: &[(&str, &str)] = &[
     ("timeout", "0"),
 ];
 
-/// The question for the store, if it is asked although the engine has the answer `own`.
+/// The query to send to the store, if the store should answer this request. `own` is the engine's
+/// fallback answer.
 pub(super) fn store_question(
     cx: &Context<'_>,
     command: &Command,
@@ -125,7 +128,8 @@ fn keys_of_request(vocabulary: &Vocabulary, request: &Request) -> Bytes {
     write::strings_reply(keys.iter().map(|&at| inner.arg(at)))
 }
 
-/// Name, arity, flags, first key, last key, step: what clients of Redis 2.8 and later read.
+/// Writes the fields of `COMMAND` that clients of Redis 2.8 and later read: name, arity, flags,
+/// first key, last key and step.
 fn describe(out: &mut BytesMut, command: &Command) {
     let (first, last, step) = match command.class {
         Class::Keyed(keys) | Class::Blocking(keys) => keys.fixed_places(),

@@ -1,4 +1,4 @@
-//! Gives each request to the feature or the route that plans it.
+//! Passes each request to the feature or the routing code that plans it.
 
 use bytes::BytesMut;
 use dynomite_protocol::dnode::Header;
@@ -94,7 +94,8 @@ impl Features {
         if has_mode && let Some(plan) = self.plan_in_mode(cx, id, command, request) {
             return plan;
         }
-        // A message often announces the writes before it, so it waits for their answers. So does `WAIT`.
+        // A published message often announces the client's earlier writes, so it waits until those
+        // are answered. `WAIT` does the same.
         if (command.class == Class::PubSub && command.name.ends_with("publish") || is_wait(command))
             && let Some(plan) = cx.wait_for_turn(id, request)
         {
@@ -103,7 +104,8 @@ impl Features {
         self.plan_by_class(cx, id, command, request)
     }
 
-    /// The plan if the client's user or earlier commands change the meaning of this request.
+    /// Plans a request whose meaning depends on the connection's state, such as a restricted user,
+    /// a subscription or an open transaction. Returns `None` if the request is planned as usual.
     fn plan_in_mode(
         &mut self,
         cx: &mut Context<'_>,
@@ -134,7 +136,7 @@ impl Features {
         plan
     }
 
-    /// A client's request that may run now.
+    /// Plans a client's request that has passed all checks and does not have to wait.
     fn plan_by_class(
         &mut self,
         cx: &mut Context<'_>,
@@ -292,7 +294,8 @@ impl Features {
             Class::Function => cx
                 .router()
                 .check_decider(command.name, cx.ring.own_segment())?,
-            // A script too long for our cache still goes to the store.
+            // The result is ignored, because a script that is too long for the engine's cache is
+            // still sent to the store.
             Class::Everywhere => drop(self.scripts.heed(request)),
             // Netflix's engine, and older versions of ours, forward `EVALSHA` unchanged.
             Class::Script if is_digest(command) => spelled_out = self.scripts.spelled_out(request),

@@ -1,4 +1,5 @@
-//! Which requests get the store's own RESP3, and which run on a side connection.
+//! Execution hints: which requests the store answers in RESP3 itself, and which run on a side
+//! connection to the store.
 
 use dynomite_protocol::dnode::ExecutionHints;
 
@@ -9,18 +10,19 @@ use crate::interface::SessionId;
 use crate::job::JobPlan;
 use crate::session::Mode;
 
-/// Whether a store runs this read in a thread, while it serves other connections. `COMMAND` has no flag for that.
+/// Whether a store runs this read in a background thread, while it keeps serving other connections.
+/// `COMMAND` has no flag for that.
 fn is_threaded(command: &Command) -> bool {
     command.name == "vsim" || command.class == Class::Search(IndexUse::Query)
 }
 
-/// Gives the plan of a client's request its hints.
+/// Adds the execution hints to the plan of a client's request.
 #[inline]
 pub(super) fn give(cx: &Context<'_>, id: SessionId, command: &Command, plan: &mut JobPlan) {
     let takes_resp3 = match &plan.merge {
         Merge::Only => cx.sessions.is_in(id, Mode::Resp3) && !resp3::is_frequent(command),
         Merge::Transaction(layout) => layout.takes_store_resp3(),
-        // The engine takes the other answers apart.
+        // The engine parses all other answers, so it needs them in RESP2.
         _ => return,
     };
     let hints = ExecutionHints {
@@ -30,7 +32,7 @@ pub(super) fn give(cx: &Context<'_>, id: SessionId, command: &Command, plan: &mu
     set(cx, hints, plan);
 }
 
-/// Sets those hints that the store can follow.
+/// Sets the hints on a plan with a single part. RESP3 is requested only if the store supports it.
 #[inline]
 pub(super) fn set(cx: &Context<'_>, hints: ExecutionHints, plan: &mut JobPlan) {
     if hints != ExecutionHints::NONE

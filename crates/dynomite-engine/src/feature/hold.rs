@@ -1,5 +1,6 @@
-//! Requests for a range that is being handed over wait before they are planned. So no job ever has to
-//! change its group, and each connection keeps its order.
+//! During a rescale, requests for a key range that is changing its owner wait before they are
+//! planned. So no running job ever has to switch to another replica group, and the requests of each
+//! connection stay in order.
 
 use dynomite_protocol::resp::Request;
 
@@ -12,7 +13,8 @@ use crate::session::Mode;
 use crate::{command, error_text};
 
 impl Features {
-    /// The plan for a request that must not start now.
+    /// The plan for a request that must wait for a rescale. Returns `None` if the request may start
+    /// now.
     pub(super) fn plan_held(
         &mut self,
         cx: &mut Context<'_>,
@@ -25,7 +27,7 @@ impl Features {
             return Some(RequestPlan::Later);
         }
         let hold = cx.ring.hold()?;
-        // No move carries databases 1 to 15.
+        // A rescale never moves databases 1 to 15.
         let is_concerned =
             cx.database.is_zero() || command.class == Class::Function || command.name == "flushall";
         let is_held = if cx.sessions.is_in(id, Mode::Transaction) {
@@ -48,14 +50,15 @@ impl Features {
         Some(RequestPlan::Answer(error_text::reply(error_text::MOVING)))
     }
 
-    /// Has the requests for this range planned again.
+    /// Wakes the requests that have waited for this range, so that they are planned again.
     pub(crate) fn release(&mut self, cx: &mut Context<'_>, range: &Range) {
         self.blocking.wake_in(cx, range);
         cx.sessions.release_held();
     }
 
-    /// A former owner does not notice what happens to its watched or tracked keys. Any keys may have `moved`, unless
-    /// a range is given.
+    /// Invalidates watches and client-side caches after keys have changed their owner, because the
+    /// former owner does not see later changes of those keys. `moved` is the affected range, and
+    /// `None` means that any key may have moved.
     pub(crate) fn note_new_owners(&mut self, cx: &mut Context<'_>, moved: Option<&Range>) {
         self.transactions.lose_watches(moved);
         self.tracker.take_changed(cx, &[]);

@@ -1,7 +1,9 @@
-//! How the ring introduces itself in `HELLO` and `INFO server`. It is the same at every node.
+//! The server identity that the ring reports in `HELLO` and `INFO server`. It is the same at every
+//! node.
 //!
-//! Clients choose their commands by the version, so it is that of the oldest store in the datacenter.
-//! Each engine tells its peers how its own store has introduced itself.
+//! Clients choose their commands by the server's version, so the ring reports the version of the
+//! oldest store in the datacenter. For that, each engine sends its own store's identity to its
+//! peers.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +32,8 @@ const CHANGING: [&str; 8] = [
 
 const HEADING: &str = "# Server\r\n";
 
-/// A store's answers to `INFO server` and `HELLO`. The oldest store with the fewest modules is the least.
+/// A store's answers to `INFO server` and `HELLO`. Values sort by release and then by number of
+/// modules, so the minimum is the oldest store.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Introduction {
     rank: u32,
@@ -40,7 +43,8 @@ struct Introduction {
 }
 
 impl Introduction {
-    /// `None` for the errors of a busy store.
+    /// Returns `None` if the answer has no release, for example because a busy store has returned
+    /// an error.
     fn new(server: &[u8], hello: &[u8]) -> Option<Self> {
         Some(Self {
             rank: Info::parse(str::from_utf8(server).ok()?).release()?.rank(),
@@ -72,12 +76,13 @@ const NO_MODULES: Bytes = Bytes::from_static(b"*0\r\n");
 pub(super) struct Product {
     pub server: Bytes,
     pub version: Bytes,
-    /// A whole RESP list.
+    /// The list of modules, encoded as RESP.
     pub modules: Bytes,
 }
 
 impl Product {
-    /// For a datacenter in which the release of some store is not known.
+    /// The fallback for when the release of some store in the datacenter is unknown. The version is
+    /// inferred from the local store's commands.
     fn presumed(catalog: &Catalog) -> Self {
         let version = if !catalog.has(StoreAbility::AbsoluteExpiry) {
             "6.0.0"
@@ -97,7 +102,7 @@ impl Product {
 #[derive(Debug, Default)]
 pub(super) struct Identity {
     stores: BTreeMap<Asker, Introduction>,
-    /// Whether the peers have yet to learn of the own store.
+    /// Whether the local store's identity has yet to be sent to the peers.
     has_news: bool,
 }
 
@@ -143,7 +148,7 @@ impl Identity {
             .unwrap_or_else(|| Product::presumed(cx.catalog))
     }
 
-    /// The text of a store's `INFO`, with the ring's section `Server`.
+    /// Replaces the `Server` section of a store's `INFO` with the ring's section.
     pub(super) fn in_info(&self, cx: &Context<'_>, text: &str) -> Option<String> {
         let (before, rest) = text.split_once(HEADING)?;
         let (own, after) = rest.split_at(rest.find("\r\n\r\n").map_or(rest.len(), |at| at + 2));
@@ -169,7 +174,8 @@ impl Identity {
     }
 }
 
-/// It outlasts restarts, because a ring never starts as a whole.
+/// The ring's `run_id`. It stays the same across restarts, because nodes restart one by one and the
+/// ring as a whole keeps running.
 fn run_id(cx: &Context<'_>) -> String {
     let ring = cx.settings.ring.as_deref().unwrap_or_default();
     let digest = Sha1::digest(format!("{ring} {}", cx.settings.datacenter));

@@ -1,4 +1,4 @@
-//! Gives each request of a memcached ring to the route that plans it.
+//! Passes each request of a memcached ring to the routing code that plans it.
 
 use bytes::Bytes;
 use dynomite_protocol::dnode::Header;
@@ -71,7 +71,8 @@ pub(super) fn plan_for_peer(
     request: &Request,
 ) -> JobOrAnswer {
     let (replication, mut lower) = cx.replication();
-    // Stamps put the writes of a key in order, so only the number is checked.
+    // No command is passed, so only the write's number is checked. In a memcached ring, timestamps
+    // already order the writes of a key.
     let number = replication.check_arrival(&mut lower, id, header, None, request)?;
     let planned = plan_own_store(cx, request);
     cx.replication.with_number(planned, number)

@@ -1,22 +1,23 @@
-//! What the engine does for its clients beyond passing requests on. Each feature owns its state,
-//! also the state of each client, and [`Features`] joins them.
+//! What the engine does for its clients beyond forwarding requests. Each feature owns its state,
+//! including its state per client. [`Features`] holds all features.
 //!
 //! | files | contents |
 //! |---|---|
 //! | `protocol` | which protocol plans a request |
-//! | `dispatch` | which feature or route takes a RESP request |
-//! | `memcached` | the same in a ring of memcached, which has none of the other features |
-//! | `context` | the lower parts, as a feature may use them |
-//! | `hints` | which requests get the store's own RESP3, or a side connection |
-//! | `refusals` | requests that a client's rights or earlier refusals forbid |
-//! | `refused_requests` | counts of the requests that only a ring refuses |
-//! | `hold`, `separable` | requests that wait for a handover, or that would fail in a larger ring |
+//! | `dispatch` | which feature or route handles a RESP request |
+//! | `memcached` | the same for a memcached ring, which has none of the other features |
+//! | `context` | the lower-level components that a feature may use |
+//! | `hints` | which requests the store answers in RESP3, or on a side connection |
+//! | `refusals` | requests that a client's permissions or earlier refusals forbid |
+//! | `refused_requests` | counts of the requests that a ring refuses but a single server accepts |
+//! | `hold`, `separable` | requests that wait for a rescale, or that would fail with more nodes per rack |
 //! | `connection`, `description` | commands that the engine answers itself |
 //! | `identity` | the ring's version and id, which are the same at every node |
 //! | `transaction/`, `script/` | `MULTI` and `WATCH`; scripts and functions |
 //! | `blocking/`, `pubsub/`, `tracking/` | clients that wait for data, subscribe, monitor, or cache |
 //! | `wait` | clients that wait for replicas |
-//! | `client_list/`, `census`, `used_keys`, `used_items` | the clients of all nodes; reads that count against eviction in all racks and at the home |
+//! | `client_list/`, `census` | listing and controlling the clients of all nodes |
+//! | `used_keys`, `used_items` | reports reads to other racks and to the home, so that hot keys are not evicted there |
 
 mod blocking;
 mod census;
@@ -102,7 +103,7 @@ impl Features {
         }
     }
 
-    /// The answer that a finished job gives its session; `None` if the client goes on waiting.
+    /// The answer that a finished job gives its session; `None` if the client keeps waiting.
     pub(crate) fn conclude(
         &mut self,
         cx: &mut Context<'_>,
@@ -159,7 +160,7 @@ impl Features {
         self.blocking.note_changes(links, changed);
     }
 
-    /// A client has sent bytes that are no request.
+    /// A client has sent bytes that are not a valid request.
     pub(crate) fn note_malformed(&mut self, id: SessionId) {
         self.transactions.fail(id);
     }
@@ -218,7 +219,8 @@ impl Features {
         }
     }
 
-    /// Tells a peer what it must know again, over a new connection.
+    /// Sends this node's subscriptions, tracking request and store identity to a peer again, over a
+    /// new connection.
     pub(crate) fn greet(&self, now: Now, links: &mut Links, peer: LinkId) {
         self.topics.announce_all(now, links, peer);
         self.tracker.announce(now, links, peer);
@@ -253,7 +255,8 @@ impl Features {
         }
     }
 
-    /// A session has ended: forgets what a peer has said over it, or tells the peers of a client.
+    /// Handles a closed session. For a peer, forgets the notices that the peer has sent over it.
+    /// For a client that was a target of tracking redirects, tells the peers.
     pub(crate) fn forget_session(&mut self, cx: &mut Context<'_>, id: SessionId) {
         self.tracker.forget_session(cx, id);
         if cx.sessions.peer(id).is_some() {
@@ -263,7 +266,7 @@ impl Features {
         }
     }
 
-    /// Ends all that a client has begun on its connection.
+    /// Ends a client's blocking command, `WAIT`, transaction, subscriptions and tracking.
     pub(crate) fn forget_client(&mut self, cx: &mut Context<'_>, id: SessionId) {
         if let Some(ticket) = cx.sessions.blocked_ticket(id) {
             self.blocking.unblock(cx, ticket, Bytes::new());
@@ -274,7 +277,9 @@ impl Features {
         self.tracker.end(cx, id);
     }
 
-    /// Such clients need exact ticks, and peers take the probes of their node as a sign of life.
+    /// Whether any client is blocked, waiting, subscribed or tracking. The node must not go idle
+    /// then: such clients need punctual ticks, and peers rely on this node's probes to know that it
+    /// is alive.
     pub(crate) fn have_waiting_clients(&self) -> bool {
         self.blocking.has_clients()
             || self.waits.has_clients()

@@ -1,5 +1,5 @@
-//! The seam between the features and the protocol of the ring's clients: each protocol plans its own
-//! requests. Jobs and their replication are shared.
+//! Chooses the planning code by the clients' protocol, RESP or memcached. Both protocols share the
+//! code for jobs and their replication.
 
 use dynomite_protocol::dnode::{Header, Kind};
 
@@ -41,12 +41,13 @@ impl Features {
             Some(header) if header.kind == Kind::Forward => self.plan_for_forward(cx, id, request),
             Some(header) => self.plan_for_peer(cx, id, header, request).into(),
         };
-        // `HELLO` is answered in the protocol that it has just chosen.
+        // This comes after planning, because `HELLO` is answered in the protocol that it has just
+        // chosen.
         cx.sessions.shape_newest(id, cx.catalog, request);
         plan
     }
 
-    /// Decides what to do for a request that has waited for its turn.
+    /// Decides what to do for a request that was parked and may now continue.
     pub(crate) fn plan_parked(
         &mut self,
         cx: &mut Context<'_>,

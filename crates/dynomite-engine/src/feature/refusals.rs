@@ -1,7 +1,7 @@
-//! Requests that a client may not send, and what that means for the requests around them.
+//! Requests that a client may not send, and how a refusal affects the client's other requests.
 //!
-//! The commands that follow a refused `MULTI` or `SELECT` are rejected too. The client means them for
-//! a transaction or another database, and would repeat them all after the error.
+//! The commands that follow a refused `MULTI` or `SELECT` are rejected too. The client intends them
+//! for a transaction or for another database, and after the error it would send them all again.
 
 use bytes::Bytes;
 use dynomite_protocol::dnode::MAGIC as PEER_MAGIC;
@@ -22,18 +22,21 @@ const NOT_EXECUTED: &str = "ERR Dynomite: not executed, because the MULTI before
 const OTHER_DATABASE: &str = "ERR Dynomite: not executed, because the SELECT before it was refused: \
     send a SELECT that succeeds";
 
-/// The last answer for a connection that speaks HTTP or the peer protocol at the port for clients.
+/// The error to send before closing a connection that speaks HTTP or the peer protocol at the
+/// client port.
 pub(super) fn refuse_other_protocol(
     cx: &Context<'_>,
     id: SessionId,
     request: &Request,
 ) -> Option<Bytes> {
-    // A web page can make a browser send commands in a body, so the connection closes before that.
+    // A web page can make a browser send Redis commands in the body of an HTTP request. So close
+    // the connection before the body is read.
     if request.arg_is(0, "post") || request.arg_is(0, "host:") {
         // Executed: no. Point the HTTP client or health check at the sidecar's port.
         return Some(write::error_reply("ERR HTTP is not spoken here"));
     }
-    // Treated as a client's, a peer's write would go to other datacenters and return to this one.
+    // If a peer's write were treated as a client's, it would be sent to other datacenters and come
+    // back to this datacenter.
     if request.arg(0) == PEER_MAGIC {
         let from = cx.sessions.get(id).map(Session::name);
         tracing::warn!(
@@ -60,7 +63,7 @@ impl Features {
         };
         cx.counters.refused_permissions += 1;
         self.transactions.fail(id);
-        // The commands behind these must not run as if nothing had been refused.
+        // The commands that follow these commands must not run as if nothing had been refused.
         let is_outside = !cx.sessions.is_in(id, Mode::Transaction);
         match command.name {
             "multi" if is_outside => {
@@ -112,17 +115,21 @@ impl Features {
         if concerns_data && cx.sessions.is_in(id, Mode::RefusedDatabase) {
             return Some(write::error_reply(OTHER_DATABASE));
         }
-        // The ring may have lost its order since the `SELECT`.
+        // Check again, because databases 1 to 15 need leaders, and the ring may have switched to
+        // classical replication since the `SELECT`.
         (concerns_data && !cx.database.is_zero())
             .then(|| cx.router().check_databases(command).err())?
     }
 
-    /// Applies a change of the users to a connected client, which stays or is disconnected.
+    /// Applies a change of the users to a connected client, and disconnects the client if
+    /// necessary.
     pub(crate) fn review_client(&mut self, cx: &mut Context<'_>, id: SessionId) {
         let must_go = match cx.users.review(cx.sessions, id) {
             Review::Unaffected => false,
             Review::Revoked => true,
-            // Such a client would never see `NOAUTH`, or its `AUTH` would have another meaning.
+            // The client must log in again. A subscriber or blocked client would never see
+            // `NOAUTH`, and in a transaction `AUTH` would only be queued. So such clients are
+            // disconnected.
             Review::Anonymous => {
                 cx.sessions.client(id).is_some_and(Client::needs_connection)
                     || self.blocking.request_of(cx, id).is_some()
@@ -139,8 +146,8 @@ impl Features {
         }
     }
 
-    /// Fails an open transaction that changed rules do not allow. Its scripts have the old rules in
-    /// their text.
+    /// Fails an open transaction if the changed rules do not allow its commands. A transaction with
+    /// a script always fails, because the old rules are embedded in the queued script's text.
     fn review_transaction(&mut self, cx: &Context<'_>, id: SessionId, account: &UserAccount) {
         let is_refused = |request: &Request| {
             cx.catalog.find(request.arg(0)).is_none_or(|command| {

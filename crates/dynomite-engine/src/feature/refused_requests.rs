@@ -1,5 +1,6 @@
-//! Counts the requests that only a ring refuses. An application may log such an error and go on with a
-//! wrong result, so the status tells a person too.
+//! Counts the requests that a ring refuses although a single server would accept them. An
+//! application may only log such an error and continue with a wrong result, so the ring's status
+//! reports these refusals too.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +20,8 @@ use crate::session::Mode;
 #[derive(Debug, Default)]
 pub(super) struct Refused(BTreeMap<(RingLimit, &'static str), (u64, Duration)>);
 
-/// The name comes from a list of commands, so it repeats nothing that only the client has said.
+/// The command name to show in the status. It comes from a list of known commands, so that no text
+/// from a client reaches the status.
 pub(super) fn name_for_status(cx: &Context<'_>, id: SessionId, request: &Request) -> &'static str {
     let Some(command) = cx.catalog.find(request.arg(0)) else {
         return "sentinel";
@@ -48,7 +50,8 @@ impl Refused {
         let Some(limit) = ring_limit(answer) else {
             return;
         };
-        // A person who tries a command by hand reads its error.
+        // Do not count trusted connections. An administrator who tries a command by hand sees the
+        // error anyway.
         if cx
             .sessions
             .client(id)
@@ -84,5 +87,5 @@ impl Features {
     }
 }
 
-/// Stands for a command whose script the store has stopped.
+/// The name shown in place of a command if the store has aborted a script at a refused call.
 pub(super) const SCRIPT: &str = "a call in a script";

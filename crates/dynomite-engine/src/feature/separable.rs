@@ -1,4 +1,5 @@
-//! Counts the requests that work only while a rack has one node, so that a person knows before it grows.
+//! Counts the requests that work only while a rack has one node, because their keys could end up on
+//! different nodes. This warns an administrator before a rescale.
 
 use bytes::Bytes;
 use dynomite_protocol::hidden::Hidden;
@@ -16,7 +17,7 @@ type KeyPair = [Hidden<Bytes>; 2];
 #[derive(Debug, Default)]
 pub(super) struct Separable {
     requests: SeparableRequests,
-    /// Two keys of the example.
+    /// Two keys of the example request that have different tokens.
     keys: Option<KeyPair>,
 }
 
@@ -34,7 +35,8 @@ impl Features {
         &self.separable.requests
     }
 
-    /// Names the keys that the reports leave out, for a client that may read all keys.
+    /// Lists the keys that stand in the way of a rescale, which the status reports leave out. Only
+    /// a client that may read all keys gets this answer.
     pub(super) fn name_obstacles(&self, cx: &Context<'_>) -> Bytes {
         let quoted = |it: &Hidden<Bytes>| format!("\"{}\"", it.reveal().escape_ascii());
         let separable = self.separable.keys.iter().map(|keys| {
@@ -82,7 +84,8 @@ impl Features {
         }
     }
 
-    /// Call it before the client's `EXEC`.
+    /// Counts a transaction whose keys have different tokens. Call this before the client's `EXEC`
+    /// is planned.
     pub(super) fn count_separable_transaction(&mut self, cx: &Context<'_>, id: SessionId) {
         if cx.ring.is_spread() || !self.transactions.has_several_places(id) {
             return;

@@ -1,8 +1,9 @@
-//! Makes an item of memcached that is read in one rack count as used in all racks.
+//! Makes a memcached item that is read in one rack count as recently used in all racks.
 //!
-//! Each store evicts by the reads that it sees, so the other racks would lack the hot items after a
-//! failure. The keys travel as in [`used_keys`](super::used_keys), and an earlier engine ignores them.
-//! memcached always evicts, so a busy node reports only a sample, in which hot keys are frequent.
+//! Each store evicts by the reads that it sees. Without this, the other racks would evict the hot
+//! items, and miss them after a failover. The keys are sent as in [`used_keys`](super::used_keys),
+//! and engines of older releases ignore them. memcached always evicts, so a busy node reports only
+//! a sample of its reads. Hot keys are frequent in that sample.
 
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::database::{Database, QualifiedKey};
@@ -14,11 +15,12 @@ use crate::command::Access;
 use crate::interface::{LinkId, SessionId};
 use crate::link::{Link, Message, Notice, Purpose};
 
-/// The reads that a node reports in a tick: on average, and after a calm period.
+/// The most reads that a node reports per tick on average. `BURST_KEYS` is the limit after a quiet
+/// period.
 const KEYS_PER_TICK: usize = 100;
 const BURST_KEYS: usize = 2000;
 
-/// Open requests of the store at which it gets no more keys.
+/// With this many unanswered requests, the store is not sent any more keys to touch.
 const MAX_WAITING_REQUESTS: usize = 5000;
 
 #[derive(Debug, Default)]
@@ -83,7 +85,7 @@ fn tell_own_rack(cx: &mut Context<'_>, segment: usize, keys: Vec<QualifiedKey>) 
     }
 }
 
-/// Reads items in the own store, without their values.
+/// Marks items as used in the local store, by reading them without their values.
 pub(super) fn touch(cx: &mut Context<'_>, keys: &[QualifiedKey]) {
     let has_room = |store: &Link| keeps_up(store) && store.in_flight().len() < MAX_WAITING_REQUESTS;
     if !cx.links.get(LinkId::STORE).is_some_and(has_room) {

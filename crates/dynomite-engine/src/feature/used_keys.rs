@@ -1,15 +1,18 @@
-//! Makes a key that is read in one rack count as used in all racks, and at the home.
+//! Makes a key that is read in one rack count as recently used in all racks, and in the home
+//! datacenter, so that it is not evicted.
 //!
 //! ```text
 //!   client's node ── used: the keys of one tick ──▶ the other racks' replicas ── TOUCH ──▶ their stores
 //!         └──▶ one replica ── its channel ──▶ the home's leader ──▶ the home's other replicas
 //! ```
 //!
-//! A read at `DC_ONE` stays in its rack, but the leader's store chooses the keys to evict. All replicas
-//! are told, because each may lead next, and in a classical ring each evicts. The keys are only hints:
-//! they are in no log, and are dropped for a node, a channel or a store that falls behind.
+//! A read at `DC_ONE` reaches only the local rack, but the leader's store chooses which keys to
+//! evict. All replicas are told of the read, because any of them may become the leader, and in a
+//! classical ring each replica evicts by itself. The keys are only hints: they are not logged, and
+//! they are dropped for a node, a channel or a store that falls behind.
 //!
-//! Linked rings have their own settings, so the home's leader asks for the keys while its store evicts.
+//! Each linked datacenter has its own eviction settings. So the home's leader explicitly asks for
+//! the keys while its store has an LRU or LFU policy.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -29,22 +32,25 @@ use crate::link::{EvictionBasis, Link, Notice};
 use crate::route::Router;
 use crate::store::{SideConnection, SideEvent, select};
 
-/// Bytes of keys at which a batch leaves before its tick. A longer key is not reported.
+/// The size at which a batch of keys is sent without waiting for the tick. A longer key is not
+/// reported.
 const BATCH_BYTES: usize = 128 * 1024;
 
-/// Bytes that count for each key of a batch, in addition to its name. Both ends of a channel count so.
+/// The overhead that is counted for each key of a batch, in addition to its length. Both ends of a
+/// channel must count the same.
 const KEY_BYTES: usize = 32;
 
-/// Bytes that may wait for a peer or for the store; beyond, it gets no more keys.
+/// With this many bytes queued for a peer or for the store, no more keys are sent there.
 const MAX_WAITING_BYTES: usize = 2 * 1024 * 1024;
 
-/// How often the store is asked for its policy, which may change while the store runs.
+/// How often the store is asked for its eviction policy, which may change while the store runs.
 const POLICY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// For how long the home's leader gets keys after it has asked for them.
 const HOME_KEPT: Duration = Duration::from_secs(5);
 
-/// Bytes of keys on their way to the home at which further keys are dropped. Writes wait behind them.
+/// With this many bytes of keys in flight to the home, further keys are dropped. The limit is low
+/// because writes queue behind these keys.
 const HOME_WINDOW_BYTES: u64 = 256 * 1024;
 
 /// Reads that a store does not count as a use.
@@ -52,7 +58,7 @@ const HOME_WINDOW_BYTES: u64 = 256 * 1024;
 const INSPECTIONS: &[&str] =
     &["exists", "expiretime", "memory", "object", "pexpiretime", "pttl", "ttl", "type"];
 
-/// `None` if the use of keys does not decide what the store evicts.
+/// The store's kind of eviction policy; `None` if the policy does not depend on how keys are used.
 fn basis_of(info: &Info<'_>) -> Option<EvictionBasis> {
     Some(match info.eviction_basis()? {
         "lru" => EvictionBasis::Recency,
@@ -60,7 +66,8 @@ fn basis_of(info: &Info<'_>) -> Option<EvictionBasis> {
     })
 }
 
-/// The own token's leader in another datacenter, whose store evicts.
+/// The leader of this node's token in the home datacenter, which has asked for the used keys
+/// because its store evicts.
 #[derive(Debug)]
 struct Home {
     channel: SessionId,
@@ -75,12 +82,14 @@ pub(crate) struct UsedKeys {
     /// The size of each request that the store has not answered, and their sum.
     unanswered: VecDeque<usize>,
     unanswered_bytes: usize,
-    /// When the store is asked for its policy next; `None` for a store without `TOUCH`.
+    /// When the store is next asked for its eviction policy; `None` for a store without `TOUCH`.
     next_question: Option<Duration>,
-    /// By the own store's last answer. All stores of a ring have the same settings.
+    /// The eviction policy that the local store has last reported. All stores of a ring have the
+    /// same settings.
     basis: Option<EvictionBasis>,
     home: Option<Home>,
-    /// Whether keys of databases 1 to 15 have come. From then on each `TOUCH` has a `SELECT`.
+    /// Whether any key of databases 1 to 15 has been touched. From then on, a `SELECT` precedes
+    /// each `TOUCH`.
     selects: bool,
     batch: Vec<QualifiedKey>,
     batch_bytes: usize,
@@ -154,7 +163,7 @@ impl UsedKeys {
         }
         let keys = command::key_args(command, request);
         for key in keys.filter(|key| key.len() <= BATCH_BYTES) {
-            // A slice would keep the whole receive buffer alive.
+            // Copy the key, because a slice would keep the whole receive buffer alive.
             self.batch.push(cx.database.qualify(key));
             self.batch_bytes += key.len() + KEY_BYTES;
             if self.batch_bytes >= BATCH_BYTES {
@@ -188,7 +197,8 @@ impl UsedKeys {
         }
     }
 
-    /// Returns the channel to the home's leader, if its window has room.
+    /// Counts bytes as in flight to the home's leader, and returns the channel to it. Returns
+    /// `None` if too many bytes are in flight already.
     fn reserve_window(&mut self, bytes: u64) -> Option<SessionId> {
         let home = self
             .home
@@ -268,7 +278,8 @@ impl UsedKeys {
         if cx.ring.topology().racks().len() < 2 && !leads_home(cx) {
             self.basis = None;
         } else if !cx.links.is_idle() && cx.links.get(LinkId::STORE).is_some_and(Link::is_up) {
-            // The first read ends the idleness, so a new policy misses the reads of two ticks at most.
+            // An idle node does not poll the policy. The first read ends the idleness, so after a
+            // change of the policy, the reads of at most two ticks go unreported.
             self.ask_for_policy_if_due(cx.now.since_start);
             cx.links.flush(&mut self.store);
         }
@@ -308,7 +319,8 @@ fn is_read_in_rack(cx: &Context<'_>, id: SessionId, command: &Command, request: 
             && command::may_be_local(command, request)
     };
     if command.access == Access::Write {
-        // A local `GETEX` that leaves the expiry time as it is never reaches the home.
+        // A `GETEX` is a write. But if it is answered locally and does not change the TTL, it never
+        // reaches the home.
         return command.name == "getex" && is_local();
     }
     let asks_one_store = matches!(command.class, command::Class::Scan(_))
@@ -353,7 +365,8 @@ pub(super) fn tell_other_racks(cx: &mut Context<'_>, segment: usize, keys: &[Qua
     }
 }
 
-/// Only a replica of the segment has a channel to that segment's leader.
+/// The nearest usable replica of a segment. The keys must go through a replica, because only a
+/// replica has a channel to that segment's leader in the home.
 fn nearest_replica(cx: &Context<'_>, segment: usize) -> Option<LinkId> {
     let topology = cx.ring.topology();
     let replicas = &topology.segment(segment).local;

@@ -17,7 +17,8 @@ use crate::limits::{LEAVING_WAIT, PROMPT_WAIT};
 use crate::replicate::{Reached, Uncounted};
 use crate::session::Parked;
 
-/// The ticket of all waiting clients. The tickets of blocking commands begin at 1.
+/// The ticket number under which all clients in `WAIT` are parked. The tickets of blocking commands
+/// begin at 1.
 pub(super) const TICKET: u64 = 0;
 
 const NO_LEADERS: &str = "needs a ring with leaders, because a classical ring does not track which replicas \
@@ -39,7 +40,7 @@ struct Wanted {
 }
 
 impl Wanted {
-    /// Fails with Redis' error.
+    /// Parses `WAIT` or `WAITAOF`. Fails with the same error as Redis.
     fn parse(cx: &Context<'_>, request: &Request) -> Result<Self, &'static str> {
         let is_on_disk = request.arg_is(0, "waitaof");
         let first = request
@@ -79,7 +80,8 @@ impl Wanted {
         }
     }
 
-    /// Fails with the reason why this ring cannot count.
+    /// Counts the replicas that have the client's writes. Fails with the reason if this ring cannot
+    /// count them.
     fn count(
         self,
         cx: &mut Context<'_>,
@@ -106,7 +108,7 @@ impl Wanted {
             })
     }
 
-    /// The answer for now, and whether it ends the wait.
+    /// The answer with the current count, and whether that answer ends the wait.
     fn answer(self, cx: &mut Context<'_>, id: SessionId, listens: bool) -> (Bytes, bool) {
         let reached = match self.count(cx, id, listens) {
             Ok(reached) => reached,
@@ -145,7 +147,7 @@ fn reason(why: Uncounted) -> &'static str {
     }
 }
 
-/// In a transaction, neither command waits.
+/// The answer inside a transaction, where `WAIT` and `WAITAOF` do not block.
 pub(super) fn answer_at_once(cx: &mut Context<'_>, id: SessionId, request: &Request) -> Bytes {
     match Wanted::parse(cx, request) {
         Ok(wanted) => wanted.answer(cx, id, true).0,
@@ -212,7 +214,8 @@ impl Waits {
         if is_final || now >= waiting.deadline {
             cx.sessions.answer(id, waiting.sequence, answer);
         } else if is_leaving && now >= waiting.since + LEAVING_WAIT {
-            // A client that waits without a timeout would take any count for a success.
+            // Close the connection without a count. A client that waits without a timeout would
+            // treat any count as a success.
             cx.sessions.stop_reading(id);
             cx.sessions.answer(id, waiting.sequence, Bytes::new());
         } else {

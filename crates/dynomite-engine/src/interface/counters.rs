@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Counters since the start, named as in Netflix's `/info` where possible. The engine lends them to
-/// its parts, which only add to them. No decision depends on a counter.
+/// Counters since the start, named as in Netflix's `/info` where possible. The engine's components
+/// only increment them, and no decision depends on a counter.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Counters {
     pub client_eof: u64,
@@ -33,9 +33,10 @@ pub struct Counters {
     pub refused_logins: u64,
     /// Answers with `NOAUTH`.
     pub refused_anonymous: u64,
-    /// Answers with `NOPERM`, without those within scripts.
+    /// Answers with `NOPERM`, not counting refusals inside scripts.
     pub refused_permissions: u64,
-    /// Requests that a single server would take.
+    /// This and the next field count requests that the ring refused although a single server would
+    /// accept them.
     pub refused_for_several_nodes: u64,
     pub refused_as_unsupported: u64,
 }
@@ -49,7 +50,7 @@ pub struct Exchanges {
     pub response_bytes: u64,
 }
 
-/// What one connection has exchanged with the store since the start.
+/// The traffic of one connection to the store since the start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StoreTraffic {
     pub reads: Exchanges,
@@ -100,8 +101,8 @@ impl CommandKind {
     }
 }
 
-/// A histogram of fixed size with eight buckets per power of two, so a quantile is at most an
-/// eighth too large.
+/// A histogram of fixed size with eight buckets per power of two, so a reported quantile is at most
+/// 12.5% too high.
 #[derive(Debug, Clone)]
 pub struct Histogram {
     buckets: Vec<u64>,
@@ -154,12 +155,13 @@ impl Histogram {
         self.max = self.max.max(value);
     }
 
-    /// Counts a time in microseconds.
+    /// Records a duration in microseconds.
     pub fn record_time(&mut self, time: Duration) {
         self.record(u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
     }
 
-    /// The value that `per_mille` of 1000 values do not exceed; 0 without values.
+    /// The quantile for `per_mille`, such as 990 for the 99th percentile. It is 0 if there are no
+    /// values.
     pub fn quantile(&self, per_mille: u64) -> u64 {
         let wanted = (self.count * per_mille).div_ceil(1000);
         let mut seen = 0;

@@ -1,26 +1,27 @@
-//! The cut of a warm-up: the moment at which a donor's store is copied.
+//! The *cut* (cutover) of a warm-up: the point up to which a node gets its writes from the donor's
+//! copy, and after which it applies live writes.
 
 use dynomite_protocol::received::Received;
 
 use super::run_state::RunState;
 use crate::limits::MAX_CUTS;
 
-/// A moment of the donor's store between two writes.
+/// The state of the donor's store at a point between two writes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cut {
     pub replication_id: String,
-    /// Its replication offset, bytes.
+    /// The store's replication offset, in bytes.
     pub offset: u64,
     /// Keys in database 0.
     pub keys: u64,
-    /// The writes that the store had executed, and no others.
+    /// Exactly the writes that the store had executed at that point, by their numbers.
     pub received: Received,
 }
 
 /// Why this node cannot be a donor now.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CutRefused {
-    /// The node is in a warm-up: its store may lack held writes.
+    /// The node is itself warming up, so its store may be missing writes that are held back.
     #[error("this node is {0}, not NORMAL: take another donor, or wait until it serves")]
     State(RunState),
     #[error("the store is not connected, or takes no more: wait for it, or take another donor")]
@@ -35,7 +36,8 @@ pub enum CutRefused {
     Answer(String),
 }
 
-/// A node of the datacenter does not number its writes, so that they cannot be told apart.
+/// A node of the datacenter does not number its writes, so nobody can tell which of them a copy
+/// contains.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0} does not number its writes (it is Netflix's engine, or an older one of this project): \
@@ -43,7 +45,8 @@ pub enum CutRefused {
 )]
 pub struct NotCounted(pub String);
 
-/// Why the held writes cannot be applied on top of a copy.
+/// Why the writes that were held back during a warm-up cannot be applied on top of the donor's
+/// copy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotCaptured {
     #[error("this node is {0}: only in WRITES_ONLY are writes captured")]
@@ -53,12 +56,14 @@ pub enum NotCaptured {
          or were too many): go back to STANDBY and begin again"
     )]
     Void,
-    /// The donor has one order, and this engine was given no address to feed its store.
+    /// The donor uses one order, but this engine was not given the address from which its store
+    /// would replicate.
     #[error(
         "the donor orders its writes, and this node's sidecar is too old for that: renew its pod"
     )]
     NoFeed,
-    /// Some writes are neither in the copy nor held. It names a node that has no connection to this node.
+    /// Some writes are neither in the copy nor held back. The string is the name of a node that has
+    /// no connection to this node.
     #[error("writes of {0} from before the cut are still on their way, and the cut is tried again")]
     NotCovered(String),
     #[error("{0}")]
@@ -67,8 +72,8 @@ pub enum NotCaptured {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Committed {
-    /// Writes released, in order.
+    /// How many held-back writes were sent to the store, in order.
     pub applied: usize,
-    /// Writes that the copy has already.
+    /// How many held-back writes were dropped because the copy has them already.
     pub dropped: usize,
 }

@@ -1,4 +1,4 @@
-//! The names of connections, and the actions that the driver carries out on them.
+//! The identifiers of connections, and the actions that the driver carries out on connections.
 
 use bytes::Bytes;
 use dynomite_order::{CallerId, PeerId, VolumeJob};
@@ -14,23 +14,26 @@ slotmap::new_key_type! {
     pub struct SessionId;
 }
 
-/// One connection that we make: to the store or to a peer. Numbers are never used again.
+/// One outgoing connection: to the store or to a peer. Ids are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct LinkId(pub u32);
 
 impl LinkId {
     pub const STORE: Self = Self(0);
 
-    /// A second link to the local store, over which the order executes requests and sets its role.
+    /// A second link to the local store, over which the replica executes ordered requests and sets
+    /// the store's replication role.
     pub const COMMANDS: Self = Self(u32::MAX);
 
-    /// A third link to the local store, over which a leader reads what it did.
+    /// A third link to the local store, over which a leader reads the effects of its writes from
+    /// the store's replication stream.
     pub const EFFECTS: Self = Self(u32::MAX - 1);
 
-    /// The order's first links for watches, and for searches.
+    /// The first ids of the replica's pools of store connections: one pool for watches, and one for
+    /// searches.
     pub(crate) const FIRST_ORDER_WATCH: Self = Self(Self::EFFECTS.0 - MAX_WATCHES);
     pub(crate) const FIRST_ORDER_READ: Self = Self(Self::FIRST_ORDER_WATCH.0 - MAX_SIDE_READS);
-    /// The same for the link [`STORE`](Self::STORE).
+    /// The first ids of the same two pools for requests over the link [`STORE`](Self::STORE).
     pub(crate) const FIRST_WATCH: Self = Self(Self::FIRST_ORDER_READ.0 - MAX_WATCHES);
     pub(crate) const FIRST_READ: Self = Self(Self::FIRST_WATCH.0 - MAX_SIDE_READS);
     /// The link on which the store reports changes of keys for which clients wait.
@@ -45,9 +48,10 @@ impl LinkId {
     /// The link on which the store is told of keys that were read in other racks.
     pub(crate) const USED_KEYS: Self = Self(Self::REPORTER.0 - 1);
 
-    /// The link on which a move or a sweep reads keys.
+    /// The link on which a rescale reads the keys that it moves or deletes.
     pub(crate) const MOVER: Self = Self(Self::USED_KEYS.0 - 1);
-    /// The link to a store that runs a long script.
+    /// The link for requests that must reach the store while it runs a long script, such as `SCRIPT
+    /// KILL`.
     pub(crate) const URGENT: Self = Self(Self::MOVER.0 - 1);
 
     pub(crate) fn is_side_link(self) -> bool {
@@ -73,7 +77,7 @@ pub enum Conn {
 /// An action for the driver, to be carried out in polling order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
-    /// Send these bytes, and report by `handle_sent` when the system has taken them.
+    /// Send these bytes, and call `handle_sent` when the operating system has accepted them.
     Send {
         to: Conn,
         bytes: Bytes,
@@ -95,7 +99,7 @@ pub enum Output {
         id: CutId,
         outcome: Result<Box<Cut>, CutRefused>,
     },
-    /// Do this beside the requests, and report by `handle_volume`.
+    /// Do this disk operation in the background, and report the result with `handle_volume`.
     Volume(VolumeJob),
     /// Drop a connection; its end need not be reported.
     Disconnect {

@@ -1,42 +1,50 @@
-//! The protections of numbers, cuts, the order and moves: tests take one out at a time and see what breaks.
+//! The safety mechanisms of replication, warm-ups and rescaling. Tests disable one mechanism at a
+//! time, to show what it prevents.
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protection {
-    /// A write is refused if its number was given up before it arrived.
+    /// A write is refused if it arrives after its number was already counted as missing.
     LateNumbers,
-    /// A write that comes after a later one to its key is refused.
+    /// A write is refused if it arrives after a newer write to the same key.
     Overtaken,
-    /// Held writes that the copy has already are dropped.
+    /// In a warm-up, held-back writes that the donor's copy already has are dropped.
     CopiedNumbers,
-    /// Held writes must follow the copy without a gap.
+    /// In a warm-up, the held-back writes must continue the donor's copy without a gap.
     Coverage,
-    /// A copy does not wait for the writes of a coordinator that is silent, or has long been absent.
+    /// A warm-up does not wait for the writes of a coordinator that is unresponsive, or has long
+    /// been disconnected.
     AbsentCoordinator,
     /// A peer learns the numbers of the writes that could not be sent to it.
     Given,
     /// A write that the store did not execute counts as missing.
     LostWrites,
-    /// The same, when a cut waits for the store's answer.
+    /// A write that the store did not execute also counts as missing in a cut that is still waiting
+    /// for the store's answer.
     LossesInCuts,
-    /// A coordinator sends nothing to a leader whose replicas have ended the order.
+    /// A coordinator sends nothing to a leader whose replicas have switched to classical
+    /// replication.
     EndedOrder,
-    /// During a handover, coordinators start no request for the range.
+    /// While a key range is handed over to its new owner, coordinators start no request for that
+    /// range.
     Hold,
-    /// They finish their open requests before they say so.
+    /// In a handover, a coordinator finishes its open requests for the range before it reports that
+    /// it is drained.
     Drain,
-    /// The source sends all changes before it completes the move.
+    /// The range's old owner sends all remaining changes before it completes the move.
     LastChanges,
-    /// An engine that gives up on a handover asks the target for the outcome.
+    /// An engine that times out in a handover asks the range's new owner for the outcome.
     Ticket,
-    /// A leader executes the writes of a move only in their epoch and term.
+    /// A leader executes the writes of a move only in the map epoch and the term in which they were
+    /// sent.
     MoveFence,
-    /// An answer that an expiry could have shortened comes from the leader.
+    /// If a follower's answer to a read has a nil, a zero or an empty value, the leader answers
+    /// instead, because the follower may have expired a key too early.
     LeadersMisses,
-    /// An engine that starts during a handover holds the range.
+    /// An engine that starts during a handover holds back the requests for the range.
     HoldAtStart,
     /// An engine that has missed a handover gets no answers.
     StalePeers,
-    /// Only the leader that the operator has named copies a range.
+    /// Only the leader that the operator has chosen copies a range.
     SourceTerm,
     /// A rule of the consensus or of local writes.
     Order(dynomite_order::Protection),

@@ -1,4 +1,4 @@
-//! A set of keys that follows from ring maps.
+//! A set of keys, defined by which replica group owns them in a ring map.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ impl Range {
         }
     }
 
-    /// The keys of other groups, and the keys that moves keep for themselves.
+    /// The keys that other groups own, and the internal bookkeeping keys of moves.
     pub(crate) fn foreign_to(placement: Placement, owners: &Owners, group: Token) -> Self {
         Self {
             placement,
@@ -39,7 +39,7 @@ impl Range {
         }
     }
 
-    /// The keys that have another owner `after` a move.
+    /// The keys whose owner differs between `before` and `after` a move.
     pub(crate) fn moving(placement: Placement, before: &Owners, after: &Owners) -> Self {
         Self {
             placement,

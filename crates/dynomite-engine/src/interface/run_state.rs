@@ -15,13 +15,13 @@ use std::fmt;
 /// How a node treats requests for its own store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RunState {
-    /// Refuse them.
+    /// Refuse all requests.
     Standby,
     /// Refuse reads, hold writes back.
     WritesOnly,
-    /// Refuse reads, let writes through.
+    /// Refuse reads, and execute writes.
     Resuming,
-    /// Let them through.
+    /// Execute all requests.
     Normal,
 }
 

@@ -24,13 +24,13 @@ pub struct Settings {
     pub token: Token,
     /// This node's name for display: the host of `dyn_listen`.
     pub host: String,
-    /// Own peer port.
+    /// This node's port for peers.
     pub port: u16,
     /// The port for clients; 0 if they connect to a Unix socket.
     pub client_port: u16,
     pub store: Endpoint,
     pub store_kind: StoreKind,
-    /// Whether the known faults of the store's release are corrected.
+    /// Whether the engine corrects the known replication bugs of the store's release.
     pub store_corrections: bool,
     pub placement: Placement,
     /// How long a request may take, before the timeout factor.
@@ -38,26 +38,29 @@ pub struct Settings {
     pub read_consistency: Consistency,
     pub write_consistency: Consistency,
     pub start_state: RunState,
-    /// How long messages that no client waits for may be collected. Unless it is zero, the driver must call
-    /// [`send_deferred`](crate::Engine::send_deferred).
+    /// How long messages that no client waits for may be delayed, so that they are sent in batches.
+    /// Unless this is zero, the driver must call [`send_deferred`](crate::Engine::send_deferred).
     pub deferral: Duration,
-    /// Whether writes are given absolute times before they fan out.
+    /// Whether relative TTLs are rewritten to absolute expiry times before a write is sent to all
+    /// racks.
     pub deterministic_writes: bool,
     /// Whether the ring has nodes of Netflix's engine, which must get only requests that they
     /// understand.
     pub netflix_peers: bool,
     pub max_request_bytes: usize,
     pub max_clients: usize,
-    /// Whether clients leave for another node of the rack that has clearly fewer.
+    /// Whether the node closes some client connections if another node of its rack has clearly
+    /// fewer clients.
     pub share_clients: bool,
     pub allow_flush: bool,
     pub allow_flushdb: DatabaseSet,
-    /// Peers known at start; `None` if a provider must name them first. Until then, requests with
-    /// keys are refused: a node that believes it is the whole ring would acknowledge writes that no
-    /// other rack gets.
+    /// The peers that are known at start; `None` if they must first come from a seeds provider.
+    /// Until then, requests with keys are refused: a node that believes it is the whole ring would
+    /// acknowledge writes that no other rack gets.
     pub seeds: Option<Vec<Seed>>,
-    /// The name of the ring, if given at start. A peer of the datacenter that names another ring
-    /// has our address by mistake. Must pass [`dynomite_protocol::dnode::is_ring`].
+    /// The name of the ring, if given at start. A peer in this datacenter that reports another ring
+    /// name has connected to this node by mistake. The name must pass
+    /// [`dynomite_protocol::dnode::is_ring`].
     pub ring: Option<String>,
     /// Identifies this run of the process: letters, digits, `-` and `_`, at most
     /// [`dynomite_protocol::limits::MAX_INCARNATION`].
@@ -122,7 +125,8 @@ impl Settings {
         }
     }
 
-    /// The limits for clients, plus the room that a request may grow by on its way.
+    /// The limits for requests from peers: the limits for clients, plus the amount by which a
+    /// coordinator's rewriting may enlarge a request.
     pub(crate) fn peer_limits(&self) -> Limits {
         Limits {
             max_bytes: self.max_request_bytes + MAX_GROWTH,
@@ -140,7 +144,8 @@ impl Settings {
     }
 }
 
-/// The peers of the file; `None` if it has none, and a provider must name them first.
+/// The peers from the configuration file; `None` if the file lists no peers and they must first
+/// come from a seeds provider.
 fn seeds_at_start(config: &Config) -> Option<Vec<Seed>> {
     let must_ask = config.seed_provider == SeedProvider::Florida && config.seeds.is_empty();
     (!must_ask).then(|| config.seeds.clone())

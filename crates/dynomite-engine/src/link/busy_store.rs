@@ -1,7 +1,9 @@
-//! Reaches a store that runs a long script, and tells a store that works from a frozen store.
+//! Reaches a store that is running a long script, and distinguishes a busy store from a frozen
+//! store.
 //!
-//! The script holds up the connection that all clients share. The store answers only other connections:
-//! with `BUSY`, or by killing the script. So a silent store is asked over a second connection.
+//! The script blocks the connection that all clients share. The store answers only on other
+//! connections: with `BUSY`, or by killing the script. So an unresponsive store is probed over a
+//! second connection.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -22,7 +24,8 @@ use crate::store::{SideConnection, SideEvent};
 
 #[derive(Debug)]
 enum UrgentRequest {
-    /// A `PING`, while the shared connection has been silent since this time, or is idle.
+    /// A `PING`. The time is since when the shared connection has been waiting for an answer;
+    /// `None` if it is idle.
     Probe(Option<Duration>),
     Request(Leg),
 }
@@ -31,7 +34,8 @@ enum UrgentRequest {
 pub(crate) struct BusyStore {
     store: SideConnection,
     asked: VecDeque<UrgentRequest>,
-    /// The store's error, and the silence to which it belongs.
+    /// The store's `BUSY` error, and the start of the stall during which it was returned. The error
+    /// is valid only for that stall.
     error: Option<(Bytes, Duration)>,
     is_awaited: bool,
 }
@@ -48,18 +52,19 @@ impl BusyStore {
 }
 
 impl Links {
-    /// Since when the store has owed an answer on the shared connection without sending anything.
+    /// Since when the shared connection has been waiting for an answer without receiving any bytes.
     fn store_silent_since(&self) -> Option<Duration> {
         let link = self.get(LinkId::STORE)?;
         Some(link.in_flight.front()?.sent.max(link.last_received))
     }
 
-    /// Whether the store has owed an answer for a while.
+    /// Whether an answer from the store has been outstanding for a while.
     pub(crate) fn awaits_store(&self) -> bool {
         self.busy.is_awaited
     }
 
-    /// Whether the shared connection waits for a request that is slow, but not yet endless.
+    /// Whether the shared connection is waiting for a slow request that has not yet run long enough
+    /// to count as an endless script.
     pub(crate) fn has_slow_request(&self, now: Now) -> bool {
         let silence = self
             .store_silent_since()
@@ -72,14 +77,15 @@ impl Links {
         (self.store_silent_since() == Some(*since)).then(|| error.clone())
     }
 
-    /// Whether a request must overtake a running script.
+    /// Whether a request must bypass a running script.
     pub(crate) fn is_urgent(&self, command: &Command, request: &Request) -> bool {
         let is = |word| request.arg_is(1, word);
         matches!(command.name, "script" | "function")
             && (is("kill") || is("stats") && self.busy_error().is_some())
     }
 
-    /// Sends a request past a running script. Fails with the client's error.
+    /// Sends a request over the second connection, to bypass a running script. Fails with the error
+    /// for the client.
     pub(crate) fn ask_urgently(&mut self, leg: Leg, payload: &Bytes) -> Result<(), &'static [u8]> {
         if self.busy.asked.len() >= MAX_URGENT_REQUESTS {
             return Err(error_text::OVERLOADED);
@@ -98,7 +104,7 @@ impl Links {
     }
 
     pub(crate) fn tick_busy_store(&mut self, now: Now, order_awaits_store: bool) {
-        // Only a store that speaks RESP runs scripts, and understands the question.
+        // Only a store that speaks RESP runs scripts, and understands the probe.
         let store = self.get_mut(LinkId::STORE);
         if store.is_some_and(|it| it.codec.resp_pipe().is_none()) {
             return;
@@ -153,7 +159,8 @@ impl Links {
         }
     }
 
-    /// Gives reads behind the script the store's error. Writes wait: the store will still execute them.
+    /// Fails the reads that are queued behind the script with the store's `BUSY` error. Writes keep
+    /// waiting, because the store will still execute them.
     fn refuse_waiting_reads(&mut self) {
         let (Some(error), Some(Some(link))) = (self.busy_error(), self.by_id.first()) else {
             return;

@@ -1,4 +1,4 @@
-//! The seam between a link and the ring's protocol: how requests and answers become bytes.
+//! Encodes a link's requests and decodes its answers, according to the ring's protocol.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::limits::MAX_REPLY;
@@ -12,11 +12,11 @@ use crate::store::{Fence, StorePipe};
 
 #[derive(Debug, Default)]
 pub(super) enum Codec {
-    /// Requests and answers pass as they are.
+    /// Requests and answers are sent unchanged.
     #[default]
     RespPeer,
     RespStore(Box<StorePipe>),
-    /// Requests and answers pass in envelopes.
+    /// memcached's requests and answers are wrapped in RESP envelopes.
     MemcachedPeer,
     MemcachedStore(Box<MemcachedPipe>),
 }
@@ -50,7 +50,7 @@ impl Codec {
         matches!(self, Self::MemcachedPeer).then(|| Envelope::of_request(payload))?
     }
 
-    /// The bytes that a payload takes on its way to a peer.
+    /// The size of a payload as it is sent to a peer.
     pub(super) fn bytes_of(&self, payload: &Bytes) -> usize {
         self.envelope(payload)
             .map_or(payload.len(), Envelope::bytes)
@@ -87,7 +87,7 @@ impl Codec {
         }
     }
 
-    /// Bytes that are missing of a string in the next reply.
+    /// How many bytes of a partly received string are still missing.
     pub(super) fn missing(&self, peer: &ReplyParser, inbox: &[u8]) -> usize {
         match self {
             Self::RespStore(pipe) => pipe.missing(),
@@ -103,7 +103,8 @@ impl Codec {
         }
     }
 
-    /// The answer that a reply completes.
+    /// Takes a reply, and returns the answer that it completes. An answer may consist of several
+    /// replies.
     pub(super) fn take(&mut self, reply: Bytes, out: &mut Outgoing) -> Option<Bytes> {
         match self {
             Self::RespStore(pipe) => pipe.take(reply, out),
@@ -112,14 +113,14 @@ impl Codec {
         }
     }
 
-    /// The requests so far are about to leave.
+    /// Ends the current batch, because its requests are about to be sent.
     pub(super) fn end_batch(&mut self, out: &mut Outgoing) {
         if let Self::MemcachedStore(pipe) = self {
             pipe.end_batch(out);
         }
     }
 
-    /// Lets a store's pipe look for a lost answer.
+    /// Lets a store's pipe check whether an answer was lost.
     pub(super) fn tick(&mut self, out: &mut Outgoing) {
         match self {
             Self::RespStore(pipe) => pipe.tick(out),
@@ -128,7 +129,8 @@ impl Codec {
         }
     }
 
-    /// How many connections to the store were out of step.
+    /// How many connections to the store were closed because the answers did not match the
+    /// requests.
     pub(super) fn faults(&self) -> u64 {
         match self {
             Self::RespStore(pipe) => pipe.faults(),

@@ -1,4 +1,4 @@
-//! One connection that we make: to the store, or to a peer.
+//! One outgoing connection: to the store, or to a peer.
 //!
 //! ```text
 //!   Down(retry at) ──Connect──▶ Connecting ──up──▶ Up
@@ -25,7 +25,8 @@ use crate::buffer::{Outgoing, inbox};
 use crate::interface::{Attempt, LinkId, Settings, millis};
 use crate::limits::{PEER_RETRY_MAX, PEER_RETRY_MIN, STORE_RETRY, TICK};
 
-/// Even a short message may arrive in two pieces. The first piece then does not show that a connection is busy.
+/// A partly received message below this size does not count as progress. Even a short message may
+/// arrive in two pieces, so its first piece does not show that a large transfer is under way.
 const SMALL_PIECE_BYTES: usize = 4 << 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +52,7 @@ pub struct LinkCounters {
     pub responses: u64,
     pub response_bytes: u64,
     pub disconnects: u64,
-    /// Writes that this node is not known to have executed.
+    /// Writes that the other side is not known to have executed.
     pub missed_writes: u64,
     pub timeouts: u64,
     /// Answers that came in the wrong order.
@@ -83,9 +84,11 @@ pub struct LinkReport {
 pub(super) enum Service {
     #[default]
     Serves,
-    /// Its store has answered the last probe with an error, as when its volume is full. Or it has refused a request.
+    /// The peer's store has answered the last probe with an error, for example because its volume
+    /// is full. Or the peer has refused a request.
     Complains,
-    /// Its engine has refused the last probe: it is on standby, or has no store that answers.
+    /// The peer's engine has refused the last probe: it is on standby, or its store does not
+    /// answer.
     Refuses,
 }
 
@@ -108,12 +111,13 @@ pub(crate) struct Link {
     headers: HeaderParser,
     header: Option<Header>,
     pub(super) last_received: Duration,
-    /// When a part of an answer last arrived. A peer reports its clock even while its store is frozen.
+    /// When a part of an answer last arrived. This differs from `last_received`, because a peer
+    /// sends clock reports even while its store is frozen.
     last_answered: Duration,
     pub(super) last_probe: Duration,
     /// When the operating system last accepted bytes for this link.
     pub(super) last_sent: Duration,
-    /// When the node was last known to wait for a store that works on a slow request.
+    /// When the node was last known to be waiting for a store that is busy with a slow request.
     pub(super) worked_at: Option<Duration>,
     pub(super) service: Service,
     /// An answer is overdue.
@@ -131,39 +135,42 @@ pub(crate) struct Link {
     pub(super) trouble: String,
     /// The peer's client count, if it reports one.
     pub(super) clients: Option<u64>,
-    /// How many writes the peer's store lacks, if it reports that.
+    /// How many writes the peer's store has missed, if the peer reports that.
     pub(super) missing: Option<u64>,
-    /// The last state of the peer's order; `None` for an engine that knows no order.
+    /// The last reported state of the peer's replica; `None` for an engine that does not support
+    /// one order.
     pub(super) order: Option<OrderState>,
-    /// The same over the present connection, until its greeting is complete.
+    /// The replica state that the peer has reported over the current connection. It is copied to
+    /// `order` when the greeting is complete.
     pub(super) offered_order: Option<OrderState>,
-    /// The bits of the abilities that the peer has named over the present connection.
+    /// The ability bits that the peer has announced over the current connection.
     pub(super) abilities: u64,
     pub(super) counters: LinkCounters,
 }
 
-/// Whether an engine knows numbers of writes.
+/// Whether a peer's engine supports write numbers, with which nodes detect missed writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Speaks {
-    /// It has not said anything yet.
+    /// The peer has not answered yet.
     #[default]
     Unknown,
-    /// It is one of ours.
+    /// The peer runs this project's engine, and numbers its writes.
     Numbers,
-    /// It is Netflix's, or an older one of ours.
+    /// The peer runs Netflix's engine, or an old release of this engine, without write numbers.
     Plain,
 }
 
 pub(crate) enum Heard {
-    /// An answer, and the id of its message; no id from the store, which answers in order.
+    /// An answer, and the id of its request. The store sends no ids, because it answers in order.
     Answer(Option<u64>, Bytes),
     /// The store has queued a command of a transaction.
     Queued,
-    /// The peer announces that it counts writes.
+    /// The peer announces that it supports write numbers.
     Greeting,
-    /// Its replica has become available or unavailable.
+    /// The peer's replica has become available or unavailable.
     OrderState,
-    /// Its replica answers requests; `None` for a message of a later release.
+    /// A message of the order's protocol, such as the answers of the peer's replica; `None` for an
+    /// unknown message of a newer release.
     Order(Option<OrderMessage>),
 }
 
@@ -230,7 +237,7 @@ impl Link {
         self.suspect
     }
 
-    /// Whether a request on it can be expected to get an answer.
+    /// Whether a request on this link can be expected to get an answer.
     pub(crate) fn answers(&self) -> bool {
         self.takes_requests() && !self.refuses() && !self.suspect
     }
@@ -259,17 +266,17 @@ impl Link {
         self.is_up() && (self.highest_sent.is_some() || self.peer.is_none())
     }
 
-    /// Whether the other side may count our writes.
+    /// Whether this is a peer in the same datacenter. Only such peers may track our write numbers.
     pub(crate) fn is_counted(&self) -> bool {
         self.peer.is_some() && self.same_dc
     }
 
-    /// Whether the other side counts our writes.
+    /// Whether the peer is connected, and tracks our write numbers.
     pub(crate) fn counts(&self) -> bool {
         self.is_up() && self.highest_sent.is_some() && self.speaks == Speaks::Numbers
     }
 
-    /// Whether it makes sense to expect an answer soon.
+    /// Whether the link is connected, the other side is serving, and no answer is overdue.
     pub(crate) fn is_trusted(&self) -> bool {
         self.takes_requests() && self.is_serving() && !self.suspect
     }
@@ -278,12 +285,13 @@ impl Link {
         self.takes_requests() && self.order.is_some()
     }
 
-    /// Whether the peer was last seen to be Netflix's engine, or a release without the order.
+    /// Whether the peer was last seen to run Netflix's engine, or a release that does not support
+    /// one order.
     pub(crate) fn is_earlier_engine(&self) -> bool {
         self.peer.is_some() && self.speaks != Speaks::Unknown && self.order.is_none()
     }
 
-    /// When bytes last arrived, or a part of a large request last left.
+    /// When bytes were last received, or a part of a large request was last sent.
     pub(crate) fn last_progress(&self) -> Duration {
         self.last_received.max(self.last_leaving())
     }
@@ -293,7 +301,7 @@ impl Link {
         leaving.unwrap_or_default()
     }
 
-    /// Since when the other side has owed an answer without giving any.
+    /// Since when the link has been waiting for an answer without any progress.
     pub(super) fn unanswered_since(&self) -> Option<Duration> {
         let sent = self.in_flight.front()?.sent;
         Some(sent.max(self.last_answered).max(self.last_leaving()))
@@ -308,7 +316,7 @@ impl Link {
         self.worked_at.is_some_and(|at| now < at + time)
     }
 
-    /// Bytes of requests that have not left.
+    /// Bytes of requests that have not been sent yet.
     pub(crate) fn backlog(&self) -> usize {
         self.out.unsent() + self.codec.waiting_bytes()
     }
@@ -318,7 +326,7 @@ impl Link {
         self.last_attempt
     }
 
-    /// Drops what a connection has left incomplete.
+    /// Discards the partly received input of a connection.
     pub(super) fn forget_input(&mut self) {
         self.inbox = BytesMut::new();
         self.replies = ReplyParser::default();
@@ -364,17 +372,17 @@ impl Link {
         self.out.header(id, Kind::Numbers, self.same_dc, tag, 0);
     }
 
-    /// A lower bound of the peer's clock. Every report is late by its travel time, so the least
-    /// delayed report counts. Clocks drift, and a machine may be suspended, so a report is
-    /// discounted by a hundredth of its age.
+    /// A lower bound of the peer's clock. Every clock report is late by its network delay, so the
+    /// least delayed report is used. Clocks drift, and a machine may be suspended, so the time
+    /// since the report is reduced by 1%.
     fn their_time(&self, now: Duration) -> Option<Duration> {
         let (said, heard) = self.clock?;
         let since = now.saturating_sub(heard);
         Some(said + since.saturating_sub(since / 100))
     }
 
-    /// Tells the peer, at most once in each `step`, the send time of the next messages by its own clock.
-    /// The peer answers each time.
+    /// Tells the peer when the following messages were sent, in terms of the peer's own clock. This
+    /// happens at most once per `step`. The peer answers each time.
     pub(super) fn tell_time(&mut self, now: Duration, step: Duration) {
         let is_due = self.counts() && now.saturating_sub(self.timed) >= step;
         if let Some(time) = self.their_time(now).filter(|_| is_due) {
@@ -384,7 +392,7 @@ impl Link {
         }
     }
 
-    /// The other side has said whether it counts writes.
+    /// Completes the greeting: the peer has shown whether it supports write numbers.
     fn greet(&mut self, speaks: Speaks) {
         self.highest_sent = Some(0);
         self.speaks = speaks;
@@ -394,7 +402,7 @@ impl Link {
         self.away_since = None;
     }
 
-    /// Bytes that are missing of a string in the next message.
+    /// How many bytes of a partly received string are still missing.
     pub(crate) fn missing_bytes(&self) -> usize {
         self.codec.missing(&self.replies, &self.inbox)
     }
@@ -432,8 +440,9 @@ impl Link {
                 match header.tag {
                     Tag::Order(state) => {
                         let former = self.offered_order.replace(state);
-                        // Writes turn to this replica now. Reads that stayed away until the next
-                        // probe could miss the writes of their own connection.
+                        // Writes go to this replica from now on, so reads must go there too. If
+                        // reads avoided it until the next probe, they could miss their own
+                        // connection's writes.
                         if state == OrderState::Serving && former != Some(state) {
                             self.service = Service::Serves;
                         }
@@ -464,8 +473,10 @@ impl Link {
         let reply = self.codec.read(&mut self.replies, &mut self.inbox)?;
         let header = self.header.take_if(|_| reply.is_some());
         let is_order = header.is_some_and(|it| it.kind == Kind::Order);
-        // A follower passes on the leader's answers even while its store is frozen. So a message of the
-        // order excuses a late read only while it is still arriving, and only if it is large.
+        // A follower forwards the leader's answers even while its own store is frozen. So while a
+        // read is outstanding, a message of the order's protocol does not show that the peer is
+        // healthy. The exception is a large message that is still arriving, because it delays the
+        // read's answer.
         let begins_order = self
             .header
             .as_ref()
@@ -488,7 +499,7 @@ impl Link {
         Ok(Some(answer.unwrap_or(Heard::Queued)))
     }
 
-    /// An error if the other end is not the peer that the seed names.
+    /// An error if the other end is not the peer that the seed describes.
     fn mistaken(&self, header: Option<&Header>) -> Option<String> {
         let seed = self.peer.as_ref().filter(|_| self.highest_sent.is_none())?;
         match header.map(|header| &header.tag) {
@@ -525,7 +536,7 @@ impl Link {
         self.timed = Duration::ZERO;
         self.last_received = now;
         self.last_sent = now;
-        // The first probe leaves with the next tick.
+        // The first probe is sent at the next tick.
         self.last_probe = Duration::ZERO;
     }
 

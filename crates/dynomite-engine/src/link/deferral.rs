@@ -1,5 +1,6 @@
-//! Messages that no client waits for. When they come in quick succession, they leave together, or with
-//! the link's next other message. To the peer this is only a slower network.
+//! Batches messages that no client waits for. If they come in quick succession, they are sent
+//! together, or with the link's next urgent message. To the peer this only looks like a slower
+//! network.
 
 use std::time::Duration;
 
@@ -9,9 +10,10 @@ use crate::interface::{LinkId, Now};
 #[derive(Debug, Default)]
 pub(super) struct Deferrals {
     delay: Duration,
-    /// A message before this time follows the last one closely.
+    /// A message before this time follows the previous message closely enough to be deferred.
     busy_until: Duration,
-    /// The links with waiting messages, and when those must leave.
+    /// The links with deferred messages. The next field is the time by which these messages must be
+    /// sent.
     links: Vec<LinkId>,
     deadline: Option<Duration>,
 }
@@ -24,7 +26,8 @@ impl Deferrals {
         }
     }
 
-    /// Returns whether a new message for this link waits. A lone message would only cost a timer.
+    /// Returns whether a new message for this link is deferred. An isolated message is not, because
+    /// that would cost a timer and batch nothing.
     fn take(&mut self, now: Duration, id: LinkId) -> bool {
         let waits = now < std::mem::replace(&mut self.busy_until, now + self.delay)
             && !self.delay.is_zero();

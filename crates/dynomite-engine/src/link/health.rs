@@ -1,4 +1,4 @@
-//! Probes peers, and decides when a silent peer is bypassed or reconnected.
+//! Probes peers, and decides when an unresponsive peer is bypassed or reconnected.
 
 use std::time::Duration;
 
@@ -18,20 +18,20 @@ use crate::limits::{PROBE_INTERVAL, SILENCE_MIN, SUSPECT_AFTER_MAX, SUSPECT_AFTE
 /// run state. Netflix's engine understands it.
 pub(super) static PROBE: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
 
-/// The time without an answer after which reads go elsewhere.
+/// The time without an answer after which reads go to other replicas.
 pub(crate) fn suspect_after(timeout: Duration) -> Duration {
     (timeout / 4).clamp(SUSPECT_AFTER_MIN, SUSPECT_AFTER_MAX)
 }
 
-/// The silence after which a peer's link is given up.
+/// The time without any received bytes after which a peer's connection is dropped.
 pub(crate) fn silence_max(timeout: Duration) -> Duration {
     (timeout * 2).max(SILENCE_MIN)
 }
 
 impl Links {
-    /// Checks for overdue answers. Silence first makes a link suspect: reads go elsewhere, and
-    /// writes do not wait for it. Much later the link is reconnected, because after a network
-    /// partition the old connection may take minutes to fail.
+    /// Checks for overdue answers. An unresponsive link first becomes *suspect*: reads go to other
+    /// replicas, and writes do not wait for it. Much later the link is reconnected, because after a
+    /// network partition the old connection may take minutes to fail.
     pub(super) fn watch(
         &mut self,
         now: Now,
@@ -47,7 +47,8 @@ impl Links {
             && now.since_start.saturating_sub(link.last_probe) >= PROBE_INTERVAL
             && link.in_flight.back().map(|last| last.purpose) != Some(Purpose::Probe);
         if let Some(since) = link.unanswered_since() {
-            // A slow read would stall the next rack too.
+            // Do not suspect a node that is working on a slow request. Retrying a slow read would
+            // stall the next rack too.
             let since = since.max(link.worked_at.unwrap_or_default());
             let silence = now.since_start.saturating_sub(since);
             // Any bytes show that the connection itself works.
@@ -83,11 +84,13 @@ impl Links {
             link.last_probe = now.since_start;
         }
         let probe = Message::unnumbered(Purpose::Probe, &PROBE);
-        // A link that is full needs no probe: the answers to its requests show its health.
+        // Ignore a failure: a full link needs no probe, because the answers to its requests show
+        // its health.
         let _ = self.send(now, id, probe, counters);
     }
 
-    /// The node waits for a store that works on a slow request, so its silence is no failure.
+    /// Records that the node is waiting for a store that is busy with a slow request, so that its
+    /// missing answers do not count as a failure.
     pub(crate) fn note_work(&mut self, now: Now, id: LinkId) {
         if let Some(link) = self.get_mut(id) {
             link.worked_at = Some(now.since_start);
@@ -107,7 +110,8 @@ impl Link {
             _ if is_refusal(answer) && answer != error_text::PAST => {
                 self.service.max(Service::Complains)
             }
-            // A node that is catching up takes writes already; only a read shows that it serves.
+            // A node that is catching up already accepts writes, so only a successful read shows
+            // that it serves.
             _ if !message.write => Service::Serves,
             _ => self.service,
         };

@@ -1,16 +1,16 @@
-//! Which links cannot keep up.
+//! Backpressure: detects links that cannot keep up.
 //!
 //! Clients wait while the store or a peer cannot keep up, so that no write is dropped for arriving
 //! too fast.
 //!
 //! ```text
-//!   bytes or requests that wait on a link     clients    peers that connected to us
-//!   the store's, much                         wait       wait
-//!   a peer's of this datacenter, much         wait       go on: their writes must not wait for ours
-//!   a queue that has stopped moving           go on: it is a matter of timeouts
+//!   link with a large backlog      clients    peers that connected to us
+//!   to the store                   wait       wait
+//!   to a peer of this datacenter   wait       continue: their writes must not wait for ours
+//!   any link that has stalled      both continue: timeouts deal with such a link
 //! ```
 //!
-//! Beyond the hard limits, a link takes no more ([`Link::is_congested`]).
+//! At the hard limits, a link refuses further requests ([`Link::is_congested`]).
 
 use std::time::Duration;
 
@@ -28,7 +28,8 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Whether a client, or else a peer, must wait with its next request.
+    /// Whether a client must wait with its next request. With `is_client` false, the same for a
+    /// peer.
     pub(crate) fn stops(self, is_client: bool) -> bool {
         self.store_is_busy || self.peer_is_busy && is_client
     }
@@ -76,7 +77,7 @@ impl Links {
         }
     }
 
-    /// Much is on its way to the leaders.
+    /// Pauses clients because too many requests are in flight to the leaders.
     pub(crate) fn note_busy_order(&mut self) {
         self.load.peer_is_busy = true;
     }

@@ -5,18 +5,20 @@ use dynomite_order::wire::{Field, Sink};
 use dynomite_protocol::ring_map::{Owner, RingMap};
 use dynomite_protocol::token::Token;
 
-/// How far an engine is in the handover of its map's epoch. It only rises within an epoch.
+/// How far an engine has progressed in the handover of a key range to its new owner. Within one
+/// epoch of the ring map, the step only increases.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Step {
     #[default]
     Idle,
-    /// Its node has saved the task, so it would hold the range after a restart.
+    /// The engine's node has saved the rescale task, so the engine would hold back the range's
+    /// requests after a restart.
     Prepared,
-    /// It starts no request for the range.
+    /// The engine starts no new request for the range.
     Holding,
-    /// It has no open request for the range either.
+    /// The engine also has no request for the range in flight.
     Drained,
-    /// It takes requests only from drained engines.
+    /// The engine accepts requests only from drained engines.
     Closed,
 }
 
@@ -34,7 +36,7 @@ impl Step {
 pub(crate) struct MapStatus {
     pub map: RingMap,
     pub step: Step,
-    /// The source's leader calls on all engines to hold the range.
+    /// The leader of the range's old owner asks all engines to hold back requests for the range.
     pub calls: bool,
     /// The engine is prepared, but its clients may still have open watches.
     pub awaits_watches: bool,

@@ -1,4 +1,4 @@
-//! A request on a link, and the labels by which the parts above recognise its answer.
+//! A request on a link, and the ids by which higher layers recognise its answer.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub(crate) struct PartId {
     pub index: usize,
 }
 
-/// Which vote of which request a message belongs to.
+/// Identifies the message that asks one replica for its answer (its *vote*) to one part of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Leg {
     job: JobId,
@@ -40,9 +40,9 @@ pub(crate) struct WriteNumber {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// A vote in a request.
+    /// The answer is one replica's vote in a job.
     Leg(Leg),
-    /// A write for another datacenter; no request waits for the answer.
+    /// A write that is copied to another datacenter. No client waits for the answer.
     Copy {
         /// Whether the write is known to have succeeded in this datacenter.
         has_succeeded: bool,
@@ -50,7 +50,8 @@ pub(crate) enum Purpose {
     Probe,
     /// A read that only protects an item of memcached from eviction.
     Use,
-    /// The `INFO` that asks for the store's offset; the moment it is sent is a cut.
+    /// The `INFO` that asks for the store's replication offset. Its position among the writes is
+    /// the cut of a warm-up.
     Cut(CutId),
 }
 
@@ -70,12 +71,13 @@ pub(crate) struct InFlight {
     pub write: bool,
     pub id: u64,
     pub sent: Duration,
-    /// The number of the write, towards the store.
+    /// The write's number, which the engine tracks for messages to the store.
     pub tag: Option<WriteNumber>,
 }
 
 impl<'a> Message<'a> {
-    /// It travels as a read: a node that refuses it has missed nothing.
+    /// A message without a write number. It counts as a read, so a node that refuses it has not
+    /// missed a write.
     pub(crate) fn unnumbered(purpose: Purpose, payload: &'a Bytes) -> Self {
         Self {
             purpose,
@@ -98,14 +100,15 @@ impl Purpose {
 }
 
 impl Leg {
-    /// The attempts to find a decider are numbered from here on, apart from all votes.
+    /// Attempts to find the replica that decides a write are numbered from here on, so that they do
+    /// not collide with the numbers of votes.
     const FIRST_ATTEMPT: usize = 1 << 16;
 
     pub(crate) fn to_decider(id: PartId, attempt: usize) -> Self {
         Self::new(id, Self::FIRST_ATTEMPT + attempt)
     }
 
-    /// `None` for a vote.
+    /// The number of the attempt to find a deciding replica; `None` for a vote.
     pub(crate) fn attempt(self) -> Option<usize> {
         (self.vote as usize).checked_sub(Self::FIRST_ATTEMPT)
     }

@@ -1,4 +1,4 @@
-//! The connections that this node makes: one to its store, and one to each peer.
+//! This node's outgoing connections, called *links*: one to its store, and one to each peer.
 //!
 //! A link is a first-in-first-out pipe. A request that times out keeps its position until its late
 //! answer arrives, so later requests are not affected. [`Links`] knows nothing of what a request is
@@ -7,12 +7,12 @@
 //! | files | contents |
 //! |---|---|
 //! | `mod` | all links: sending, receiving, connecting |
-//! | `connection`, `codec`, `renewal` | one link, its bytes, and its move to a new connection |
+//! | `connection`, `codec`, `renewal` | one link, its encoding, and its move to a new connection |
 //! | `message`, `order_message`, `notice` | what links carry |
-//! | `deferral` | messages that wait for a larger write |
+//! | `deferral` | batching of messages that are not urgent |
 //! | `seeds`, `watchers` | which peers there are, and which of them an idle node probes |
 //! | `statistics` | latencies and failures by the kind of link |
-//! | `health`, `load`, `busy_store` | links that are silent or full, and a store that runs a long script |
+//! | `health`, `load`, `busy_store` | links that are unresponsive or full, and a store that runs a long script |
 
 mod busy_store;
 mod codec;
@@ -68,17 +68,18 @@ const RESET: &str = "reset through the admin port";
 #[error("no peer is called `{0}`")]
 pub struct UnknownPeer(pub String);
 
-/// Something that has happened on a link, for the parts above.
+/// Something that has happened on a link, for the higher layers.
 #[derive(Debug)]
 pub(crate) enum LinkEvent {
-    /// A peer has said that it counts writes. The link takes requests from now on.
+    /// A peer has announced that it supports write numbers. The link accepts requests from now on.
     Greeted(LinkId),
     Answered(LinkId, InFlight, Bytes),
     /// No answer to this message will come.
     Lost(LinkId, InFlight),
     /// The answer to a request is overdue.
     Overdue(Leg),
-    /// The store has answered a request on a side connection, or would have refused it during a long script.
+    /// An answer that bypasses the link's queue: the store has answered on a side connection, or
+    /// the request is failed because the store is running a long script.
     Overtaken(Leg, Bytes),
     /// The store has answered `BUSY`, so it is not frozen.
     StoreWorks,
@@ -86,7 +87,8 @@ pub(crate) enum LinkEvent {
     OrderState,
     Order(LinkId, OrderMessage),
     Notice(LinkId, Notice),
-    /// The link has stayed up through a renewal, but has dropped messages of the order.
+    /// The link has moved to a new connection without going down, but has dropped messages of the
+    /// order's protocol meanwhile.
     Gap(LinkId),
     Down(LinkId),
 }
@@ -100,7 +102,8 @@ pub(crate) struct Links {
     load: Load,
     busy: BusyStore,
     side_reads: SideReads<Leg>,
-    /// Further connections to the store that were out of step.
+    /// How many side connections to the store were closed because the answers did not match the
+    /// requests.
     side_faults: u64,
     deferrals: Deferrals,
     watchers: Watchers,
@@ -185,7 +188,7 @@ impl Links {
         self.next_message
     }
 
-    /// Sends a request. Fails with the client's error if the link is down or full.
+    /// Sends a request. Fails with the error for the client if the link is down or full.
     pub(crate) fn send(
         &mut self,
         now: Now,
@@ -242,14 +245,15 @@ impl Links {
         Ok(())
     }
 
-    /// Sends a message of the order, or drops it: the order sends again what a peer lacks.
+    /// Sends a message of the order's protocol, or drops it if the link is not ready. That is safe,
+    /// because the protocol resends whatever a peer has missed.
     pub(crate) fn send_order(&mut self, now: Now, id: LinkId, message: &OrderMessage) {
         if self.write_order(now, id, message) {
             self.list(id);
         }
     }
 
-    /// Returns whether the link has taken the message.
+    /// Writes a message to the link's buffer. Returns false if the message was dropped.
     fn write_order(&mut self, now: Now, id: LinkId, message: &OrderMessage) -> bool {
         let step = if self.is_idle() { IDLE_TIME_STEP } else { TICK };
         let link = self.get_mut(id).filter(|link| link.takes_order_messages());
@@ -269,7 +273,7 @@ impl Links {
     }
 
     /// Sends our ring name and incarnation over a new connection. `given` is the number of the last
-    /// write before it.
+    /// write before this connection.
     pub(crate) fn introduce(&mut self, settings: &Settings, id: LinkId, given: u64) {
         let Some(token) = self.token_of(id) else {
             return;
@@ -285,8 +289,8 @@ impl Links {
         self.tell(id, Tag::Introduction(Box::new(who)), given);
     }
 
-    /// Tells peers about numbers that they were not sent, so that they know at once what they miss.
-    /// `given` returns the number of a token's last write.
+    /// Tells peers the numbers of the writes that could not be sent to them, so that they know at
+    /// once that they have missed writes. `given` returns the number of a token's last write.
     pub(crate) fn tell_given(&mut self, given: impl Fn(Token) -> u64) {
         let counting = self
             .iter()
@@ -319,20 +323,21 @@ impl Links {
         }
     }
 
-    /// Passes on what a further connection to the store has to send.
+    /// Queues the pending outputs of a side connection to the store.
     pub(crate) fn flush(&mut self, connection: &mut SideConnection) {
         self.side_faults += connection.take_faults();
         connection.flush(&mut self.outputs);
     }
 
-    /// How many connections to the store were out of step, apart from those of the order.
+    /// How many connections to the store were closed because the answers did not match the
+    /// requests. The replica's own connections are counted separately.
     pub(crate) fn store_faults(&self) -> u64 {
         self.side_faults
             + self.side_reads.faults()
             + self.get(LinkId::STORE).map_or(0, |it| it.codec.faults())
     }
 
-    /// Sends what the pipe of the store's link has written on its own.
+    /// Sends the requests that the store's pipe has generated by itself.
     pub(crate) fn flush_store_pipe(&mut self) {
         let Some(Some(link)) = self.by_id.first_mut() else {
             return;
@@ -408,15 +413,17 @@ impl Links {
         }
     }
 
-    /// Takes bytes for [`next_event`](Self::next_event), unless their connection is a former one.
+    /// Buffers received bytes for [`next_event`](Self::next_event). Bytes from an earlier
+    /// connection are ignored.
     pub(crate) fn receive(&mut self, now: Now, id: LinkId, attempt: Attempt, bytes: BytesMut) {
         if let Some(link) = self.get_mut(id).filter(|link| link.reads_from(attempt)) {
             link.receive(now.since_start, bytes);
         }
     }
 
-    /// Reads a link's input up to its next event. The link is never ahead of the events that the
-    /// caller has seen, so no request can leave between a greeting and its consequences.
+    /// Parses a link's input up to its next event. The link's state is never ahead of the events
+    /// that the caller has seen. So no request can be sent after a peer's greeting but before the
+    /// caller has handled that greeting.
     pub(crate) fn next_event(&mut self, now: Now, id: LinkId) -> Option<LinkEvent> {
         while self.events.is_empty() {
             let link = self.get_mut(id)?;
@@ -445,8 +452,10 @@ impl Links {
         self.events.pop_front()
     }
 
-    /// The open requests get an error, and do not count as lost. A lost request may go to the next
-    /// replica, but one of these requests may be the cause, and each may have been executed.
+    /// Closes the store's connection because its answers do not match the requests. The open
+    /// requests get an error, and do not count as lost. A lost request may be retried at the next
+    /// replica. That would be unsafe here: one of these requests may have caused the mismatch, and
+    /// each may have been executed.
     fn close_out_of_step(&mut self, now: Now, why: &str) {
         let link = self.get_mut(LinkId::STORE);
         let open = link.map(|link| std::mem::take(&mut link.in_flight));
@@ -461,7 +470,8 @@ impl Links {
         }
     }
 
-    /// Finds the message that waits for an answer. The store names none, and answers the oldest.
+    /// Matches an answer to its request. The store's answers have no id, and belong to the oldest
+    /// request.
     fn take_answer(&mut self, now: Now, id: LinkId, wanted: Option<u64>, answer: Bytes) {
         if wanted.is_some_and(|wanted| !self.skip_to(id, wanted)) {
             return;
@@ -486,7 +496,8 @@ impl Links {
             .push_back(LinkEvent::Answered(id, message, answer));
     }
 
-    /// Peers answer in order, so skipped answers never arrive. Returns false for an unknown message.
+    /// Treats the requests before `wanted` as lost: peers answer in order, so their answers will
+    /// never arrive. Returns false if `wanted` is unknown.
     fn skip_to(&mut self, id: LinkId, wanted: u64) -> bool {
         let Some(link) = self.get_mut(id) else {
             return false;
@@ -508,7 +519,7 @@ impl Links {
         true
     }
 
-    /// Reconnects the links that are due, and looks for silent ones.
+    /// Reconnects the links that are due, and checks for unresponsive links.
     pub(crate) fn tick(&mut self, now: Now, timeout: Duration, counters: &mut Counters) {
         let attended: Vec<LinkId> = self.attended().map(|(id, _)| id).collect();
         for id in attended {
@@ -540,7 +551,7 @@ impl Links {
         }
     }
 
-    /// A connection is made. Returns whether it is still wanted.
+    /// A connection has been established. Returns whether it is still wanted.
     pub(crate) fn handle_up(
         &mut self,
         now: Now,
@@ -577,7 +588,8 @@ impl Links {
         }
     }
 
-    /// Retries soon: the replicas of a token must find each other at once after a partition.
+    /// Shortens the backoff of a link, because the replicas of a token must reconnect quickly after
+    /// a partition.
     pub(crate) fn retry_soon(&mut self, now: Now, id: LinkId) {
         if let Some(link) = self.get_mut(id)
             && let LinkState::Down { retry_at } = &mut link.state
@@ -587,8 +599,8 @@ impl Links {
         }
     }
 
-    /// Dials a peer that has just connected to this node. It may soon serve, and would miss the writes
-    /// that are sent while its link waits for the next attempt.
+    /// Connects at once to a peer that has just connected to this node. The peer may soon serve,
+    /// and would miss the writes that are sent while its link waits for the next retry.
     pub(crate) fn dial_back(&mut self, now: Now, hello: &Hello) {
         let is_caller = |link: &Link| {
             let peer = link.peer().filter(|_| link.same_dc);
@@ -596,7 +608,8 @@ impl Links {
         };
         for id in self.ids_where(is_caller) {
             if let Some(link) = self.get_mut(id) {
-                // An attempt from before the peer's start may be under way, and fail.
+                // Reset the backoff too: an attempt from before the peer started may still be in
+                // progress, and fail.
                 link.backoff = PEER_RETRY_MIN;
                 if let LinkState::Down { retry_at } = &mut link.state {
                     *retry_at = now.since_start;

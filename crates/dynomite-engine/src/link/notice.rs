@@ -1,8 +1,8 @@
-//! Messages between the engines that are not requests, and have no place in a log.
+//! *Notices* are messages between engines that are not requests, and are not logged.
 //!
-//! A notice travels as a message of the order, so earlier engines never get one. It gets lost only
-//! with its connection, and both sides then forget what was said over that connection.
-//! Only the notices about used keys also cross the channels between datacenters.
+//! A notice is sent as a message of the order's protocol, so engines without that protocol never
+//! get a notice. A notice is lost only if its connection breaks, and both sides then forget all
+//! notices of that connection. Only the notices about used keys are also sent between datacenters.
 
 use bytes::Bytes;
 use dynomite_protocol::database::{Database, QualifiedKey};
@@ -15,24 +15,25 @@ pub(crate) type Asker = Option<SessionId>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Notice {
-    /// A blocked client joins the lines of this kind at these keys.
+    /// A blocked client joins the waiting lines of this kind at these keys.
     Join {
         ticket: u64,
         kind: Bytes,
         keys: Vec<QualifiedKey>,
     },
     Leave(u64),
-    /// Back to the coordinator: a key of this ticket may have something to take.
+    /// Back to the coordinator: a key of the blocked client with this ticket may have an element.
     Wake(u64),
-    /// So many clients of the sender subscribe to a topic.
+    /// This many clients of the sender subscribe to a topic.
     Listen(Topic, u64),
     /// Asks for `Synced` with this number, once the earlier `Listen` notices have taken effect.
     Sync(u64),
     Synced(u64),
-    /// Back to a node that listens: a message, or the notice that messages of a topic were dropped.
+    /// Back to a node with subscribers: a pub/sub message. `Dropped` reports that messages of a
+    /// topic were dropped.
     Message(Publication),
     Dropped(Topic),
-    /// Back to a peer that has greeted: the bits of this engine's abilities.
+    /// The answer to a peer's greeting: this engine's [`Ability`] bits.
     Able(u64),
     /// Whether the sender wants to be told of all keys that change in the receiver's store.
     Track(bool),
@@ -42,21 +43,23 @@ pub(crate) enum Notice {
     Changed(Vec<Bytes>),
     /// Keys of the receiver's store that clients have read in another rack or datacenter.
     Used(Vec<QualifiedKey>),
-    /// Such keys, for the receiver to pass on to the home.
+    /// Keys that clients have read, which the receiver is to pass on to the home datacenter.
     UsedForHome(Vec<QualifiedKey>),
-    /// From the home's leader, which wants `Used` because its store evicts.
+    /// From the home's leader, which asks for `Used` notices because its store evicts keys.
     Evicts(EvictionBasis),
-    /// The home's answer to `Used`, with the size of those keys.
+    /// The home's acknowledgement of `Used`, with the size of those keys in bytes.
     Touched(u64),
-    /// Asks for `Clients` with this number, which has the receiver's lines of `CLIENT LIST`.
+    /// Asks for the receiver's lines of `CLIENT LIST`. The answer is `Clients` with the same
+    /// number.
     ListClients(u64),
-    /// A `CLIENT` request that acts on other clients. `Clients` with this number has the lines of those
-    /// that it has reached.
+    /// A `CLIENT` request that acts on other clients. The answer is `Clients` with the same number,
+    /// and has the lines of the affected clients.
     ControlClients(u64, Bytes),
     Clients(u64, Bytes),
-    /// Changed keys for the receiver's client with this number. An empty list means all keys.
+    /// Changed keys for the receiver's client with this ID. An empty list means all keys.
     Invalidate(u64, Vec<Bytes>),
-    /// Back to a node with tracking clients: the client with this number has disconnected.
+    /// Back to a node with tracking clients: the redirect target with this client ID has
+    /// disconnected.
     Gone {
         number: u64,
         has_missed_keys: bool,
@@ -68,7 +71,7 @@ pub(crate) enum Notice {
 }
 
 impl Notice {
-    /// The answer to a peer's greeting. Earlier releases ignore it.
+    /// The answer to a peer's greeting. Engines of older releases ignore it.
     pub(crate) fn abilities(settings: &Settings) -> Self {
         let flush = settings.may_flush(Database::ZERO).then_some(Ability::Flush);
         let abilities = [
@@ -90,7 +93,7 @@ impl Notice {
         OrderMessage::Notice(number, strings)
     }
 
-    /// A number, and strings of which the first is the name.
+    /// Encodes the notice as a number and a list of strings. The first string is the notice's name.
     pub(crate) fn into_fields(self) -> (u64, Vec<Bytes>) {
         let strings_of = |topic: Topic| vec![topic.kind.word(""), topic.name];
         let (name, number, rest) = match self {
@@ -135,7 +138,7 @@ impl Notice {
         (number, strings.collect())
     }
 
-    /// `None` for a notice of a later release.
+    /// Decodes a notice. Returns `None` for an unknown notice of a newer release.
     pub(crate) fn read(number: u64, strings: &[Bytes]) -> Option<Self> {
         let (name, rest) = strings.split_first()?;
         let topic = || {
@@ -195,7 +198,8 @@ fn decoded(keys: &[Bytes]) -> Vec<QualifiedKey> {
     keys.iter().cloned().map(QualifiedKey::decode).collect()
 }
 
-/// How the use of keys decides what a store evicts.
+/// Whether a store evicts the least recently used keys (LRU) or the least frequently used keys
+/// (LFU).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EvictionBasis {
     Recency,
@@ -204,21 +208,23 @@ pub(crate) enum EvictionBasis {
 
 /// What an engine can do. Each value is a bit in [`Notice::Able`].
 ///
-/// Engines differ during an upgrade, and while a new setting reaches one pod after the other. A
-/// command for all nodes must be refused before the first node executes it.
+/// Engines have different abilities during an upgrade, and while a new setting is rolled out. If
+/// any engine does not support a command for all nodes, the command must be refused before the
+/// first node executes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ability {
     Flush = 1,
     Tracking = 2,
     Functions = 4,
     ClientList = 8,
-    /// As a leader, it answers a write together with its effects.
+    /// As a leader, the engine returns a write's effects together with its answer.
     Effects = 16,
-    /// It takes part in `MONITOR` and `CLIENT KILL`.
+    /// The engine takes part in `MONITOR` and `CLIENT KILL`.
     ClientControl = 32,
-    /// It sends [`Notice::Alarm`] for the peers that it watches.
+    /// The engine sends [`Notice::Alarm`] when a peer that it watches seems to have failed.
     Alarms = 64,
-    /// It introduces its store, and finds its clients by their numbers for other nodes.
+    /// The engine sends its store's identity to its peers, and looks up its clients by ID for other
+    /// nodes.
     OneServer = 128,
 }
 
@@ -226,16 +232,17 @@ pub(crate) enum Ability {
 pub(crate) enum TopicKind {
     Channel,
     Pattern,
-    /// A channel of `SSUBSCRIBE`. It differs from others only in its name space.
+    /// A channel of `SSUBSCRIBE`. It works like any other channel, but has a separate namespace.
     Shard,
-    /// The commands of all clients. Only the engines publish them, and earlier releases ignore this kind.
+    /// The commands of all clients, for `MONITOR`. Only the engines publish them, and older
+    /// releases ignore this kind.
     Monitor,
 }
 
 impl TopicKind {
     pub(crate) const OF_STORE: [Self; 3] = [Self::Channel, Self::Pattern, Self::Shard];
 
-    /// A word of the protocol for this kind, such as `pmessage` for `message`.
+    /// This kind's variant of a Redis protocol word, such as `pmessage` for `message`.
     pub(crate) fn word(self, plain: &str) -> Bytes {
         let prefix = match self {
             Self::Channel => "",

@@ -1,5 +1,5 @@
-//! The messages of the order between engines. Each is one RESP string behind a peer header, in the
-//! encoding of [`dynomite_order::wire`].
+//! The order's protocol: the messages that engines exchange for leader-based replication. Each
+//! message is one RESP string after a peer header, in the encoding of [`dynomite_order::wire`].
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use dynomite_order::wire::{Field, Sink};
@@ -10,16 +10,17 @@ use dynomite_protocol::resp::{reply, write};
 use super::map_status::MapStatus;
 use crate::buffer::Outgoing;
 
-/// The first message to every engine of the datacenter, repeated when it changes.
+/// The first message to every engine of the datacenter. It is sent again whenever its content
+/// changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub rack: Bytes,
     pub token: u64,
-    /// The engine is told to use one order.
+    /// The sender is configured to use one order.
     pub wants: bool,
-    /// It distributes no more writes.
+    /// The sender has stopped sending classical writes directly to all racks.
     pub agreed: bool,
-    /// Only an engine with a ring map has one. Earlier releases ignore it.
+    /// Set only if the sender has a ring map. Older releases ignore this field.
     pub map_status: Option<MapStatus>,
 }
 
@@ -49,12 +50,13 @@ impl Field for Hello {
     }
 }
 
-/// The last entries that a replica has executed and committed.
+/// The indexes of the last log entries that a replica has executed and committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CommitProgress {
     pub executed: u64,
     pub committed: u64,
-    /// Grows when executed entries may have been dropped, so that their numbers mean other entries.
+    /// Increases when executed entries may have been discarded. The same indexes then refer to
+    /// other entries.
     pub rewinds: u64,
 }
 
@@ -86,14 +88,17 @@ pub(crate) enum OrderMessage {
     Hello(Hello),
     /// Coordinator to replica.
     Submit(Vec<Operation>),
-    /// Replica to coordinator. Answers come with the replica's holding, except from earlier releases.
+    /// Replica to coordinator. Answers include the replica's `Holding`, which tells `WAIT` which
+    /// writes the replica has. Older releases omit it.
     Reply(Reply, Option<Holding>),
-    /// Coordinator to replica, with the epoch of its ring map: send `Holding` now, and for a while at each change.
+    /// Coordinator to replica, with the epoch of the coordinator's ring map: send `Holding` now,
+    /// and for a while after each change.
     AskHolding(u64),
     Holding(u64, Option<Holding>),
-    /// Replica to coordinator, before answers that may not be committed, and until they are.
+    /// Replica to coordinator. It is sent before answers whose entries may not be committed yet,
+    /// and again until those entries are committed.
     Progress(CommitProgress),
-    /// Any node to coordinators: a store works on a slow request, so wait.
+    /// Any node to coordinators: a store is busy with a slow request, so do not time out.
     Working,
     /// Between the replicas of a token.
     Replica(Message),
@@ -138,7 +143,8 @@ impl OrderMessage {
         out.write(|out| out.put_slice(b"\r\n"));
     }
 
-    /// Reads a whole RESP string. `Ok(None)` is a message of a later release.
+    /// Decodes a complete RESP string. Returns `Ok(None)` for an unknown message of a newer
+    /// release.
     pub(crate) fn read(string: &Bytes) -> Result<Option<Self>, &'static str> {
         let invalid = "an invalid message of the order";
         let mut body = reply::string(string).ok_or(invalid)?;

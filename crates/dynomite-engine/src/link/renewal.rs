@@ -7,8 +7,9 @@
 //!   new ── connects ── up ┘   later requests are held   └─ held requests ──┴─ first answer ── in use
 //! ```
 //!
-//! The link stays up for all who use it. Messages of the order are not held but dropped, as when a
-//! connection breaks: the order sends them again. If the new connection fails, the old one stays.
+//! The link stays up throughout. Messages of the order's protocol are dropped during the switch, as
+//! when a connection breaks, and that protocol resends them. If the new connection fails, the link
+//! keeps the old connection.
 
 use dynomite_protocol::dnode::{ExecutionHints, Kind};
 
@@ -18,7 +19,7 @@ use super::message::InFlight;
 use super::{LinkEvent, Links};
 use crate::interface::{Attempt, Conn, Counters, LinkId, Now, Output, Settings};
 
-/// How far a link has come on its way to a new connection.
+/// The progress of a link's move to a new connection.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LinkRenewal {
     /// The connection that the link does not send on: first the new one, then the old one.
@@ -37,14 +38,16 @@ enum Stage {
 }
 
 impl Link {
-    /// Whether messages of the order would follow a gap.
+    /// Whether the link is switching connections. Messages of the order's protocol are dropped
+    /// then, because they would arrive after a gap.
     pub(super) fn is_between_connections(&self) -> bool {
         self.renewal
             .is_some_and(|it| !matches!(it.stage, Stage::Dialling))
     }
 
-    /// Whether bytes of this connection count. Until the peer has read from the new connection, it
-    /// sends messages for subscribers over the old one.
+    /// Whether bytes from this connection are accepted. The old connection still counts after the
+    /// switch, because the peer sends pub/sub messages over it until the peer has read from the new
+    /// connection.
     pub(super) fn reads_from(&self, attempt: Attempt) -> bool {
         let is_old = |it: LinkRenewal| matches!(it.stage, Stage::Moved) && it.other == attempt;
         self.is_up() && (self.attempt == attempt || self.renewal.is_some_and(is_old))
@@ -52,8 +55,8 @@ impl Link {
 }
 
 impl Links {
-    /// Replaces the connection to a peer by a new connection. No request fails by that. Does
-    /// nothing for a link that takes no requests yet, or that is being renewed.
+    /// Replaces the connection to a peer with a new connection, without failing any request. Does
+    /// nothing for a link that does not accept requests yet, or that is already being renewed.
     pub(crate) fn renew(&mut self, id: LinkId) {
         let is_ready = |it: &&mut Link| it.peer.is_some() && it.takes_requests();
         let link = self.get_mut(id).filter(is_ready);
@@ -78,14 +81,16 @@ impl Links {
         renewal.is_some_and(|it| it.other == attempt && !matches!(it.stage, Stage::Moved))
     }
 
-    /// The new connection is up. A peer answers in order, so the answer to a probe ends the old one.
+    /// The new connection is up. Sends a last probe over the old connection, and holds back later
+    /// requests. A peer answers in order, so the probe's answer shows that the old connection is
+    /// drained.
     pub(super) fn drain_link(&mut self, now: Now, id: LinkId, counters: &mut Counters) -> bool {
         let message = self.next_message;
         self.probe(now, id, counters);
         let Some(Some(link)) = self.by_id.get_mut(id.0 as usize) else {
             return false;
         };
-        // A congested link takes no probe.
+        // A congested link refuses the probe.
         let probe = link.in_flight.back().filter(|last| last.id == message);
         let (Some(&probe), Some(renewal)) = (probe, &mut link.renewal) else {
             link.renewal = None;
@@ -104,8 +109,8 @@ impl Links {
         true
     }
 
-    /// Sends the held requests over the new connection, once the old connection owes no answer.
-    /// `announce` sends the notices that must precede them.
+    /// Sends the held-back requests over the new connection, once all requests on the old
+    /// connection are answered. `announce` sends the notices that must precede those requests.
     pub(crate) fn move_if_drained(
         &mut self,
         settings: &Settings,
@@ -154,7 +159,7 @@ impl Links {
         self.list(id);
     }
 
-    /// Ends a renewal with the first bytes of the new connection.
+    /// Completes a renewal when the first bytes arrive on the new connection.
     pub(crate) fn finish_renewal(&mut self, id: LinkId, attempt: Attempt) {
         let is_new = |it: &&mut Link| it.attempt == attempt && it.renewal.is_some();
         if let Some(link) = self.get_mut(id).filter(is_new)
@@ -165,7 +170,7 @@ impl Links {
         }
     }
 
-    /// Drops the other connection, and goes on with the connection that the link sends on.
+    /// Drops the other connection, and keeps the connection that the link currently sends on.
     pub(super) fn end_renewal(&mut self, id: LinkId) {
         let Some(link) = self.get_mut(id) else {
             return;

@@ -1,4 +1,4 @@
-//! Makes the links follow the list of peers.
+//! Adds and removes links to match the list of peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use super::codec::Codec;
 use super::connection::{Link, LinkState};
 use crate::interface::{Attempt, LinkId, Now, Output, Settings};
 
-/// A node's datacenter, rack and token, which outlast its address.
+/// A node's datacenter, rack and token. They identify the node even if its address changes.
 type RingPosition = (String, String, Token);
 
 fn place(seed: &Seed) -> RingPosition {
@@ -61,7 +61,8 @@ impl Links {
         (members, has_added || !gone.is_empty())
     }
 
-    /// Whether the store and every peer of the datacenter have answered or have failed once.
+    /// Whether the store and every peer of the datacenter have each answered or failed at least
+    /// once.
     pub(crate) fn have_all_been_tried(&self) -> bool {
         self.iter().all(|(_, link)| {
             let has_failed =

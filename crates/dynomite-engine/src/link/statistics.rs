@@ -1,5 +1,5 @@
-//! Statistics by the kind of link. They outlast the links, because a peer with a new address gets a
-//! new link, and a counter must not fall.
+//! Statistics by the kind of link. They are kept apart from the links, because a peer with a new
+//! address gets a new link, and a counter must never decrease.
 
 use super::connection::{Link, LinkCounters};
 use crate::interface::{Histogram, StoreTraffic};
@@ -17,15 +17,15 @@ pub struct LinkStatistics {
 pub struct LinkGroup {
     /// Microseconds from a request to its answer.
     pub latency: Histogram,
-    /// The unanswered requests of a link, each time that it takes a request.
+    /// The number of unanswered requests on a link, sampled each time a request is sent.
     pub queue: Histogram,
-    /// Connections that could not be made, had a fault, or ended with unanswered requests.
+    /// Connections that could not be established, had an error, or closed with unanswered requests.
     pub errors: u64,
-    /// How often a link that took requests has stopped taking them.
+    /// How often a working link has gone down. Each such event is an *eject*.
     pub ejects: u64,
     /// The time of the last eject in milliseconds since 1970; 0 before the first.
     pub ejected_at: u64,
-    /// The sum of the links that were removed.
+    /// The summed counters of the links that were removed.
     pub removed: LinkCounters,
 }
 

@@ -1,9 +1,10 @@
-//! Which peers an idle node probes, so that its work does not grow with the ring.
+//! Chooses which peers an idle node probes, so that its CPU use does not grow with the size of the
+//! ring.
 //!
-//! Every node *watches* its store, the other replicas of its token, and the next node of its rack. An idle
-//! node probes only these peers each second, and one further peer in turn. A node that doubts a watched link
-
-//! sends an alarm to all nodes. That ends their idleness, so each node probes the peer itself.
+//! Every node *watches* its store, the other replicas of its token, and the next node of its rack.
+//! Each second, an idle node probes only these peers, and one other peer in rotation. If a watched
+//! link seems to have failed, the node sends an *alarm* to all nodes. That ends their idleness, so
+//! each node probes the suspect peer itself.
 
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ use crate::limits::{ALARM_AFTER, PROBE_INTERVAL};
 pub(super) struct Watchers {
     watched: Vec<LinkId>,
     next_alarm: Duration,
-    /// While the node is idle: the links that ticks look at, and until when.
+    /// While the node is idle: the links that ticks check, and the time until which this selection
+    /// is valid.
     attended: Option<(Vec<LinkId>, Duration)>,
 }
 
@@ -64,7 +66,7 @@ impl Links {
         self.watchers.attended = Some((ids, now + PROBE_INTERVAL));
     }
 
-    /// The links that a tick looks at.
+    /// The links that a tick checks.
     pub(super) fn attended(&self) -> impl Iterator<Item = (LinkId, &Link)> {
         let few = self.watchers.attended.iter().flat_map(|(ids, _)| ids);
         let all = (!self.is_idle()).then(|| self.iter());
@@ -90,7 +92,8 @@ impl Links {
         watched.any(|link| link.is_in_doubt(now.since_start))
     }
 
-    /// One alarm keeps the peers probing for longer than the pause between two alarms.
+    /// Tells all peers that a node may have failed, at most once per probe interval. That is
+    /// enough, because one alarm keeps the peers probing for longer than that interval.
     pub(crate) fn send_alarm(&mut self, now: Now) {
         if now.since_start < self.watchers.next_alarm {
             return;

@@ -1,4 +1,5 @@
-//! Whether a client may use a database, and the commands that name a second database.
+//! Checks whether a client may use a database, and handles the commands that refer to a second
+//! database.
 
 use bytes::Bytes;
 use dynomite_protocol::database::Database;
@@ -26,7 +27,7 @@ impl Router<'_> {
             .unwrap_or_else(|| self.ring.own_segment())
     }
 
-    /// The database that this argument names, or the client's error.
+    /// The database whose number is in this argument, or the error for the client.
     pub(crate) fn database_at(&self, request: &Request, at: usize) -> Result<Database, Bytes> {
         let number = request.number(at);
         let number = number.ok_or_else(|| write::error_reply(error_text::NO_INTEGER))?;
@@ -38,7 +39,7 @@ impl Router<'_> {
         Ok(database)
     }
 
-    /// Fails with the client's error unless databases 1 to 15 take requests now.
+    /// Fails with the error for the client unless databases 1 to 15 accept requests now.
     pub(crate) fn check_databases(&self, command: &Command) -> Result<(), Bytes> {
         self.check_has_databases()?;
         self.check_decider(command.name, self.ring.segment_at(Place::FirstGroup)?)
@@ -67,13 +68,14 @@ impl Router<'_> {
         )))
     }
 
-    /// Whether a request carries a key between database 0 and the others.
+    /// Whether a request moves or copies a key between database 0 and another database.
     pub(crate) fn crosses_zero(&self, command: &Command, request: &Request) -> bool {
         let target = target_database(command, request).and_then(|at| request.number(at));
         target.is_some_and(|it| (it == 0) != self.database.is_zero())
     }
 
-    /// A `MOVE` or `COPY` with the store's number for its target; `None` for any other request.
+    /// Rewrites a `MOVE` or `COPY` to use the store's number for the destination database; `None`
+    /// for any other request.
     pub(crate) fn with_store_target(
         &self,
         command: &Command,
@@ -83,7 +85,7 @@ impl Router<'_> {
             return Ok(None);
         };
         let target = self.database_at(request, at)?;
-        // Kvrocks answers `MOVE` with a success, and moves nothing.
+        // Check every `MOVE`, because Kvrocks reports success for it but moves nothing.
         if !target.is_zero() || command.name == "move" {
             self.check_databases(command)?;
         }

@@ -1,7 +1,8 @@
-//! Requests that one store must decide: transactions, blocking commands, consumer groups.
+//! Requests that a single store must execute for all replicas: transactions, blocking commands and
+//! consumer groups. That store *decides* the request's result.
 //!
-//! That store is the leader's, or the only replica of a ring with one rack. Elsewhere two stores
-//! would come to different results, so the request is refused.
+//! The deciding store is the leader's store, or the only replica in a ring with one rack. In other
+//! rings, two stores could come to different results, so the request is refused.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::write;
@@ -16,7 +17,8 @@ use crate::job::{JobOrAnswer, JobPlan};
 use crate::replicate::View;
 
 impl Router<'_> {
-    /// Fails with the client's error unless one store decides the writes of this segment.
+    /// Fails with the error for the client unless a single store decides the writes of this
+    /// segment.
     pub(crate) fn check_decider(&self, name: &str, segment: usize) -> Result<(), Bytes> {
         self.ring.check_known()?;
         let segment = self.ring.topology().segment(segment);
@@ -59,7 +61,7 @@ impl Router<'_> {
         Err(error_text::about(name, &why))
     }
 
-    /// Gives each part to the store that decides its segment, if the command needs that.
+    /// Routes each part to the deciding store of its segment, if the command needs that.
     #[inline]
     pub(super) fn with_deciders(
         &self,
@@ -76,7 +78,8 @@ impl Router<'_> {
         Ok(plan)
     }
 
-    /// Fails with the client's error if other datacenters could not repeat a write of this store.
+    /// Fails with the error for the client if there are several datacenters without a home, and
+    /// this kind of store does not support classical replication between them.
     pub(crate) fn check_datacenters(&self) -> Result<(), Bytes> {
         if self.ring.topology().datacenters().len() == 1 {
             return Ok(());
@@ -91,7 +94,8 @@ impl Router<'_> {
             })
     }
 
-    /// A client's request for the store that decides this segment.
+    /// Plans a client's request for the deciding store of this segment: the leader's store, or the
+    /// only replica.
     pub(crate) fn plan_decided(
         &self,
         id: SessionId,

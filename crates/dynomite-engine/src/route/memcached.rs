@@ -24,7 +24,8 @@ static FLUSH: Command = row("flush_all", 1, Access::Write, Class::Flush);
 impl Router<'_> {
     pub(crate) fn plan_get(&self, id: SessionId, line: Bytes) -> JobOrAnswer {
         let mut reach = self.reach_of(id, Access::Read);
-        // Replicas that differ give a miss, so the two quorums are the same.
+        // If the replicas differ, the result is a miss. So `DC_SAFE_QUORUM` and `DC_QUORUM` mean
+        // the same here.
         if reach.level == Consistency::DcSafeQuorum {
             reach.level = Consistency::DcQuorum;
         }
@@ -46,7 +47,7 @@ impl Router<'_> {
         Ok(JobPlan::new(&READ, vec![part], Merge::Only))
     }
 
-    /// Splits a line by the segments of its keys, unless they all share one segment.
+    /// Splits a retrieval command by the segments of its keys, unless they all share one segment.
     fn plan_retrieval(&self, line: Bytes, part: impl Fn(Bytes, usize) -> JobPart) -> JobOrAnswer {
         self.ring.check_known()?;
         if let Some(segment) = self.only_segment(&line) {
@@ -112,7 +113,7 @@ impl Router<'_> {
         Ok(JobPlan::fragmented(&FLUSH, parts, Merge::AllOk))
     }
 
-    /// A question that any replica of this node may answer.
+    /// Plans a request that any replica of this node's token may answer.
     pub(crate) fn plan_any_replica(&self, line: Bytes) -> JobPlan {
         let part = self.cache_part(&READ, line, self.ring.own_segment(), Reach::LOCAL);
         JobPlan::new(&READ, vec![part], Merge::Only)

@@ -1,11 +1,11 @@
-//! Turns a command into a plan: which nodes get which part of it. A [`Router`] only reads.
+//! Turns a command into a plan: which nodes get which part of it. A [`Router`] changes no state.
 //!
 //! | files | contents |
 //! |---|---|
-//! | `mod` | requests for the replicas of one token, or for the own store |
+//! | `mod` | requests for the replicas of one token, or for the local store |
 //! | `split` | requests with keys of several nodes |
 //! | `databases` | which databases a client may use |
-//! | `decider` | requests that one store must decide |
+//! | `decider` | requests that a single store must execute for all replicas |
 //! | `whole_ring`, `scan`, `search` | requests without keys |
 //! | `memcached` | the commands of memcached |
 
@@ -36,11 +36,11 @@ use crate::{command, error_text};
 
 pub(crate) use self::memcached::own_memcached;
 
-/// How far a request travels, and at which consistency level.
+/// Whether a request may go to other datacenters, and its consistency level.
 #[derive(Clone, Copy)]
 pub(crate) struct Reach {
     pub level: Consistency,
-    /// The client that has sent it. Only a client's write goes to other datacenters too.
+    /// The client that has sent the request. Only a client's write goes to other datacenters too.
     pub client: Option<SessionId>,
 }
 
@@ -52,7 +52,7 @@ impl Reach {
     };
 }
 
-/// All that the way of a request depends on.
+/// Everything that the routing of a request depends on.
 #[derive(Clone, Copy)]
 pub(crate) struct Router<'a> {
     pub database: Database,
@@ -155,7 +155,7 @@ impl Router<'_> {
         self.ring.segment_at(self.place_of(key)?)
     }
 
-    /// Refuses a `SORT` with patterns that may name keys of other nodes.
+    /// Refuses a `SORT` with patterns that may match keys on other nodes.
     pub(crate) fn check_sort_patterns(
         &self,
         command: &Command,

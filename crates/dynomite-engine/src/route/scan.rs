@@ -16,8 +16,8 @@ use crate::link::Link;
 const ASK_FOR_RUN: &[u8] = b"*2\r\n$4\r\nINFO\r\n$6\r\nserver\r\n";
 
 impl Router<'_> {
-    /// One node answers a scan from its first page to its last; then the next node of the rack, if
-    /// the whole ring is scanned.
+    /// Plans one page of a scan. One node answers all pages of its own keys. If the whole ring is
+    /// scanned, the scan then continues at the next node of that rack.
     pub(crate) fn plan_scan(
         &self,
         command: &'static Command,
@@ -60,14 +60,16 @@ impl Router<'_> {
             places: small(count),
             ring_digest: self.ring_digest(),
         };
-        // No other store can go on with the cursor, but a new scan takes a rack that serves.
+        // No other store can continue from this cursor. The client must start a new scan, which
+        // chooses a rack that is serving.
         let is_away = !self.links.get(target).is_some_and(Link::takes_requests);
         if cursor != 0 && (is_away || store_cursor == 0 && cursor != node.prefix("")) {
             return Err(old_cursor());
         }
         let part =
             |payload| JobPart::new(payload, store_question(command), SmallVec::from([target]));
-        // Netflix's engine takes no request without a key from a peer.
+        // Leave out the `INFO` for Netflix's engine, which accepts no request without a key from a
+        // peer.
         let run = (!self.settings.netflix_peers).then(|| part(Bytes::from_static(ASK_FOR_RUN)));
         let parts = run.into_iter().chain([part(sent.raw().clone())]);
         let merge = Merge::Page(Continuation {
@@ -82,7 +84,8 @@ impl Router<'_> {
         Ok(JobPlan::new(command, parts.collect(), merge))
     }
 
-    /// The node that answers the first page: of the local rack, unless another rack serves better.
+    /// The node that answers the first page. It is in the local rack, unless that rack cannot serve
+    /// the scan and another rack can.
     fn first_scanned(&self, scanned: Scanned, request: &Request) -> Result<LinkId, Bytes> {
         let racks = self.ring.topology().racks();
         let own = self.ring.topology().local_rack();
@@ -117,7 +120,8 @@ impl Router<'_> {
         })
     }
 
-    /// In another ring, a place is another node's, or has other keys.
+    /// A digest of the ring's layout, which invalidates cursors when the layout changes. The node
+    /// index in an old cursor would then refer to another node, or to other keys.
     fn ring_digest(&self) -> u32 {
         let racks = self.ring.topology().racks().iter();
         let changes = u32::try_from(self.ring.changed_at()).unwrap_or(u32::MAX);
@@ -130,7 +134,8 @@ impl Router<'_> {
         })
     }
 
-    /// The local nodes with keys of the database, in an order that all nodes agree on.
+    /// The nodes of this datacenter that hold keys of the database, in an order that all nodes
+    /// agree on.
     fn places(&self) -> Vec<LinkId> {
         if let Some(segment) = self.database_segment() {
             return self.ring.topology().segment(segment).local.clone();

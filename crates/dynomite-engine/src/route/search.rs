@@ -1,4 +1,4 @@
-//! Queries and changes of indexes.
+//! Routes the queries and index changes of the Search module.
 
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::resp::Request;
@@ -17,7 +17,9 @@ const NOT_SET_UP: &str = "ERR Dynomite: COMMAND needs the module Search in spec.
 const SPREAD: &str = "ERR Dynomite: COMMAND needs all keys on one node, and each rack has several: use a ring with one node in each rack";
 
 impl Router<'_> {
-    /// The leader executes it at quorum, whatever the client's level is. So no merge must repeat a change of an index.
+    /// Plans a Search command. The leader executes it at quorum, regardless of the client's
+    /// consistency level. So an acknowledged index change is on a majority, and no merge of
+    /// unreplicated writes has to repeat it.
     pub(crate) fn plan_search(
         &self,
         id: SessionId,

@@ -1,4 +1,5 @@
-//! Requests with keys of several nodes: `MGET` or `DEL` is split by segment, others get `CROSSSLOT`.
+//! Requests with keys on several nodes. Commands such as `MGET` and `DEL` are split by segment, and
+//! other commands get `CROSSSLOT`.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, write};
@@ -64,7 +65,8 @@ impl Router<'_> {
         self.with_deciders(command, plan, &segments)
     }
 
-    /// The error for keys of several nodes. It has the code of Redis Cluster, which clients know.
+    /// The error for keys on several nodes. It uses the error code of Redis Cluster, which clients
+    /// know.
     pub(crate) fn cross_slot(&self, what: &str) -> Bytes {
         let advice = self.hash_tag_advice();
         // Executed: no. Give the keys a common hash tag, as in `{tag}:key`, or keep them in one of
@@ -74,7 +76,7 @@ impl Router<'_> {
         ))
     }
 
-    /// The end of an error about keys of several nodes.
+    /// The advice to append to an error about keys on several nodes.
     pub(crate) fn hash_tag_advice(&self) -> String {
         match self.settings.placement.hash_tag {
             Some(tag) => {
@@ -104,8 +106,9 @@ impl Router<'_> {
     }
 }
 
-/// The requests of the parts: each the name in lower case, as Netflix's engine writes it, and its
-/// share of the arguments. All parts get the arguments after those of the last key.
+/// Builds the request of each part: the command's name in lower case, as Netflix's engine writes
+/// it, and the arguments of the part's keys. Every part also gets the trailing arguments, such as
+/// the path of `JSON.MGET`.
 fn fragments(
     name: &str,
     request: &Request,
@@ -141,7 +144,7 @@ fn fragments(
     out.into_iter().map(BytesMut::freeze).collect()
 }
 
-/// For each key its part, and which element of that part's answer is its own.
+/// For each key: the index of its part, and the index of its element in that part's answer.
 fn elements(places: &[u32], parts: usize) -> Vec<(u32, u32)> {
     let mut next = vec![0_u32; parts];
     places

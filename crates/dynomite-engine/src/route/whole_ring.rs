@@ -3,9 +3,9 @@
 //! Each node of a rack has only some keys, so a partial answer to a read such as `KEYS` or `DBSIZE`
 //! must never pass as complete.
 //!
-//! Flushes and changes of functions are executed by the deciding store of every token. Each token
-//! orders and numbers its part like any other write. The parts are not atomic together, so the command
-//! is refused beforehand if a part is known to fail.
+//! Flushes and changes of functions are executed by the leader or only replica of every token. Each
+//! token replicates its part like any other write. The parts are not atomic as a whole, so the
+//! command is refused beforehand if any part is known to fail.
 
 use bytes::Bytes;
 use dynomite_order::identify;
@@ -25,7 +25,8 @@ use crate::job::{JobOrAnswer, JobPart, JobPlan, Question, Rule};
 use crate::link::{Ability, Link};
 
 impl Router<'_> {
-    /// A read of all keys whose answers cannot be merged. It has the client's level, as a read of one key has.
+    /// Plans a read over all keys whose answers cannot be merged, so that one node must have all
+    /// keys. It uses the client's consistency level, like a read of one key.
     pub(crate) fn plan_for_one_node(
         &self,
         id: SessionId,
@@ -87,7 +88,8 @@ impl Router<'_> {
             _ if parts.len() == 1 && self.ring.owners().is_none() => Merge::Only,
             Gather::Lists | Gather::OneNode => Merge::Lists,
             Gather::Sum => Merge::Sum,
-            // The counter itself rises by the number of parts, and would always choose the same part.
+            // Hash the message counter. The counter itself grows by the number of parts per
+            // request, and so would always choose the same part.
             Gather::Any => Merge::Any(
                 usize::try_from(identify(&[self.links.next_message()]) >> 32).unwrap_or_default(),
             ),
@@ -100,7 +102,8 @@ impl Router<'_> {
         ))
     }
 
-    /// Fails with the client's error if the seeds lack an owner in this rack.
+    /// Fails with the error for the client if the seeds do not list every node of this rack that
+    /// owns a range.
     pub(super) fn check_rack(&self, rack: &Rack<LinkId>) -> Result<(), Bytes> {
         let is_whole = self
             .ring
@@ -111,7 +114,8 @@ impl Router<'_> {
             .ok_or_else(|| error_text::reply(error_text::PEER_NOT_CONNECTED))
     }
 
-    /// `groups` has the group that answers each part.
+    /// Wraps `merge` so that it drops the keys that the answering node does not own. `groups` has
+    /// the group that answers each part.
     pub(super) fn without_foreign_keys(
         &self,
         merge: Merge,
@@ -168,8 +172,9 @@ impl Router<'_> {
             .ok();
         plan.fragments = ring.as_ref().map_or(0, |ring| ring.fragments);
         if let Some(ring) = ring.filter(|ring| self.are_served(&ring.parts)) {
-            // Without a home, all parts take the same way as the first.
-            // Clients send `INFO` when they connect, so it does not wait for a silent node's counts.
+            // Without a group, these parts are routed directly to stores, like the first part.
+            // Clients send `INFO` when they connect, so it does not wait for the counts of an
+            // unresponsive node.
             for mut part in ring.parts {
                 part.group = None;
                 part.if_silent = (counts == KeyCounts::Ring).then_some(error_text::NO_COUNTS);
@@ -179,7 +184,8 @@ impl Router<'_> {
         plan
     }
 
-    /// Some clients give up for good if `INFO` fails when they connect.
+    /// Whether another replica must answer `INFO`, because the local store cannot. Some clients
+    /// give up permanently if `INFO` fails when they connect.
     fn asks_replica_for_info(&self) -> bool {
         let has_store = self.links.get(LinkId::STORE).is_some_and(Link::is_up);
         let can_answer = has_store && self.replication.state() == RunState::Normal;
@@ -190,7 +196,7 @@ impl Router<'_> {
         self.settings.may_flush(database)
     }
 
-    /// Fails with the client's error unless this engine's settings allow the command.
+    /// Fails with the error for the client unless this engine's settings allow the flush.
     pub(crate) fn check_flush(&self, command: &Command) -> Result<(), Bytes> {
         let database = self.database;
         let text = match command.name {
@@ -270,7 +276,8 @@ impl Router<'_> {
         parts.iter().all(is_served)
     }
 
-    /// Fails with the client's error if a connected engine of this datacenter lacks the ability.
+    /// Fails with the error for the client if a connected engine of this datacenter does not have
+    /// the ability.
     pub(crate) fn check_ability(&self, name: &str, ability: Ability) -> Result<(), Bytes> {
         let lacks = |link: &&Link| link.takes_requests() && !link.is_able(ability);
         let Some(link) = self.links.local_peers().find(lacks) else {

@@ -1,13 +1,14 @@
 //! Balances clients over the nodes of a rack that has grown.
 //!
-//! A pool keeps the connections that it has, so a new node would get no clients. A node with clearly
-//! more clients closes a few connections now and then, and some of those clients reconnect to the new
-//! node. A restart causes no such thing, or a roll would close each connection more often than it must.
+//! A connection pool keeps its connections, so a new node would get no clients. So a node with
+//! clearly more clients closes a few connections now and then, and some of those clients reconnect
+//! to the new node. A restart does not trigger this balancing, because a rolling restart would then
+//! close each connection more often than necessary.
 //!
-//! No client may see an error, so a connection closes only right after an answer, and pools check a
-//! connection before they reuse it. Only a pool is sure to do that: a program with one quiet
-//! connection may end when that connection closes. So only busy connections leave, and only if their
-//! address has several. A rack may stay uneven for that.
+//! No client may see an error. So a connection is closed only right after an answer, and a pool
+//! notices that before it reuses the connection. Only a pool is sure to check: a program with a
+//! single quiet connection may exit when that connection closes. So only busy connections are
+//! closed, and only if their address has several of them. As a result, a rack may stay unbalanced.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -21,26 +22,29 @@ use crate::interface::{Now, RunState, SessionId, Settings};
 use crate::limits::{SHARE_INTERVAL, SHARE_MIN, SHARE_PERIOD};
 use crate::link::{Link, Links};
 
-/// For how many rounds a new connection stays. Short connections spread without help, and their
-/// clients, such as `redis-benchmark`, have no pool that connects again.
+/// For how many balancing rounds a new connection is not closed. Short-lived connections spread
+/// over the nodes by themselves, and their clients, such as `redis-benchmark`, have no pool that
+/// reconnects.
 const SPARED_ROUNDS: u8 = 3;
 
-/// A connection is busy from this many requests in one round on. Health checks are rarer.
+/// A connection counts as busy if it sends this many requests in one round. Health checks send
+/// fewer.
 const BUSY_REQUESTS: u64 = 20;
 
-/// So many busy connections of one address count as a pool.
+/// This many busy connections from one address count as a pool.
 const POOL: usize = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct Balance {
-    /// When the clients were last compared with those of other nodes.
+    /// When the number of clients was last compared with the other nodes.
     compared_at: Duration,
     rack_size: Option<usize>,
-    /// Until when clients may leave.
+    /// Until when client connections may be closed for balancing.
     until: Duration,
 }
 
-/// How many of `own` clients leave at once when another node has `fewest`.
+/// How many of this node's `own` clients are disconnected in one round, if the least loaded node
+/// has `fewest`.
 fn leaving(own: u64, fewest: u64) -> u64 {
     let more = own.saturating_sub(fewest);
     if more <= SHARE_MIN.max(own / 4) {
@@ -49,15 +53,17 @@ fn leaving(own: u64, fewest: u64) -> u64 {
     more.div_ceil(16)
 }
 
-/// A mesh's proxy passes the connections of all programs on from one address of the pod.
+/// Whether `host` is a service mesh's proxy. Such a proxy forwards the connections of all programs
+/// from one address of the pod, so they would look like one pool.
 fn is_proxy(host: &str, own_host: &str) -> bool {
     let host = host.trim_matches(['[', ']']);
-    // Istio takes `::6` for IPv6.
+    // Istio uses `::6` for IPv6.
     host == own_host || host.starts_with("127.") || ["::1", "::6"].contains(&host)
 }
 
 impl Session {
-    /// Ends the connection of a client that is to leave, when it has all its answers.
+    /// Closes the connection of a client that was chosen for balancing, once the client has all its
+    /// answers.
     pub(super) fn leave_if_answered(&mut self) {
         let is_answered = self.in_flight() == 0 && self.inbox.is_empty();
         if let Some(client) = self.client_mut() {
@@ -68,7 +74,8 @@ impl Session {
 }
 
 impl Sessions {
-    /// Lets a few clients go, if the rack has grown, and another of its nodes has clearly fewer.
+    /// Chooses a few clients to disconnect, if the rack has grown and another of its nodes has
+    /// clearly fewer clients.
     pub(crate) fn share_clients(
         &mut self,
         now: Now,
@@ -109,7 +116,8 @@ impl Sessions {
         }
     }
 
-    /// Picks the busiest connections of pools, because they are the surest to be a pool's.
+    /// Picks the busiest connections of apparent pools, because these are the most likely to really
+    /// belong to a pool.
     fn choose_leaving(&self, count: u64, own_host: &str) -> Vec<SessionId> {
         let mut pools: BTreeMap<&str, Vec<(u64, SessionId, &Client)>> = BTreeMap::new();
         for (id, session) in self.by_id.iter().filter(|_| count > 0) {
@@ -136,8 +144,9 @@ impl Sessions {
 }
 
 impl Client {
-    /// A pipelining client always has a request in flight. And a new connection would silently reset
-    /// a client's own consistency level.
+    /// Whether this client may be disconnected for balancing. A pipelining client may not, because
+    /// it always has a request in flight. Nor may a client that has set its own consistency level,
+    /// because a new connection would silently reset that level.
     fn may_leave(&self) -> bool {
         !self.overlaps
             && self.consistency().is_none()

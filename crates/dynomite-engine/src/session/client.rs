@@ -19,31 +19,31 @@ pub(crate) enum ReplyMode {
     SkipNext,
 }
 
-/// A state of a client's connection that matters beyond the part that sets it. The details, such as
-/// the queued commands or the subscriptions, stay with that part.
+/// A state of a client's connection that more than one component needs to know. The details, such
+/// as the queued commands or the subscriptions, stay with the component that sets the mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     Resp3,
-    /// It is a program of this node.
+    /// The client is a program of this node, such as the sidecar.
     Trusted,
-    /// It must authenticate first.
+    /// The client must authenticate first.
     Anonymous,
-    /// Its user lacks some rights.
+    /// The client's user does not have all permissions.
     Restricted,
-    /// It has sent `MULTI`.
+    /// The client has sent `MULTI`.
     Transaction,
     Watch,
     Subscriber,
-    /// It has sent `MONITOR`, which also makes it a subscriber.
+    /// The client has sent `MONITOR`, which also makes it a subscriber.
     Monitor,
     Tracking,
-    /// Another client has redirected its invalidations to it.
+    /// Another client has redirected its tracking invalidations to this client.
     RedirectTarget,
-    /// Its `MULTI` was refused, and neither `EXEC` nor `DISCARD` has come.
+    /// The client's `MULTI` was refused, and it has not sent `EXEC` or `DISCARD` since.
     RefusedTransaction,
-    /// Its last `SELECT` was refused.
+    /// The client's last `SELECT` was refused.
     RefusedDatabase,
-    /// Its `SCRIPT DEBUG` was refused, and it has sent no script since.
+    /// The client's `SCRIPT DEBUG` was refused, and it has sent no script since.
     RefusedDebugger,
 }
 
@@ -64,11 +64,11 @@ pub(crate) struct Client {
     pub(super) details: Box<ClientDetails>,
     pub(super) replies: ReplyMode,
     pub(super) heard: Duration,
-    /// It sends requests while earlier ones have no answer yet.
+    /// The client pipelines: it sends requests while earlier requests are unanswered.
     pub(super) overlaps: bool,
     /// Close the connection after its answers, so that the client moves to another node.
     pub(super) leaves: bool,
-    /// How often the node has shared its clients since this client connected.
+    /// The number of balancing rounds since this client connected.
     pub(super) share_rounds: u8,
     pub(super) answered_before_round: u64,
 }
@@ -112,7 +112,7 @@ impl Client {
         self.database = database;
     }
 
-    /// The client's own level, which overrides the ring's.
+    /// The client's own consistency level, which overrides the ring's level.
     pub(crate) fn consistency(&self) -> Option<Consistency> {
         self.consistency
     }
@@ -129,7 +129,7 @@ impl Client {
         modes.iter().any(|mode| self.is_in(*mode))
     }
 
-    /// Returns whether the mode was on.
+    /// Turns a mode on or off. Returns whether the mode was on before.
     pub(super) fn switch(&mut self, mode: Mode, is_on: bool) -> bool {
         let was_on = self.is_in(mode);
         if was_on != is_on {
@@ -138,7 +138,7 @@ impl Client {
         was_on
     }
 
-    /// Whether its user or earlier commands change the meaning of the next command.
+    /// Whether the client's user or its earlier commands change the meaning of its next command.
     pub(crate) fn has_mode(&self) -> bool {
         !self.database.is_zero()
             || self.is_in_any(&[
@@ -152,7 +152,8 @@ impl Client {
             ])
     }
 
-    /// Whether the client would lose something with its connection.
+    /// Whether the client would lose state, such as a transaction or subscriptions, if its
+    /// connection were closed.
     pub(crate) fn needs_connection(&self) -> bool {
         self.replies != ReplyMode::On
             || self.is_in_any(&[
@@ -165,7 +166,7 @@ impl Client {
             ])
     }
 
-    /// The session's share of `RESET`.
+    /// Resets the state that the session keeps, for `RESET`.
     pub(crate) fn reset(&mut self) {
         self.name.clear();
         self.consistency = None;

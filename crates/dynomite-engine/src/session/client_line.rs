@@ -18,7 +18,7 @@ use crate::limits::MAX_CLIENT_NAME;
 /// The field `oll` counts unread answers in blocks of this size.
 const OUTPUT_BLOCK: usize = 16 * 1024;
 
-/// The facts about a client that only its line needs.
+/// The facts about a client that only `CLIENT LIST` and `CLIENT INFO` need.
 #[derive(Debug, Default)]
 pub(crate) struct ClientDetails {
     connected: Duration,
@@ -45,12 +45,12 @@ impl ClientDetails {
 /// What other parts of the engine know about a client.
 pub(crate) struct ClientFacts<'a> {
     pub user: &'a str,
-    /// Its channels, patterns and shard channels.
+    /// The numbers of the client's channels, patterns and shard channels.
     pub subscriptions: [usize; 3],
-    /// The commands and the bytes of its open transaction.
+    /// The number of commands and bytes in the client's open transaction.
     pub queued: Option<(usize, usize)>,
     pub redirection: i64,
-    /// Bytes of its requests that wait for earlier requests to finish.
+    /// Bytes of the client's requests that wait for earlier requests to finish.
     pub in_lane: usize,
 }
 

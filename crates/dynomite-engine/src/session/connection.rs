@@ -1,4 +1,4 @@
-//! One accepted connection: answers leave in the order in which the requests came.
+//! One accepted connection. Its answers are sent in the order in which the requests arrived.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -28,10 +28,11 @@ pub(crate) enum Role {
     Store,
 }
 
-/// The position of one answer in the queue.
+/// The position of one answer in the queue. A slot is reserved when its request arrives, and filled
+/// later.
 #[derive(Debug)]
 struct Slot {
-    /// The message to answer, for peers.
+    /// For a peer's request: the message id and the `same_dc` flag, which the answer repeats.
     message: Option<(u64, bool)>,
     /// The answer's RESP3 type, for RESP3 clients.
     shape: Option<Shape>,
@@ -52,24 +53,26 @@ pub(crate) struct Session {
     messages: VecDeque<(u64, Bytes)>,
     /// Sequence number of the first slot.
     first: u64,
-    /// How many requests of a client may be open.
+    /// How many requests a client may have in flight.
     window: usize,
     /// Bytes of answers that wait for an earlier answer.
     waiting: usize,
-    /// At most this many unsent bytes are notices. No request of the peer has caused them, so they
-    /// must not pause reading its entries and heartbeats.
+    /// An upper bound of the unsent bytes that are notices. No request of the peer has caused these
+    /// bytes, so they must not pause the reading of its log entries and heartbeats.
     pub(super) notice_bytes: usize,
     input_charge: Charge,
     unread_charge: Charge,
     pub(super) paused: bool,
     pub(super) parked: Option<Box<Parked>>,
-    /// The client sends nothing more, but its input has requests that wait behind a parked request.
+    /// The client has closed its sending side, but its input still has requests that wait behind a
+    /// parked request.
     pub(super) has_ended: bool,
-    /// The client's connection is gone too. Its requests still run, and their answers are dropped.
+    /// The client's connection is completely closed. Its requests still run, and their answers are
+    /// dropped.
     pub(super) is_gone: bool,
-    /// Nothing more is taken from this session; it closes when the last answer has left.
+    /// No more requests are read from this session. It closes when the last answer has been sent.
     pub(super) closing: bool,
-    /// The driver has been told to close it.
+    /// The driver has been told to close the connection.
     pub(super) closed: bool,
 }
 
@@ -179,7 +182,8 @@ impl Session {
         self.newest()
     }
 
-    /// Carries out the newest request, a `CLIENT REPLY`. It is answered only if it turns replies on.
+    /// Executes the newest request, a `CLIENT REPLY`. That request is answered only if it turns
+    /// replies on.
     pub(crate) fn set_replies(&mut self, replies: ReplyMode) {
         self.set_newest_muted(replies != ReplyMode::On);
         if let Some(client) = self.client_mut()
@@ -195,7 +199,7 @@ impl Session {
         }
     }
 
-    /// How many requests have their answer.
+    /// How many requests have been answered.
     pub(crate) fn answered(&self) -> u64 {
         self.first
     }
@@ -276,7 +280,8 @@ impl Session {
         self.count_unread();
     }
 
-    /// The requests that count against the window. A parked request must not pause reading.
+    /// The requests that count towards the limit of requests in flight. A parked request does not
+    /// count, because it must not pause reading.
     pub(super) fn counted_requests(&self) -> usize {
         let parked = usize::from(self.parked.is_some());
         self.slots.len().saturating_sub(parked)
@@ -298,8 +303,8 @@ impl Session {
         self.paused
     }
 
-    /// Adapts the window of open requests to the size of the answers. Sizes are unknown in advance,
-    /// and many large values at once would fill every buffer on their way.
+    /// Adapts the limit of requests in flight to the size of the answers. Sizes are unknown in
+    /// advance, and many large values at once would fill every buffer on their way.
     fn learn(&mut self, answer: usize) {
         if answer < LARGE_ANSWER {
             self.window = (self.window + 1).min(MAX_SESSION_IN_FLIGHT);
@@ -316,7 +321,8 @@ impl Session {
         }
     }
 
-    /// `in_lane` counts the bytes of requests that wait for earlier requests to finish.
+    /// The bytes that are pending for this session. `in_lane` counts the bytes of requests that
+    /// wait for earlier requests to finish.
     fn backlog(&self, in_lane: usize) -> usize {
         let unparsed = self.parked.as_ref().map_or(0, |_| self.inbox.len());
         self.out.unsent().saturating_sub(self.notice_bytes) + in_lane + unparsed

@@ -1,6 +1,7 @@
-//! An engine that stops closes each client's connection between two transactions.
+//! When the engine shuts down, it closes each client's connection between two transactions.
 //!
-//! Some libraries take a broken connection during a `WATCH` for a changed key, and report no error.
+//! That matters because some client libraries treat a broken connection during a `WATCH` as a
+//! changed key, and report no error.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,13 +13,13 @@ use crate::limits::SHORT_TRANSACTION;
 
 #[derive(Debug)]
 pub(super) struct Drain {
-    /// The clients that may finish their transactions, and until when.
+    /// The clients that may finish their transactions. The next field is their deadline.
     finishing: BTreeSet<SessionId>,
     until: Duration,
 }
 
 impl Sessions {
-    /// Accepts no more clients and peers.
+    /// Begins the shutdown: no more clients and peers are accepted.
     pub(crate) fn begin_drain(&mut self, now: Now) {
         let ids = self.ids().into_iter();
         self.drain = Some(Drain {
@@ -35,12 +36,14 @@ impl Sessions {
         (self.drain.as_ref()).is_some_and(|it| it.finishing.contains(&id))
     }
 
-    /// Whether no client may send another request.
+    /// Whether all clients have finished their transactions, so that no client may send another
+    /// request.
     pub(crate) fn have_clients_finished(&self) -> bool {
         (self.drain.as_ref()).is_some_and(|it| it.finishing.is_empty())
     }
 
-    /// A parked request may be a deferred `WATCH`.
+    /// Whether a client is in a transaction. A parked request counts too, because it may be a
+    /// postponed `WATCH`.
     fn is_in_transaction(&self, id: SessionId) -> bool {
         let session = self.get(id).filter(|it| it.client().is_some());
         session.is_some_and(|it| matches!(it.parked.as_deref(), Some(Parked::Turn { .. })))
@@ -48,7 +51,8 @@ impl Sessions {
             || self.is_in(id, Mode::Transaction)
     }
 
-    /// Call this before each request of a session.
+    /// During a shutdown, closes a session whose transaction has ended or run out of time. Call
+    /// this before each request of a session.
     pub(crate) fn close_between_transactions(&mut self, now: Now, id: SessionId) {
         let is_late = |it: &Drain| now.since_start >= it.until;
         if self.finishes_transaction(id)

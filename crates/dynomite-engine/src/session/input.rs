@@ -1,7 +1,8 @@
 //! Takes the next request of a session, or makes the session wait.
 //!
-//! A session waits while its own answers pile up, and while the links cannot keep up. Incomplete
-//! requests are limited too: above a total size, only one client at a time may continue.
+//! A session waits while its own answers pile up, and while the links cannot keep up. The memory
+//! for partly received requests is limited too: above a total size, clients take turns, and only
+//! one client at a time may continue to send.
 
 use std::collections::VecDeque;
 
@@ -26,23 +27,24 @@ pub(crate) enum Input {
     Notice(Notice),
     /// A client has sent invalid bytes, and has been given the error.
     Malformed,
-    /// A peer cannot be understood, for this reason.
+    /// A peer has sent a message that cannot be parsed, for this reason.
     Unusable(String),
 }
 
-/// The sessions that wait for room.
+/// The sessions that are paused because the links are overloaded or input memory is low.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
-    /// Sessions from which nothing is taken until the links have room.
+    /// Sessions from which no request is taken until the links have caught up.
     waiting: Vec<SessionId>,
-    /// The one client that may continue its large request while room is short.
+    /// The one client that may continue to send its large request while input memory is low.
     arriving: Option<SessionId>,
     /// Clients that wait for their turn to continue, oldest first.
     queue: VecDeque<SessionId>,
 }
 
 impl Turns {
-    /// Whether a session must pause. If so, it is woken when there is room.
+    /// Whether a session must pause because the links are overloaded. If so, it is woken when the
+    /// load changes.
     fn must_wait(&mut self, id: SessionId, session: &Session, load: Load) -> bool {
         let waits = load.stops(session.is_client()) && session.has_input();
         if waits && !self.waiting.contains(&id) {
@@ -51,7 +53,8 @@ impl Turns {
         waits
     }
 
-    /// Whether a client may continue its incomplete request while room is short. If not, it is queued.
+    /// Whether a client may continue to send its incomplete request while input memory is low. If
+    /// not, the client is queued.
     fn may_arrive(&mut self, id: SessionId) -> bool {
         let may = *self.arriving.get_or_insert(id) == id;
         if !may && !self.queue.contains(&id) {
@@ -66,7 +69,7 @@ impl Sessions {
         self.get(id).is_some_and(|session| !session.closing)
     }
 
-    /// Bytes that are missing of a message of the order.
+    /// How many bytes of a partly received message of the order's protocol are still missing.
     pub(crate) fn missing_bytes(&self, id: SessionId) -> usize {
         match self.get(id).map(|session| &session.role) {
             Some(Role::Peer(peer)) => peer.strings.missing(),
@@ -157,7 +160,8 @@ impl Sessions {
         }
     }
 
-    /// The parser skips a request that is too large. After other errors it cannot find the next one.
+    /// Answers invalid input with an error. The parser skips a request that is too large. After
+    /// other errors it cannot find the next request, so the connection is closed.
     fn refuse_input(&mut self, id: SessionId, error: &ProtocolError) {
         let sequence = self.by_id[id].open_slot(None);
         let is_skipped = matches!(error, ProtocolError::TooLarge(_));
@@ -180,7 +184,7 @@ impl Sessions {
         self.outputs.push_back(Output::PauseRead(id));
     }
 
-    /// The load of the links has changed, so the sessions that waited for them may go on.
+    /// The load of the links has changed, so the sessions that waited for them may continue.
     pub(crate) fn wake_waiting(&mut self) {
         self.woken.extend(self.turns.waiting.drain(..));
     }
@@ -189,8 +193,8 @@ impl Sessions {
         self.input.used() >= PARTIAL_BYTES_OF_ALL
     }
 
-    /// Whether the last bytes of this session took the sum of incomplete requests beyond the limit.
-    /// Small requests are not to blame.
+    /// Whether the total size of incomplete requests is above its limit, and this session has a
+    /// large incomplete request. Sessions with small requests are not the cause.
     pub(crate) fn overflows_input(&self, id: SessionId) -> bool {
         self.input.is_exceeded()
             && self
@@ -198,14 +202,16 @@ impl Sessions {
                 .is_some_and(|session| session.inbox.len() > LARGE_ANSWER)
     }
 
-    /// A request is complete, or its client is gone: the next client may continue.
+    /// A request is complete, or its client has disconnected, so the next client in the queue may
+    /// continue.
     pub(super) fn has_arrived(&mut self, id: SessionId) {
         if self.turns.arriving == Some(id) {
             self.pass_turn();
         }
     }
 
-    /// Gives the turn to the next client in the queue; to all when there is room again.
+    /// Lets the next client in the queue continue its large request, or all clients if there is
+    /// enough input memory again.
     fn pass_turn(&mut self) {
         self.turns.arriving = None;
         while let Some(next) = self.turns.queue.pop_front() {
@@ -219,7 +225,8 @@ impl Sessions {
         }
     }
 
-    /// Passes the turn on if its holder is silent, or if there is room again.
+    /// Lets the next client continue if the current client has stopped sending, or if there is
+    /// enough input memory again.
     pub(crate) fn watch_turn(&mut self, now: Now) {
         if self.turns.queue.is_empty() {
             return;

@@ -1,4 +1,5 @@
-//! Enforces the store's limits for clients: their number, idle time, arguments and unread answers.
+//! Enforces the store's client limits: the number of clients, their idle time, the size of
+//! arguments, and unread output.
 //!
 //! The store cannot enforce them, because it sees only the connections of the engine.
 
@@ -19,13 +20,13 @@ use crate::limits::{CLIENT_CHECK, MAX_ALL_OUTPUT_BYTES, MAX_OUTPUT_BYTES};
 pub(crate) struct EnforcedLimits {
     limits: ClientLimits,
     checked_at: Duration,
-    /// Empty while no limit needs a clock.
+    /// The timers of each client. Empty while no time-based limit applies.
     clocks: SecondaryMap<SessionId, ClientClocks>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct ClientClocks {
-    /// The last check at which the client waited for something, or had read something.
+    /// The last check at which the client was waiting for something, or had read some output.
     active_at: Duration,
     /// The last check at which the client was within its soft limit.
     within_at: Duration,
@@ -63,7 +64,8 @@ impl EnforcedLimits {
         (session.unread() > limit).then_some(limit)
     }
 
-    /// The error for a request with too long an argument, or that asks for too long a string.
+    /// The error for a request that has too long an argument, or that would create too long a
+    /// string.
     pub(crate) fn refuse_size(&self, request: &Request) -> Option<Bytes> {
         let ClientLimits {
             bulk_bytes,
@@ -86,7 +88,7 @@ impl EnforcedLimits {
     }
 }
 
-/// The least length of the string after a request that writes at an offset.
+/// The minimum length of the string after a `SETRANGE` or `SETBIT`.
 fn length_after(request: &Request) -> Option<u64> {
     let offset = || u64::try_from(request.number(2)?).ok();
     if request.arg_is(0, "setrange") && !request.arg(3).is_empty() {
@@ -99,7 +101,7 @@ fn length_after(request: &Request) -> Option<u64> {
 }
 
 impl Sessions {
-    /// Takes the limits that the store has reported. They stay while the store is away.
+    /// Sets the limits that the store has reported. They remain in force while the store is down.
     pub(crate) fn set_client_limits(&mut self, limits: ClientLimits) {
         if std::mem::replace(&mut self.enforced.limits, limits) != limits {
             tracing::info!(?limits, "the limits for clients have changed");
@@ -129,7 +131,8 @@ impl Sessions {
         if now < enforced.checked_at + CLIENT_CHECK {
             return;
         }
-        // A client may have been active until just before this check.
+        // Measure up to the previous check, because a client may have been active until just before
+        // this check.
         let last_check = std::mem::replace(&mut enforced.checked_at, now);
         let has_passed =
             |since, seconds| last_check.saturating_sub(since) > Duration::from_secs(seconds);

@@ -1,8 +1,8 @@
-//! What a session of a memcached ring has in addition.
+//! The additional state of a session in a memcached ring.
 //!
-//! A write goes to its decider first, and a read goes straight to a replica, so the requests of a
-//! pipeline could overtake each other. A request therefore waits if an open request of its client has
-//! the same key, unless both are reads.
+//! A write first goes to the replica that decides its result, while a read goes straight to any
+//! replica. So pipelined requests could overtake each other. To prevent that, a request waits if an
+//! unanswered request of the same client has the same key, unless both are reads.
 
 use std::collections::VecDeque;
 
@@ -44,7 +44,8 @@ impl Sessions {
 }
 
 impl MemcachedSession {
-    /// Records a request, and returns whether it may start beside the requests from `oldest` on.
+    /// Records a request, and returns whether it may start while the requests from sequence number
+    /// `oldest` on are still in flight.
     fn admit(&mut self, oldest: u64, sequence: u64, command: &Command) -> bool {
         for open in [&mut self.reads, &mut self.writes] {
             while open.pop_front_if(|it| it.0 < oldest).is_some() {}
@@ -75,7 +76,8 @@ impl MemcachedSession {
     }
 }
 
-/// A collision only makes a request wait.
+/// A hash of a request's key, or [`ALL_KEYS`] for several keys. A collision is harmless: it only
+/// makes a request wait.
 fn digest(keys: &[u8]) -> u32 {
     let mix = |sum: u32, byte: &u8| {
         (*byte != b' ').then(|| sum.wrapping_mul(31).wrapping_add((*byte).into()))
@@ -83,7 +85,7 @@ fn digest(keys: &[u8]) -> u32 {
     keys.iter().try_fold(1, mix).unwrap_or(ALL_KEYS)
 }
 
-/// An answer for a client of memcached. The engine's own errors are RESP until here.
+/// Converts an answer for a memcached client. The engine's own errors are in RESP up to this point.
 pub(super) fn for_client(answer: Bytes) -> Bytes {
     match answer.strip_prefix(b"-ERR ") {
         Some(text) => [b"SERVER_ERROR ", text].concat().into(),

@@ -1,4 +1,5 @@
-//! The connections that this node accepts: clients, peers, and the store as a replica.
+//! The connections that this node accepts, called *sessions*: from clients, from peers, and from
+//! the store as a replica.
 //!
 //! A session gets its answers in the order of its requests, whatever order the racks answer in. Each
 //! request opens a slot, and [`Sessions::answer`] fills it.
@@ -7,10 +8,10 @@
 //! |---|---|
 //! | `mod` | all sessions: accepting, answering, closing |
 //! | `connection`, `client`, `peer` | one session, and what belongs to its role |
-//! | `input`, `parser` | the next request, and when a session must wait with it |
+//! | `input`, `parser` | reading the next request, and backpressure |
 //! | `protocol`, `memcached` | what differs between the clients' protocols |
-//! | `parking` | clients that wait for their last request |
-//! | `limits`, `balance` | clients that are disconnected, or sent to another node |
+//! | `parking` | clients that are suspended until their last request has finished |
+//! | `limits`, `balance` | disconnecting clients that exceed a limit, or to balance the nodes |
 //! | `client_line` | a client in `CLIENT LIST` |
 
 mod balance;
@@ -66,21 +67,22 @@ pub struct Refused;
 pub enum SessionKind {
     /// A client, from this address (for `CLIENT LIST`).
     Client(String),
-    /// A program of this node, which gets in while the node is full.
+    /// A program of this node, which is accepted even at the client limit.
     Local(String),
     Peer,
-    /// The local store, at the address of `Engine::set_order`.
+    /// The local store, which connects as a replica to the address given to `Engine::set_order`.
     Store,
 }
 
 #[derive(Debug)]
 pub(crate) struct Sessions {
     by_id: SlotMap<SessionId, Session>,
-    /// The clients, by their numbers.
+    /// The clients, by their client IDs.
     by_number: BTreeMap<u64, SessionId>,
     trusted_clients: usize,
-    /// Its upper half differs between engines, so that a number names one client in the whole
-    /// datacenter. Numbers stay below 2^53, which JavaScript can count.
+    /// The last client ID that was given out. The upper half differs between engines, so that an ID
+    /// identifies one client in the whole datacenter. IDs stay below 2^53, so that JavaScript can
+    /// represent them exactly.
     last_client_number: u64,
     /// Requests that have not been parsed.
     input: Budget,
@@ -93,8 +95,8 @@ pub(crate) struct Sessions {
     drain: Option<drain::Drain>,
     watch_gate: watch_gate::WatchGate,
     balance: balance::Balance,
-    /// Sessions to look at again before the current event ends. First in, first out, so that blocked
-    /// clients keep their order.
+    /// Sessions to process again before the current event ends. First in, first out, so that
+    /// blocked clients keep their order.
     woken: VecDeque<SessionId>,
     /// The sessions that have bytes to send.
     listed: Vec<SessionId>,
@@ -122,7 +124,8 @@ impl Sessions {
         }
     }
 
-    /// Accepts a new connection, or turns it away: the node is full, or it stops.
+    /// Accepts a new connection, or refuses it because the node has reached its connection limit or
+    /// is shutting down.
     pub(crate) fn accept(
         &mut self,
         settings: &Settings,
@@ -208,7 +211,7 @@ impl Sessions {
         self.client(id).map_or(Database::ZERO, Client::database)
     }
 
-    /// Returns whether the client was in that mode before.
+    /// Turns a client's mode on or off. Returns whether the client was in that mode before.
     pub(crate) fn set_mode(&mut self, id: SessionId, mode: Mode, is_on: bool) -> bool {
         let Some(client) = self.client_mut(id) else {
             return false;
@@ -224,7 +227,7 @@ impl Sessions {
         self.by_number.len()
     }
 
-    /// The clients without the programs of this node.
+    /// The number of clients, not counting the programs of this node.
     pub(crate) fn outside_clients(&self) -> usize {
         self.clients() - self.trusted_clients
     }
@@ -237,7 +240,7 @@ impl Sessions {
         self.by_number.get(&number).copied()
     }
 
-    /// Whether another engine has given out this number of a client.
+    /// Whether this client ID was given out by another engine.
     pub(crate) fn is_foreign_number(&self, number: u64) -> bool {
         number >> 32 != 0 && number >> 32 != self.last_client_number >> 32
     }
@@ -271,7 +274,8 @@ impl Sessions {
         }
     }
 
-    /// Answers a request. The answer leaves when all earlier requests of the session have theirs.
+    /// Answers a request. The answer is sent when all earlier requests of the session have been
+    /// answered.
     pub(crate) fn answer(&mut self, id: SessionId, sequence: u64, answer: Bytes) {
         let Some(session) = self.by_id.get_mut(id).filter(|session| !session.closed) else {
             return;
@@ -291,8 +295,8 @@ impl Sessions {
         }
     }
 
-    /// Sends a subscriber a message, behind the answers to its requests. It does not wait for a
-    /// parked request, which may block for ever.
+    /// Queues a message for a subscriber, behind the answers to its requests. The message does not
+    /// wait for a parked request, which may block for ever.
     pub(crate) fn push_message(&mut self, id: SessionId, message: &Bytes) {
         let earlier = self.get(id).map_or(0, Session::counted_requests);
         let most = if self.is_in(id, Mode::Monitor) {
@@ -303,14 +307,15 @@ impl Sessions {
         self.push_behind(id, earlier, message, most);
     }
 
-    /// Sends an invalidation behind all answers that the client may cache.
+    /// Queues an invalidation behind all answers that the client may cache.
     pub(crate) fn push_invalidation(&mut self, id: SessionId, message: &Bytes) {
         let is_blocked = self.blocked_ticket(id).is_some();
         let earlier = self.in_flight(id).saturating_sub(is_blocked.into());
         self.push_behind(id, earlier, message, MAX_OUTPUT_BYTES);
     }
 
-    /// Disconnects the client instead, if it has more unread bytes than its limit or than `most`.
+    /// Queues a message behind `earlier` outstanding answers. Disconnects the client instead if its
+    /// unread output exceeds its own limit or `most`.
     fn push_behind(&mut self, id: SessionId, earlier: usize, message: &Bytes, most: usize) {
         let Some(session) = self.get(id).filter(|it| !it.closing && !it.is_gone) else {
             return;
@@ -329,7 +334,7 @@ impl Sessions {
         });
     }
 
-    /// Sends a message of the order back to a peer.
+    /// Sends a message of the order's protocol back to a peer.
     pub(crate) fn send_order(&mut self, id: SessionId, message: &OrderMessage) {
         self.write(id, |session| message.write(&mut session.out));
     }
@@ -364,7 +369,8 @@ impl Sessions {
         None
     }
 
-    /// All outputs but bytes. Call it when no bytes are left, because it closes sessions.
+    /// The next output other than bytes to send. Call this only after all bytes have been polled,
+    /// because these outputs close sessions.
     pub(crate) fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
@@ -385,7 +391,7 @@ impl Sessions {
         }
     }
 
-    /// Has the engine look at a session again before the current event ends.
+    /// Makes the engine process a session again before the current event ends.
     pub(crate) fn wake(&mut self, id: SessionId) {
         self.woken.push_back(id);
     }
@@ -394,8 +400,9 @@ impl Sessions {
         self.woken.pop_front()
     }
 
-    /// Closes a session that has finished or does not read. Returns true for a finished session that
-    /// has no connection any more, which the caller must [`remove`](Self::remove).
+    /// Closes a session that has finished, or that has too much unread output. Returns true for a
+    /// finished session whose connection is already closed, which the caller must
+    /// [`remove`](Self::remove).
     pub(crate) fn close_if_due(&mut self, id: SessionId) -> bool {
         let Some(session) = self.by_id.get_mut(id) else {
             return false;
@@ -411,7 +418,8 @@ impl Sessions {
         false
     }
 
-    /// The other side sends nothing more. A parked client's input still has its turn.
+    /// The other side has closed its sending side. Requests that wait behind a parked request are
+    /// still executed.
     pub(crate) fn end_input(&mut self, id: SessionId, counters: &mut Counters) {
         let Some(session) = self.by_id.get_mut(id) else {
             return;
@@ -448,7 +456,7 @@ impl Sessions {
         self.has_arrived(id);
     }
 
-    /// Takes no more requests from a session, and closes it when its answers have left.
+    /// Stops reading requests from a session, and closes it when its answers have been sent.
     pub(crate) fn close_after_answers(&mut self, id: SessionId) {
         self.stop_reading(id);
         self.woken.push_back(id);
@@ -460,15 +468,16 @@ impl Sessions {
         if let Some(session) = self.by_id.get_mut(id) {
             let holds = session.unread() > 0;
             session.forget_answers();
-            // A session that closes after its last answer may wait forever, so abort it too.
+            // Also abort a session that is already closing but has unsent answers, because it could
+            // wait for ever for the client to read them.
             if !std::mem::replace(&mut session.closed, true) || holds {
                 self.outputs.push_back(Output::Abort(id));
             }
         }
     }
 
-    /// Ends the connections of the engines that have been silent for so long. None of their writes can then arrive
-    /// late, and they count as any other engine that is away.
+    /// Closes the connections of the engines that have sent nothing for `limit`. None of their
+    /// writes can then arrive late, and they are treated like any other engine that is down.
     pub(crate) fn abort_silent_peers(&mut self, now: Now, limit: Duration) {
         let is_silent = |(id, peer): &(SessionId, &Peer)| {
             matches!(peer.speaks(), PeerSpeaks::Numbers | PeerSpeaks::Source(_))

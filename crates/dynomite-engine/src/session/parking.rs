@@ -1,6 +1,7 @@
-//! Parks a client: its next request must wait, because the engine has not finished the last request.
+//! *Parks* (suspends) a client: its next request must wait, because the engine has not finished its
+//! last request.
 //!
-//! The engine still reads from a parked client, to notice when that client leaves.
+//! The engine still reads from a parked client, to notice when that client disconnects.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::Request;
@@ -19,10 +20,11 @@ pub(crate) enum Parked {
     Answers,
     /// The end of the blocking command with this ticket.
     Blocked(u64),
-    /// The answers to the requests before this request, which begins only then.
+    /// The answers to all earlier requests. Only then does this request start.
     Turn {
         request: AnyRequest,
-        /// It waits for the end of a handover too.
+        /// The request is also held back until [`Sessions::release_held`], for example during a
+        /// rescale.
         is_held: bool,
         _charge: Charge,
     },
@@ -30,9 +32,10 @@ pub(crate) enum Parked {
 
 /// The next step for a parked client.
 pub(crate) enum ParkedStep {
-    /// Its blocking command may go on. `is_leaving` says that it must not wait any more.
+    /// The client's blocking command may continue. `is_leaving` means that the connection is
+    /// closing, so the client must not keep waiting.
     Blocked { ticket: u64, is_leaving: bool },
-    /// The request with this sequence number has its turn.
+    /// The request with this sequence number may start now.
     Turn(u64, AnyRequest),
 }
 
@@ -54,7 +57,8 @@ impl Sessions {
         }
     }
 
-    /// Makes the newest request wait for the answers to earlier requests. Returns false if there are none.
+    /// Makes the newest request wait until the earlier requests are answered. Returns false if no
+    /// earlier request is outstanding.
     pub(crate) fn wait_for_turn(
         &mut self,
         id: SessionId,
@@ -64,7 +68,8 @@ impl Sessions {
             return Ok(false);
         }
         let bytes = request.raw().len();
-        // `EXEC` is short. It must not be refused here, because its transaction would stay open.
+        // Short requests are never refused here. That covers `EXEC`, whose transaction would
+        // otherwise stay open.
         if bytes > BOOKKEEPING_BYTES && !self.kept.has_room(bytes) {
             return Err(error_text::reply(error_text::OVERLOADED));
         }
@@ -96,7 +101,8 @@ impl Sessions {
         }
     }
 
-    /// Ends a wait that is over. Returns what the engine must do for the client, if anything.
+    /// Unparks a client whose wait is over. Returns what the engine must do for the client, if
+    /// anything.
     pub(crate) fn advance_parked(&mut self, id: SessionId) -> Option<ParkedStep> {
         let session = self.get(id)?;
         let is_over = match *session.parked.as_deref()? {
@@ -116,8 +122,9 @@ impl Sessions {
         }
     }
 
-    /// Keeps the session of a disconnected client until its input is used up: a client may close its
-    /// connection after a write. Returns false if no request waits, or if the client is blocked.
+    /// Keeps the session of a disconnected client until its remaining requests have run, because a
+    /// client may close its connection right after it has sent a write. Returns false if no request
+    /// waits, or if the client is blocked.
     pub(crate) fn keep_for_parked(&mut self, id: SessionId) -> bool {
         let Some(session) = self.by_id.get_mut(id).filter(|it| !it.closing) else {
             return false;

@@ -13,11 +13,11 @@ pub(super) enum Next {
     Nothing,
     Request(AnyRequest, Option<Header>),
     Control(Tag),
-    /// A message of the order; `None` for one of a later release.
+    /// A message of the order's protocol; `None` for an unknown message of a newer release.
     Order(Option<OrderMessage>),
     /// Invalid bytes from a client, which gets the error.
     Malformed(ProtocolError),
-    /// A peer that cannot be understood.
+    /// A message from a peer that cannot be parsed.
     Unusable(String),
 }
 

@@ -11,14 +11,14 @@ use crate::link::SourceId;
 /// Whether the engine at the other end numbers its writes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum PeerSpeaks {
-    /// It has not said anything yet, or is in another datacenter.
+    /// The peer has not sent anything yet, or is in another datacenter.
     #[default]
     Unknown,
-    /// It numbers them, and has not introduced itself yet.
+    /// The peer numbers its writes, and has not introduced itself yet.
     Numbers,
-    /// It numbers them, as this source.
+    /// The peer numbers its writes, and has introduced itself as this coordinator.
     Source(SourceId),
-    /// It is Netflix's, or an older one of ours.
+    /// The peer runs Netflix's engine, or an old release of this engine, without write numbers.
     Plain,
 }
 
@@ -27,13 +27,13 @@ pub(crate) struct Peer {
     pub(super) headers: HeaderParser,
     /// The header of a half-read message.
     pub(super) header: Option<Header>,
-    /// Reads a message of the order, which is one string.
+    /// Parses a message of the order's protocol, which is one RESP string.
     pub(super) strings: ReplyParser,
     speaks: PeerSpeaks,
     /// The earliest send time of the next messages, by our clock; `None` if the peer does not
     /// report it.
     sent: Option<Duration>,
-    /// They are for the next request.
+    /// The execution hints for the peer's next request.
     hints: ExecutionHints,
     pub(super) heard: Duration,
 }
@@ -47,7 +47,8 @@ impl Peer {
         self.speaks = speaks;
     }
 
-    /// When the peer sent its present message. It only estimates our clock, so that is at most now.
+    /// When the peer sent its current message, by our clock. The peer only estimates our clock, so
+    /// the result is capped at `now`.
     pub(crate) fn sent(&self, now: Now) -> Duration {
         self.sent
             .map_or(now.since_start, |sent| sent.min(now.since_start))

@@ -1,5 +1,5 @@
-//! The seam between a session and the protocol of the ring's clients: what a request is, and how an
-//! answer is written.
+//! The part of a session that depends on the clients' protocol, RESP or memcached: parsing requests
+//! and writing answers.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::dnode::{Kind, Tag};
@@ -44,13 +44,15 @@ impl Protocol {
         }
     }
 
-    /// Whether an idle client may be disconnected, so that it connects to another node. memcached's
-    /// clients do not check a connection before they use it, and would lose a `noreply`.
+    /// Whether an idle client may be disconnected, so that it reconnects to another node. memcached
+    /// clients do not check a connection before they use it, so a `noreply` write would be lost
+    /// unnoticed.
     pub(super) fn may_move_clients(settings: &Settings) -> bool {
         settings.share_clients && !settings.speaks_memcached()
     }
 
-    /// A client's next request. Every session has the parser `resp`, because peers always speak RESP.
+    /// Parses a client's next request. Every session has the RESP parser `resp`, because peers
+    /// always speak RESP.
     #[inline]
     pub(super) fn parse(
         &mut self,
@@ -80,7 +82,8 @@ impl Protocol {
         }
     }
 
-    /// Writes the answer to a peer's message. An answer that is not RESP gets an envelope.
+    /// Writes the answer to a peer's message. An answer that is not RESP is wrapped in a RESP
+    /// envelope.
     pub(super) fn push_for_peer(&self, out: &mut Outgoing, id: u64, same_dc: bool, answer: &Bytes) {
         let envelope = match self {
             Self::Resp => None,
@@ -95,8 +98,9 @@ impl Protocol {
     }
 }
 
-/// The result of parsing with [`BEFORE_LOGIN`], with errors that name the cause. `unparsed` is the
-/// length of the input that is left. The parser has other limits for an inline command.
+/// Checks a parse result against [`BEFORE_LOGIN`], and returns errors that blame the missing login.
+/// `unparsed` is the length of the remaining input. The check is needed because the parser applies
+/// other limits to inline commands.
 fn within_login_limits(
     parsed: Result<Option<Request>, ProtocolError>,
     unparsed: usize,

@@ -1,15 +1,17 @@
-//! New watches wait here while a planned step of this engine waits for the open watches of its clients.
+//! Holds back new `WATCH` commands before a planned step that would break all watches, so that the
+//! open watches can finish first.
 
 use super::Sessions;
 use super::client::Mode;
 use crate::interface::SessionId;
 
-/// A step that ends watches.
+/// A planned step that breaks open watches.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum WatchEnd {
-    /// Keys get another owner.
+    /// A rescale moves keys to another owner.
     Move,
-    /// The store passes from the classical mode to its replica.
+    /// The ring switches from classical replication to one order, so the node's replica takes over
+    /// the store.
     FirstLeader,
 }
 
@@ -28,7 +30,8 @@ impl Sessions {
         }
     }
 
-    /// A client may always add keys to its open watch.
+    /// Whether a client's `WATCH` must wait. A client may always add keys to a watch that is
+    /// already open.
     pub(crate) fn must_hold_watch(&self, id: SessionId) -> bool {
         self.watch_gate.0.contains(&true)
             && !self.is_in(id, Mode::Watch)

@@ -1,4 +1,4 @@
-//! Clients that send more than the stores take: they wait, and no write is lost.
+//! Clients that send faster than the stores can execute: they wait, and no write is lost.
 
 use bytes::BytesMut;
 use dynomite_protocol::resp::Request;
@@ -9,7 +9,7 @@ use crate::{Output, SessionId};
 
 const VALUE: usize = 1024 * 1000;
 
-/// Hands a request to a node without delivering what follows from it.
+/// Passes a request to a node without delivering the resulting messages.
 fn hand(world: &mut World, client: usize, bytes: &[u8]) {
     let (node, id) = world.session_of(client).expect("it is connected");
     let now = world.now();

@@ -1,4 +1,4 @@
-//! Blocked clients with a store that tracks no keys, and with time under control.
+//! Blocked clients, with a store that does not track keys, and a simulated clock.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Random trouble in one rack at a time: no request hangs, no acknowledged write is lost.
+//! Random faults in one rack at a time: no request hangs, and no acknowledged write is lost.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::world::{TIMEOUT, World, ring};
 
 const RACKS: usize = 3;
 const NODES_PER_RACK: usize = 2;
-/// The rack in which things go wrong.
+/// The nodes of the rack that gets the faults.
 const VICTIMS: [usize; 2] = [2, 3];
 
 #[derive(Debug, Clone)]
@@ -51,13 +51,13 @@ fn cut_off() -> Vec<(usize, usize)> {
 struct Run {
     world: World,
     sequence: u32,
-    /// For each key the newest value a client was told is written.
+    /// For each key, the newest value whose write was acknowledged to a client.
     acknowledged: Vec<u32>,
     needed: usize,
 }
 
 impl Run {
-    /// Sends a request through a healthy node and waits as long as it may take.
+    /// Sends a request through a healthy node, and waits for the answer up to the request timeout.
     fn ask(&mut self, node: usize, words: &str) -> Result<String, TestCaseError> {
         let client = self.world.connect(node);
         let mut answer = self.world.ask(client, words);

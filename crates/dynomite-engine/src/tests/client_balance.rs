@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::world::{World, ring};
 
-/// A pool of clients that each ask three times a second. A client that finds its connection closed
-/// reconnects to any node.
+/// Simulates a pool of clients that each send three requests a second. A client that finds its
+/// connection closed reconnects to any node.
 fn spread(world: &mut World, clients: usize, seconds: usize) -> [usize; 2] {
     let mut pool: Vec<(usize, usize)> = (0..clients).map(|_| (0, world.connect(0))).collect();
     let mut next = 0;
@@ -40,7 +40,7 @@ fn clients_stay_where_sharing_is_switched_off_or_no_other_node_can_take_them() {
     let seeds: Vec<_> = ring(1, 2).nodes.into_iter().map(|node| node.seed).collect();
     let mut world = World::with_seeds(&seeds, |settings| settings.share_clients = false).grown();
     assert_eq!(spread(&mut world, 17, 60), [17, 0]);
-    // Another rack is no other node of the rack.
+    // Clients are balanced only within a rack, not between racks.
     assert_eq!(spread(&mut ring(2, 1).grown(), 17, 60), [17, 0]);
     let mut world = ring(1, 2).grown();
     world.set_state(1, crate::RunState::Standby);

@@ -40,7 +40,7 @@ fn trouble(world: &World, node: usize) -> String {
     away.map_or_default(|link| link.trouble)
 }
 
-/// Counts three times through the first node, and returns what both stores have then.
+/// Increments a key three times through the first node, and returns its value in both stores.
 fn counted(world: &mut World) -> [Option<String>; 2] {
     world.pass(A_WHILE);
     for expected in 1..=3 {
@@ -73,7 +73,7 @@ fn a_peer_at_the_port_for_clients_is_no_client() {
 
 #[test]
 fn a_node_that_answers_for_another_datacenter_gets_nothing() {
-    // The node itself, by another name.
+    // The seed for dc2 points to the node itself.
     let mut world = two(&[seed("dc2", "one")], &[]);
     assert_eq!(counted(&mut world), [Some("3".to_owned()), None]);
     let why = trouble(&world, 0);
@@ -81,7 +81,7 @@ fn a_node_that_answers_for_another_datacenter_gets_nothing() {
         why.contains("datacenter dc1 answers there, not of dc2"),
         "{why}"
     );
-    // One host under two names.
+    // The same host is listed for two datacenters.
     let mut world = two(
         &[seed("dc2", "two"), seed("dc3", "two")],
         &[seed("dc1", "one")],

@@ -1,4 +1,5 @@
-//! Where no store decides for all, the requests that need one are refused, and reach no store.
+//! In a ring without leaders, the requests that a single store must execute for all replicas are
+//! refused, and reach no store.
 
 use dynomite_protocol::dnode::OrderState;
 use dynomite_protocol::resp::Request;

@@ -1,4 +1,4 @@
-//! Nodes die, freeze, are cut off: another node answers, and no request hangs.
+//! Nodes die, freeze or are partitioned: another node answers, and no request hangs.
 
 use std::time::Duration;
 
@@ -204,7 +204,7 @@ fn a_node_that_comes_back_is_used_again_and_its_missed_writes_are_known() {
 fn a_node_that_starts_late_is_dialled_at_once_and_misses_no_write() {
     let mut world = ring(3, 1);
     world.kill(2);
-    // The others now wait longest between their attempts.
+    // Wait until the other nodes have reached their longest reconnect backoff.
     world.pass(2 * PEER_RETRY_MAX);
     world.start(2);
     world.pass(PEER_RETRY_MIN);

@@ -1,4 +1,4 @@
-//! `MONITOR`. Its rights are tested with the users.
+//! `MONITOR`. Its permissions are tested in `users.rs`.
 
 use dynomite_protocol::resp::Request;
 
@@ -12,7 +12,7 @@ fn monitor(world: &mut World, node: usize) -> usize {
     client
 }
 
-/// The commands that a monitor has got, without their quotes.
+/// The commands that a monitor has received, without their quotes.
 fn seen(world: &mut World, monitor: usize) -> String {
     let text = world.received(monitor).replace('"', "");
     let commands = text.lines().map(|it| it.split_once("] ").unwrap().1);

@@ -1,4 +1,5 @@
-//! Write numbers: which nodes get them, how a replica tracks them, and how a capture ends.
+//! Write numbers: which nodes get them, how a replica tracks them, and how a warm-up releases the
+//! writes that it has held back.
 
 use std::time::Duration;
 
@@ -44,7 +45,7 @@ fn every_replica_gets_the_same_number_for_the_same_write() {
             .count();
         let counted: u64 = (0..6).map(|other| of(&world, index, other).last).sum();
         assert_eq!(counted, writes as u64, "what is executed is counted");
-        // Node, and the node of the same number in another rack.
+        // Compare each node with its replica in another rack.
         for coordinator in [0, 3] {
             let other = (index + 2) % 6;
             assert_eq!(
@@ -166,7 +167,7 @@ fn a_coordinator_that_is_gone_is_closed_and_its_successor_another() {
     assert_eq!((again.last, again.closed_seconds), (1, None));
 }
 
-/// A peer that a test plays itself, at the first node.
+/// A peer of the first node, simulated by the test.
 struct Peer(SessionId);
 
 impl Peer {
@@ -197,7 +198,7 @@ impl Peer {
         (said, aborted)
     }
 
-    /// Introduces itself as `c`.
+    /// A peer that has introduced itself as `c`.
     fn introduced(world: &mut World, given: u64) -> Self {
         let peer = Self::connect(world);
         let (said, _) = peer.say(world, &message("n", "PING"));
@@ -264,7 +265,7 @@ fn a_new_connection_ends_the_old_one_of_the_same_coordinator() {
     old.say(&mut world, &message("w1", "APPEND k 1"));
     let new = Peer::introduced(&mut world, 2);
     new.say(&mut world, &message("w3", "APPEND k 3"));
-    // This write was sent before the new connection was made, and is read after.
+    // This write was sent before the new connection was opened, and is read after that.
     old.say(&mut world, &message("w2", "APPEND k 2"));
     assert_eq!(world.nodes[0].store.data[&b"k"[..]], b"13");
     let now = world.now();
@@ -312,8 +313,9 @@ fn received_writes_are_unknown_while_a_peer_without_numbers_is_connected() {
     assert!(engine.received(now).is_ok());
 }
 
-/// A client writes 1 and is told so by two of three nodes; the third hears of it when the client has
-/// written 2 through another node. Returns what the third has, and how many writes it misses.
+/// A client's first write is acknowledged by two of three nodes. It reaches the third node only
+/// after the client has sent a second write through another node. Returns the third node's value,
+/// and how many writes that node has missed.
 fn overtaken(
     first: &str,
     second: &str,
@@ -396,7 +398,8 @@ fn a_write_sent_after_a_stall_counts_as_late_by_the_stall() {
     world.pass(Duration::from_secs(1));
     world.nodes[0].frozen = false;
     world.run();
-    // It finds the client's request before what the others sent meanwhile.
+    // The node reads the client's request before the messages that the other nodes have sent
+    // meanwhile.
     assert_eq!(world.received(client), "+OK\r\n");
     for node in 0..3 {
         assert_eq!(world.nodes[node].store.data[&b"k"[..]], b"1", "{node}");
@@ -404,7 +407,7 @@ fn a_write_sent_after_a_stall_counts_as_late_by_the_stall() {
     }
 }
 
-/// An engine of two racks, the other one played by the test.
+/// An engine in a ring of two racks. The test simulates the node of the other rack.
 struct Alone {
     engine: Engine,
 }
@@ -426,7 +429,7 @@ impl Alone {
         alone
     }
 
-    /// The peer says something.
+    /// Delivers bytes from the peer to the engine.
     fn heard(&mut self, bytes: &str) {
         self.heard_of(LinkId(1), bytes);
     }
@@ -555,7 +558,7 @@ fn a_cut_has_what_was_sent_before_it_and_no_write_that_the_store_refused() {
         for _ in 0..3 {
             alone.write();
         }
-        // The answers come after the cut was asked for.
+        // The store's answers arrive after the cut was requested.
         let answers = format!("+OK\r\n-OOM no\r\n+OK\r\n{info}");
         let cut = cut(&mut alone, &answers).unwrap();
         let place = (cut.replication_id.as_str(), cut.offset, cut.keys);

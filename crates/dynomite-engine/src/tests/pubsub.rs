@@ -1,4 +1,4 @@
-//! Messages between engines. They need no store and no order.
+//! Pub/sub messages between engines. They need no store and no leader.
 
 use dynomite_protocol::resp::Request;
 

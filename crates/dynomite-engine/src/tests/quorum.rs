@@ -194,7 +194,7 @@ fn racks_that_do_not_count_get_every_write_and_nobody_waits_for_them() {
     }
     world.run();
     assert_eq!(world.holders("a"), [0, 1, 2, 3, 4, 5]);
-    // Clients of a rack that does not count are served by those that do.
+    // Clients of a rack that does not count for the quorum are served by the racks that do count.
     assert_eq!(world.once(5, "SET b v"), "+OK\r\n");
     assert_eq!(world.once(5, "GET b"), "$1\r\nv\r\n");
     world.kill(1);

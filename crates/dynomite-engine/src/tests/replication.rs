@@ -155,7 +155,7 @@ fn another_datacenter_gets_one_message_and_distributes_it() {
     for key in keys() {
         assert_eq!(world.once(9, &format!("GET {key}")), "$1\r\nw\r\n");
     }
-    // dc1 has no part in what was written there beyond its own copies.
+    // The stores have received the writes.
     let forwards: usize = world.nodes.iter().map(|node| node.store.log.len()).sum();
     assert!(forwards > 0);
 }

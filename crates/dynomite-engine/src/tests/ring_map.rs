@@ -7,7 +7,7 @@ use dynomite_protocol::ring_map::{Owners, RingMap};
 use super::world::{World, ring, token};
 use crate::limits::TICK;
 
-/// The first groups of a rack with two nodes own all keys.
+/// Owners in which the first `groups` of a rack's two nodes own all keys.
 fn owners(groups: usize) -> Owners {
     Owners::of_ids((0..groups).map(|it| token(it, 2))).unwrap()
 }
@@ -24,8 +24,9 @@ fn desired(world: &mut World, node: usize, map: RingMap, task: Option<RescaleTas
     world.nodes[node].engine.set_rescale(now, Some(desired));
 }
 
-/// Nodes 0 and 1 have started during a handover from the first to the second. Nothing can decide it,
-/// because they have no order. Returns a key that stays, and a key that moves.
+/// Nodes 0 and 1 have started during a handover from node 0 to node 1. The handover cannot be
+/// completed or abandoned, because the ring has no leaders. Returns a key that stays, and a key
+/// that moves.
 fn begin_hold(world: &mut World) -> [String; 2] {
     let order = Move {
         owners: owners(2),
@@ -49,7 +50,7 @@ fn begin_hold(world: &mut World) -> [String; 2] {
     })
 }
 
-/// Only node 0 is told, and node 1 hears it from there.
+/// Completes the handover. Only node 0 gets the new map, and node 1 learns it from node 0.
 fn complete(world: &mut World) {
     desired(
         world,

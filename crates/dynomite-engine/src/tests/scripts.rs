@@ -1,11 +1,11 @@
-//! A script is executed by every rack or by none, whatever the stores remember.
+//! A script is executed by every rack or by no rack, whichever scripts the stores have cached.
 
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::resp::Request;
 
 use super::world::{World, ring};
 
-/// The digest of `INCR`, which the stores here take for a script.
+/// The digest of the text `INCR`, which the simulated stores accept as a script.
 const INCR: &str = "70aab9650acd50b2b8e1776f69b86b88bbbe99e5";
 const NO_SCRIPT: &str = "-NOSCRIPT No matching script. Please use EVAL.\r\n";
 

@@ -1,4 +1,4 @@
-//! A store that knows just enough Redis to see what the engine sent it.
+//! A simulated store that implements just enough of Redis to show what the engine has sent.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +8,20 @@ use dynomite_protocol::resp::{Request, RequestParser, write};
 
 use crate::store::{ECHO_PREFIX, FENCE_PREFIX};
 
-/// The data of one store, and everything it was asked.
+/// The data of one store, and all requests that it has received.
 #[derive(Debug, Default)]
 pub(super) struct Store {
     pub(super) data: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// Requests in the order of execution, words joined by blanks.
+    /// Requests in the order of execution, with their arguments joined by spaces.
     pub(super) log: Vec<String>,
     /// When set, every request gets this reply.
     pub(super) refuses_with: Option<&'static str>,
     /// When set, every request gets these bytes for an answer.
     pub(super) answers_with: Option<Bytes>,
-    /// Replies in an order of its own, as two stores do for one set.
+    /// Reverses the order of elements in replies, as two real stores may order the same set
+    /// differently.
     pub(super) reversed: bool,
-    /// Whether it has every script; else it has forgotten them all.
+    /// Whether the store has every script cached. Otherwise it has no script.
     pub(super) knows_scripts: bool,
 }
 
@@ -153,7 +154,8 @@ impl Store {
             b"scan" => self.page(request.number(1).unwrap()),
             b"hscan" => self.page(request.number(2).unwrap()),
             b"script" => write::OK,
-            // A script here is the name of a command for its first key.
+            // A simulated script is just a command name. That command is run on the script's first
+            // key.
             b"eval" => {
                 let name = request.arg(1).rsplit(|&byte| byte == b' ').next().unwrap();
                 self.execute(&Request::from_args(&[name, request.arg(3)]))
@@ -166,7 +168,7 @@ impl Store {
         }
     }
 
-    /// One key behind a cursor, which is the place of the key.
+    /// A `SCAN` page with one key. The cursor is the index of that key.
     fn page(&self, cursor: i64) -> Bytes {
         let place = usize::try_from(cursor).unwrap();
         let is_last = place + 1 >= self.data.len();

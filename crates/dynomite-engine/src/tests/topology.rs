@@ -1,4 +1,4 @@
-//! Nodes come, move and go while the ring runs.
+//! Nodes are added, change their address and are removed while the ring runs.
 
 use std::time::Duration;
 

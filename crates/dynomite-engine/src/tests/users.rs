@@ -1,4 +1,4 @@
-//! Passwords and rules, and what their change means for connected clients.
+//! Passwords and ACL rules, and how changes to them affect connected clients.
 
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ fn expect(world: &mut World, client: usize, table: &[(&str, &str)]) {
 fn rules_can_name_every_command() {
     for command in command::all() {
         let named = AclCommand::named(command.name.as_bytes()).expect(command.name);
-        // No store has this subcommand, so the rule for `CLIENT` decides.
+        // No store has `MAINT_NOTIFICATIONS`, so the rule for `CLIENT` applies to it.
         for word in command
             .subcommands
             .iter()

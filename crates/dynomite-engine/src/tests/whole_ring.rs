@@ -71,10 +71,10 @@ fn questions_about_all_keys_are_answered_for_the_whole_ring() {
         assert_eq!(keys(&world.once(node, "KEYS *")), all);
         assert_eq!(world.once(node, "DBSIZE"), ":60\r\n");
     }
-    // Another rack answers for a node that is away.
+    // Another rack answers for a node that is down.
     world.kill(1);
     assert_eq!(keys(&world.once(0, "KEYS *")), all);
-    // In a ring with one key, two of three stores have none to name.
+    // In a ring with one key, two of the three stores have no key to return.
     let mut world = ring(1, 3);
     fill(&mut world, 1);
     for _ in 0..5 {

@@ -1,4 +1,4 @@
-//! Engines, stores and clients wired together, with a clock of their own.
+//! Engines, stores and clients wired together, with a simulated clock.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(super) struct Node {
     pub(super) engine: Engine,
     pub(super) store: Store,
     pub(super) store_is_up: bool,
-    /// The process takes nothing in, as if it were stopped.
+    /// The process reads no input, as if it were suspended.
     pub(super) frozen: bool,
     pub(super) is_up: bool,
     settings: Settings,
@@ -52,14 +52,14 @@ pub(super) struct World {
     store_sessions: BTreeMap<u32, StoreSession>,
     in_transit: VecDeque<(End, Bytes)>,
     now: Duration,
-    /// Bytes are delivered in pieces of this size; 0 keeps them whole.
+    /// Bytes are delivered in pieces of this size; 0 means that they are not split.
     pub(super) piece: usize,
-    /// Pairs of nodes between which nothing arrives.
+    /// Pairs of nodes that are partitioned from each other.
     pub(super) cut: Vec<(usize, usize)>,
 }
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
-/// Where nodes take clients.
+/// The port at which nodes accept clients.
 pub(super) const CLIENT_PORT: u16 = 8102;
 
 /// Tokens of a rack of `count` nodes.
@@ -186,12 +186,13 @@ impl World {
         self.clients[client].closed
     }
 
-    /// A client takes nothing more of what it is sent.
+    /// Makes a client stop reading its answers.
     pub(super) fn stop_reading(&mut self, client: usize) {
         self.clients[client].reading = false;
     }
 
-    /// Sends a request given as words, and returns the answer once everything is at rest.
+    /// Sends a request given as space-separated arguments, and returns the answer once all messages
+    /// are delivered.
     pub(super) fn ask(&mut self, client: usize, words: &str) -> String {
         let words: Vec<&str> = words.split(' ').collect();
         self.send(client, Request::from_args(&words).raw());
@@ -199,7 +200,7 @@ impl World {
         self.received(client)
     }
 
-    /// A new client's request.
+    /// Sends one request from a new client, and returns the answer.
     pub(super) fn once(&mut self, node: usize, words: &str) -> String {
         let client = self.connect(node);
         let answer = self.ask(client, words);
@@ -226,7 +227,7 @@ impl World {
         }
     }
 
-    /// Lets everything happen that happens without time passing.
+    /// Delivers messages until nothing more happens, without advancing the clock.
     pub(super) fn run(&mut self) {
         let mut steps = 0;
         loop {
@@ -393,7 +394,7 @@ impl World {
         }
     }
 
-    /// Ends a connection; both sides learn of it.
+    /// Closes a connection, and tells both sides.
     fn close(&mut self, end: End) {
         let Some(other) = self.wires.remove(&end) else {
             return;
@@ -446,7 +447,7 @@ impl World {
         }
     }
 
-    /// A client goes away.
+    /// Disconnects a client.
     pub(super) fn hang_up(&mut self, client: usize) {
         self.close(End::Client(client));
     }
@@ -460,7 +461,7 @@ impl World {
         self.nodes[node].store_is_up = true;
     }
 
-    /// The engine of a node dies; its store stays.
+    /// Kills the engine of a node. Its store keeps running.
     pub(super) fn kill(&mut self, node: usize) {
         self.nodes[node].is_up = false;
         self.break_connections(node, false);
@@ -492,7 +493,7 @@ impl World {
         }
     }
 
-    /// Tells every node which racks count.
+    /// Tells every node which racks count for a quorum.
     pub(super) fn set_quorum_racks(&mut self, racks: &[&str]) {
         for node in &mut self.nodes {
             let racks = racks.iter().map(|&rack| rack.to_owned()).collect();
@@ -521,12 +522,12 @@ impl World {
         }
     }
 
-    /// Does what a node wants done, for tests that look at its outputs themselves.
+    /// Carries out an output of a node, for tests that inspect the outputs themselves.
     pub(super) fn perform_for_test(&mut self, node: usize, output: Output) {
         self.perform(node, output);
     }
 
-    /// Delivers what is on its way, for tests that look at outputs themselves.
+    /// Delivers the bytes in transit, for tests that inspect the outputs themselves.
     pub(super) fn deliver_for_test(&mut self) {
         while let Some((to, bytes)) = self.in_transit.pop_front() {
             self.deliver(to, &bytes);

@@ -1,4 +1,4 @@
-//! The users of the ring, and the rights that a login has among them.
+//! The users of the ring, and the permissions that a login gets from them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -12,16 +12,17 @@ use super::Login;
 #[derive(Debug)]
 pub(crate) struct UserAccount {
     pub(super) user: User,
-    /// The body of the sandbox of its scripts, made for its first script.
+    /// The Lua code that enforces the user's rules in scripts. It is generated for the user's first
+    /// script.
     pub(super) sandbox: OnceLock<String>,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(crate) enum Rights {
-    /// Its requests need no check.
+    /// The client has all permissions, so its requests need no check.
     All,
     Of(Arc<UserAccount>),
-    /// It must authenticate first.
+    /// The client must authenticate first.
     #[default]
     None,
 }
@@ -48,7 +49,7 @@ impl Rights {
 
 #[derive(Debug)]
 pub(super) struct Accounts {
-    /// Always has the default user.
+    /// The users by name, always including the default user.
     pub(super) by_name: BTreeMap<Vec<u8>, Arc<UserAccount>>,
     allow_anonymous: bool,
 }
@@ -65,7 +66,7 @@ impl Accounts {
             let (name, sandbox) = (user.name.clone().into_bytes(), OnceLock::new());
             (name, Arc::new(UserAccount { user, sandbox }))
         };
-        // A later entry replaces an earlier entry of its name.
+        // A later entry replaces an earlier entry with the same name.
         let users = std::iter::once(User::open_default()).chain(users);
         Self {
             by_name: users.map(entry).collect(),
@@ -77,7 +78,7 @@ impl Accounts {
         &self.by_name[DEFAULT_USER.as_bytes()]
     }
 
-    /// The user of this name, if it is on.
+    /// The user of this name, if it is enabled.
     pub(super) fn active(&self, name: &[u8]) -> Option<&Arc<UserAccount>> {
         self.by_name.get(name).filter(|it| it.user.is_on())
     }
@@ -91,7 +92,7 @@ impl Accounts {
         }
     }
 
-    /// A client's rights among these users; `None` if its user is gone or off.
+    /// A client's permissions under the current users; `None` if its user was deleted or disabled.
     pub(super) fn review(&self, login: &mut Login) -> Option<Rights> {
         let Some(name) = &login.user else {
             return Some(self.anonymous_rights());

@@ -1,4 +1,5 @@
-//! `ACL` and its subcommands. They only read: the users come from the ring's resource.
+//! `ACL` and its subcommands. They are read-only, because the users come from the `DynomiteCluster`
+//! resource.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::acl::{AclCommand, CATEGORIES, Selector, User, find_category};
@@ -20,7 +21,8 @@ fn commands_in(category: &[u8]) -> Bytes {
     write::strings_reply(commands.map(|it| it.name))
 }
 
-/// Names, each followed by its rules. Only Valkey has `databases`, so it shows only where it limits.
+/// A selector's fields for `ACL GETUSER`: each name, followed by its rules. Only Valkey has
+/// `databases`, so that field appears only if it restricts something.
 fn describe_selector(selector: &Selector) -> Vec<String> {
     let fields = [
         ("commands", Some(selector.command_rules())),
@@ -88,7 +90,7 @@ impl Users {
         }
     }
 
-    /// As in Valkey, the request is tried in the database of the client that asks.
+    /// `ACL DRYRUN`. As in Valkey, the request is checked for the calling client's database.
     fn dry_run(&self, database: Database, catalog: &Catalog, request: &Request) -> Bytes {
         let not_found = |what: &str, at: usize| {
             write::error_reply(&format!(

@@ -14,9 +14,10 @@ fn concerns_data(named: &AclCommand) -> bool {
     categories.any(|it| named.is_in(it))
 }
 
-/// The argument that names a forbidden database, or the command's name if it implies such a database.
+/// The argument with the number of a forbidden database, or the command's name if the command
+/// implicitly uses a forbidden database.
 ///
-/// Unlike Valkey 9.1, `MOVE` and `COPY` need the right to their source too.
+/// Unlike in Valkey 9.1, `MOVE` and `COPY` need permission for their source database too.
 pub(super) fn forbidden_database<'a>(
     selector: &Selector,
     selected: Database,
@@ -31,7 +32,7 @@ pub(super) fn forbidden_database<'a>(
         "select" => Some(1),
         _ => target_database(command, request),
     };
-    // A number that is no database gets its own error later.
+    // An invalid database number gets its own error later.
     let target = target.filter(|at| {
         let database = request.number(*at).and_then(Database::new);
         database.is_some_and(|it| !selector.allows_database(it))

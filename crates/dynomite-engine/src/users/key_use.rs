@@ -10,8 +10,8 @@ use crate::command;
 use crate::command::{Access, Command, Keys, glob};
 use crate::interface::SessionId;
 
-/// The keys of a request, each with its use. A request without the shape of its command has no
-/// keys, and no store executes it.
+/// The keys of a request, each with the kind of access. A malformed request has no keys, which is
+/// safe because no store executes it.
 pub(crate) fn used_keys<'a>(
     command: &Command,
     request: &'a Request,
@@ -26,8 +26,8 @@ pub(crate) fn used_keys<'a>(
     keys.zip(uses)
 }
 
-/// The use of the first key, and of the other keys. A command that is missing here needs more
-/// rights, never fewer.
+/// The kind of access to the first key, and to the other keys. The defaults are strict: a command
+/// that is not listed here needs more permissions than necessary, never fewer.
 #[rustfmt::skip]
 fn uses(command: &Command, request: &Request) -> (KeyUse, KeyUse) {
     let has = |from: usize, word: &[u8]| (from..request.len()).any(|at| command::is(request, at, word));

@@ -4,7 +4,7 @@
 //! | files | contents |
 //! |---|---|
 //! | `mod` | the clients' logins: by password, by certificate, or as the default user |
-//! | `accounts` | the users, and the rights that a login has among them |
+//! | `accounts` | the users, and the permissions that a login gets from them |
 //! | `permission`, `key_use`, `database_use` | whether a user may send a request |
 //! | `sandbox` | the same for the calls of a script |
 //! | `acl_command` | `ACL` |
@@ -40,16 +40,17 @@ const NO_PASSWORD: &str = "ERR AUTH <password> called without any password confi
 
 #[derive(Default)]
 struct Login {
-    /// The user that it has authenticated as.
+    /// The user that the client has authenticated as.
     user: Option<String>,
-    /// The hash of its password, if the user took any password then. A stranger must not keep
-    /// its connection when the user gets a first password.
+    /// The hash of the password that the client gave, if its user accepted any password at that
+    /// time. It is checked when the user gets a first password, so that a client with a wrong
+    /// password does not stay logged in.
     unchecked: Option<String>,
-    /// The user that its certificate names. `RESET` returns to that user.
+    /// The user in the client's certificate. `RESET` returns to that user.
     certified: Option<String>,
     /// Derived from the fields above and the accounts.
     rights: Rights,
-    /// How many checks in a row have found it without rights.
+    /// How many consecutive checks have found the client unauthenticated.
     checks_without_rights: u32,
 }
 
@@ -67,13 +68,13 @@ impl Login {
 
 /// What a change of the users means for a connected client.
 pub(crate) enum Review {
-    /// It may go on as before.
+    /// The client may continue as before.
     Unaffected,
-    /// Its user is gone or off.
+    /// The client's user was deleted or disabled.
     Revoked,
-    /// It must authenticate.
+    /// The client must authenticate.
     Anonymous,
-    /// Its user has other rules now.
+    /// The rules of the client's user have changed.
     Changed(Arc<UserAccount>),
 }
 
@@ -81,7 +82,7 @@ pub(crate) enum Review {
 pub(crate) struct Users {
     accounts: Accounts,
     logins: SecondaryMap<SessionId, Login>,
-    /// When the clients that have not authenticated were last looked at.
+    /// The time of the last check for clients that have not authenticated.
     checked_at: Duration,
 }
 
@@ -92,7 +93,7 @@ impl Users {
         self.checked_at = Duration::ZERO;
     }
 
-    /// Gives a new client the rights of the default user, if it needs no password for them.
+    /// Gives a new client the permissions of the default user, if they need no password.
     pub(crate) fn admit(&mut self, sessions: &mut Sessions, id: SessionId) {
         if sessions.client(id).is_some() {
             self.logins.insert(id, Login::default());
@@ -114,7 +115,7 @@ impl Users {
             .map_or(&Rights::None, |login| &login.rights)
     }
 
-    /// Brings a client's rights up to date. This is the only place that changes them.
+    /// Updates a client's permissions. This is the only place that changes them.
     pub(crate) fn review(&mut self, sessions: &mut Sessions, id: SessionId) -> Review {
         let Some(login) = self.logins.get_mut(id) else {
             return Review::Unaffected;
@@ -135,7 +136,8 @@ impl Users {
         }
     }
 
-    /// Makes a client the user that its certificate names, if that user exists and is on.
+    /// Logs a client in as the user in its certificate's common name, if that user exists and is
+    /// enabled.
     pub(crate) fn certify(&mut self, sessions: &mut Sessions, id: SessionId, common_name: &str) {
         if self.accounts.active(common_name.as_bytes()).is_some()
             && let Some(login) = self.logins.get_mut(id)
@@ -172,7 +174,8 @@ impl Users {
         }
     }
 
-    /// After a wrong password the client keeps its user.
+    /// Checks a password, and logs the client in. After a wrong password the client keeps its
+    /// previous user.
     pub(crate) fn log_in(
         &mut self,
         sessions: &mut Sessions,
@@ -180,7 +183,7 @@ impl Users {
         (name, password): (&[u8], &[u8]),
         counters: &mut Counters,
     ) -> Result<(), Bytes> {
-        // First, so that an unknown name takes as long as a known name.
+        // Hash first, so that timing does not reveal whether the user exists.
         let hash = password_hash(password);
         let user = self.accounts.active(name).map(|account| &account.user);
         let Some(user) = user.filter(|it| it.takes_any_password() || has_password(it, &hash))
@@ -196,7 +199,8 @@ impl Users {
         Ok(())
     }
 
-    /// Closes clients that do not authenticate, so that strangers cannot keep all places.
+    /// Disconnects clients that do not authenticate in time, so that unauthenticated clients cannot
+    /// use up the client limit.
     pub(crate) fn tick(&mut self, now: Now, settings: &Settings, sessions: &mut Sessions) {
         if now.since_start < self.checked_at + LOGIN_CHECK
             || !matches!(self.accounts.anonymous_rights(), Rights::None)

@@ -51,7 +51,8 @@ impl Denial<'_> {
     }
 }
 
-/// A request's command or subcommand, as rules name it; `None` if only the store knows it.
+/// A request's command or subcommand, as ACL rules refer to it; `None` for a command that only the
+/// store knows.
 fn named(command: &Command, request: &Request) -> Option<&'static AclCommand> {
     let named = match command.name {
         "help" => AclCommand::named(&request.arg(0).to_ascii_lowercase()),
@@ -76,7 +77,8 @@ pub(super) fn allows_unlisted(selector: &Selector, command: &Command) -> bool {
     }
 }
 
-/// The categories that a learned command may be in. The engine passes on only commands with plain keys.
+/// The ACL categories that a command learned from the store may be in. Some categories are ruled
+/// out, because the engine forwards only ordinary commands on keys.
 fn possible_categories(command: &Command) -> Vec<usize> {
     let other = match command.access {
         Access::Read => "write",
@@ -97,7 +99,8 @@ fn possible_categories(command: &Command) -> Vec<usize> {
         .collect()
 }
 
-/// A pattern to subscribe to must be a rule itself, as in Redis.
+/// Whether a selector allows a channel or pattern. As in Redis, a `PSUBSCRIBE` pattern must be
+/// identical to the pattern of a rule.
 fn allows_topic(selector: &Selector, kind: TopicKind, name: &[u8]) -> bool {
     let allows = |rule: &String| match kind {
         TopicKind::Pattern => rule.as_bytes() == name,
@@ -106,7 +109,7 @@ fn allows_topic(selector: &Selector, kind: TopicKind, name: &[u8]) -> bool {
     selector.has_all_channels() || selector.channels().iter().any(allows)
 }
 
-/// A monitor sees all keys, values and messages, so the right to the command is not enough.
+/// A monitor sees all keys, values and messages, so permission for the command alone is not enough.
 fn may_monitor(user: &User) -> bool {
     user.selectors().any(|it| {
         AclCommand::named(b"monitor").is_some_and(|named| it.allows(named, b""))
@@ -116,7 +119,7 @@ fn may_monitor(user: &User) -> bool {
     })
 }
 
-/// The right that a user lacks; `None` if one selector allows the whole request.
+/// The permission that the user is missing; `None` if one selector allows the whole request.
 pub(super) fn denial<'a>(
     user: &User,
     database: Database,

@@ -1,16 +1,18 @@
-//! Holds a script to the rules of its user.
+//! Enforces a user's ACL rules inside scripts.
 //!
-//! A store executes every script with all permissions, because all clients share its connection. So a
-//! script gets first statements that replace `redis` by a table that checks each call. Unlike the
-//! checks of `key_guard`, these must hold against a script that looks for a way around them:
+//! A store executes every script with all permissions, because all clients share its connection. So
+//! the engine prepends statements that replace `redis` with a table that checks each call. Unlike
+//! the checks of `key_guard`, these checks must withstand a script that tries to get around them:
 //!
-//! * Lua reaches a global only by its name. Locals hide each name that leads to the table of globals,
-//!   or that loads code. The script follows at the top level, so it cannot leave their scope.
-//! * A store with a global that is not listed here runs no such script.
-//! * The checks use only functions from tables that a script cannot change, and no method of a string.
+//! * Lua reaches a global only by its name. Locals shadow each name that leads to the table of
+//!   globals, or that loads code. The script follows at the top level, so it cannot leave the scope
+//!   of these locals.
+//! * If a store has a global that is not listed here, it refuses to run sandboxed scripts.
+//! * The checks use only functions from tables that a script cannot change, and no string methods.
 //! * Stores before Redis 7 paste a script into a function, which the script could close with `end`.
-//!   The sandbox has `...`, which does not compile there.
-//! * The store names the keys of each call, as it does for its own users. Any doubt is a refusal.
+//!   The sandbox uses `...`, which does not compile there, so such stores run no sandboxed script.
+//! * The checks ask the store for the keys of each call, which it finds as for its own ACL users.
+//!   If anything is unclear, the call is refused.
 
 use std::fmt::Write as _;
 
@@ -31,10 +33,11 @@ use crate::lua::include_lua;
 const HIDDEN: &str = "_G,getfenv,setfenv,load,loadstring,newproxy,\
     __redis__err__handler,__server__err__handler";
 
-/// Globals that a script sees in another form. The metatable of strings is shared by all scripts.
+/// Globals that the sandbox replaces. `getmetatable` is among them because all scripts share the
+/// metatable of strings.
 const REPLACED: &str = "redis,server,getmetatable";
 
-/// Globals that lead to no other global.
+/// Globals through which a script cannot reach any other global.
 const HARMLESS: &str = "ARGV,KEYS,_VERSION,assert,bit,cjson,cmsgpack,collectgarbage,coroutine,error,\
     gcinfo,ipairs,math,next,os,pairs,pcall,rawequal,rawget,rawset,select,setmetatable,string,struct,\
     table,tonumber,tostring,type,unpack,xpcall";
@@ -50,7 +53,7 @@ const TOO_LARGE: &str = "ERR Dynomite: the script and the rules of its user are 
 const NO_FUNCTIONS: &str = "NOPERM Dynomite: only a user with `~* &* +@all` and no `db=` may call or change \
     functions, because they run with all permissions: use EVAL, or such a user";
 
-/// The error for a command that calls or changes functions: no sandbox can hold them.
+/// The error for a command that calls or changes functions, because functions cannot be sandboxed.
 pub(super) fn function_objection(command: &Command) -> Option<String> {
     let changes = command.name == "function" && command.access == Access::Write;
     (changes || matches!(command.name, "fcall" | "fcall_ro")).then(|| NO_FUNCTIONS.to_owned())
@@ -69,7 +72,7 @@ fn quoted(bytes: &[u8]) -> String {
     out + "'"
 }
 
-/// The pattern of Lua that matches what a pattern of Redis matches; `None` if that is nothing.
+/// Translates a Redis glob pattern to a Lua pattern; `None` if the pattern can never match.
 fn lua_pattern(mut pattern: &[u8]) -> Option<Vec<u8>> {
     let escaped = |byte: u8| {
         let escape = byte.is_ascii_punctuation().then_some(b'%');
@@ -85,7 +88,8 @@ fn lua_pattern(mut pattern: &[u8]) -> Option<Vec<u8>> {
         let (inside, outside): (Vec<u8>, Vec<u8>) =
             (0..=u8::MAX).partition(|byte| glob::step(pattern, *byte).is_some());
         pattern = glob::step(pattern, *inside.first()?)?;
-        // No rule has a NUL, which would end a pattern of Lua. Only a negated class matches it.
+        // A NUL would end a Lua pattern. Rules contain no NUL, so only a negated class can match a
+        // NUL, and that class is written as negated too.
         let (start, members): (&[u8], _) = match (&inside[..], &outside[..]) {
             (_, []) => (b".", outside),
             ([_], _) => (b"", inside),
@@ -110,7 +114,7 @@ fn lua_rules<'a>(rules: impl Iterator<Item = (&'a String, KeyUse)>) -> String {
     format!("{{{}}}", rules.collect::<Vec<_>>().join(","))
 }
 
-/// A selector as a table. A missing field allows everything.
+/// A selector as a Lua table. A missing field allows everything.
 fn lua_selector(selector: &Selector, catalog: &Catalog) -> String {
     let mut fields = vec![format!("reads_all={}", reads_all_keys(selector))];
     if !selector.has_all_commands() {
@@ -141,7 +145,8 @@ fn lua_selector(selector: &Selector, catalog: &Catalog) -> String {
     format!("{{{}}}", fields.join(","))
 }
 
-/// One line, so that Lua's own errors keep their line numbers.
+/// The sandbox's code for a user. It is a single line, so that Lua's own errors keep their line
+/// numbers.
 fn sandbox_of(user: &User, catalog: &Catalog) -> String {
     let selectors: Vec<String> = user
         .selectors()
@@ -154,8 +159,8 @@ fn sandbox_of(user: &User, catalog: &Catalog) -> String {
     )
 }
 
-/// The length of a first line such as `#!lua flags=no-writes`, which must stay the first. Any
-/// other line with `#!` follows the sandbox, and is a mistake there.
+/// The length of a first line such as `#!lua flags=no-writes`, which must stay the first line. Any
+/// other `#!` line ends up after the sandbox, where it causes a syntax error.
 fn first_line(script: &[u8]) -> usize {
     let Some(rest) = script.strip_prefix(b"#!lua") else {
         return 0;
@@ -170,9 +175,11 @@ fn first_line(script: &[u8]) -> usize {
 }
 
 impl Users {
-    /// An `EVAL` with its script limited to the client's rights; `None` if the client has all rights.
+    /// An `EVAL` whose script is limited to the client's permissions; `None` if the client has all
+    /// permissions.
     ///
-    /// The script begins in `database`. It may name another only if a guard will translate the number.
+    /// The script starts in `database`. It may refer to another database only if `is_translated` is
+    /// set, which means that a guard translates the database numbers.
     pub(crate) fn sandboxed(
         &self,
         settings: &Settings,
@@ -205,7 +212,8 @@ impl Users {
         ]
         .concat();
         let request = request.with_arg(1, &script);
-        // A request above the limit of a peer would cost its connection.
+        // Refuse a request that has grown too large, because a peer would close the connection over
+        // it.
         if request.raw().len() > settings.max_request_bytes {
             return Err(write::error_reply(TOO_LARGE));
         }

@@ -30,7 +30,8 @@ static LIBRARIES: Form = List(&Record(&[("functions", &List(&FUNCTION))]));
 static FUNCTION_STATS: Form = Record(&[("running_script", &MAP), ("engines", &Map(&MAP))]);
 static HISTOGRAMS: Form = Map(&Record(&[("histogram_usec", &MAP)]));
 
-/// Name, arity, flags, first key, last key, step, categories, tips, keys, subcommands.
+/// One entry of `COMMAND`: name, arity, flags, first key, last key, step, categories, tips, keys,
+/// subcommands.
 #[rustfmt::skip]
 static COMMAND: Form = Tuple(&[
     &Plain, &Plain, &SET, &Plain, &Plain, &Plain, &SET, &SET, &Set(&KEY_SPEC), &ListOrEmptySet(&COMMAND),
@@ -74,7 +75,7 @@ fn form_of(name: &[u8], request: &Request) -> Option<&'static Form> {
         options.any(|arg| arg.eq_ignore_ascii_case(word))
     };
     let has = |word: &[u8]| has_from(2, word);
-    // A key may have the name of an option.
+    // Search only after the keys, because a key may have the same name as an option.
     let has_after_keys = |word: &[u8]| {
         let keys = request.number(1).and_then(|it| usize::try_from(it).ok());
         keys.is_some_and(|keys| has_from(keys.saturating_add(2), word))

@@ -24,11 +24,11 @@ pub(crate) enum Form {
     Pairs(&'static Form),
     /// A flat list of names and values becomes a map, with values of one form.
     Map(&'static Form),
-    /// The same with a form for some names; other values are plain.
+    /// Like `Map`, but only the values of the listed names have a form. Other values are plain.
     Record(&'static [(&'static str, &'static Form)]),
     /// A list of pairs becomes a map.
     MapOfPairs,
-    /// The numbers 0 and 1, and -1 for a full filter.
+    /// 1 becomes true. 0 becomes false, and so does -1, with which a module reports a full filter.
     Boolean,
     /// Any value becomes the only element of a list.
     Wrapped,
@@ -38,7 +38,7 @@ pub(crate) enum Form {
     JsonNumbers,
 }
 
-/// Forms may contain themselves, so neither a comparison nor a description goes into them.
+/// Forms may be recursive, so `PartialEq` compares addresses and `Debug` prints only the variant.
 impl PartialEq for Form {
     fn eq(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
@@ -162,12 +162,13 @@ fn string(value: &[u8]) -> Option<&[u8]> {
     rest.get(start..)?.strip_suffix(b"\r\n")
 }
 
-/// Modules write names and numbers as simple strings too.
+/// The content of a bulk string or a simple string. Modules use both for names and numbers.
 fn any_string(value: &[u8]) -> Option<&[u8]> {
     string(value).or_else(|| value.strip_prefix(b"+")?.strip_suffix(b"\r\n"))
 }
 
-/// Whether a value may contain a null. A string within a list can look like one.
+/// Whether a value may contain a null. False positives are possible, because a string within a list
+/// can look like a null.
 pub(super) fn has_null(answer: &[u8]) -> bool {
     if !answer.starts_with(b"*") {
         return answer == b"$-1\r\n";

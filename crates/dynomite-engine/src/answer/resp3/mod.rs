@@ -1,8 +1,9 @@
 //! The answers for clients that asked for RESP3.
 //!
-//! Most commands get the store's own RESP3. This folder converts the answers that come in RESP2: those of frequent
-//! commands, merged answers, and those of earlier engines, classical replication, Kvrocks and local writes. Its table
-//! of forms gets no new rows.
+//! For most commands, the store itself answers in RESP3. This module converts the answers that
+//! arrive in RESP2: answers to frequent commands, merged answers, and answers from engines of older
+//! releases, classical replication, Kvrocks and local writes. Do not add new commands to its table
+//! of forms.
 //!
 //! `form` describes and writes the types. `answer_forms`, `module_forms` and `series` say which command has which form.
 
@@ -22,17 +23,18 @@ use crate::command::Command;
 /// The conversion that an answer needs before a RESP3 client gets it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shape {
-    /// Only its nulls change.
+    /// Only the nulls in the answer are converted.
     Plain,
-    /// It gets these types.
+    /// The answer is converted to this form.
     Typed(&'static Form),
     Series(Series),
-    /// Nothing: the answer is written in the client's protocol.
+    /// No conversion: the answer is already in the client's protocol.
     Finished,
 }
 
-/// Whether the table serves a command even where the store could. Each switch of the protocol costs the store about as
-/// much as one of these commands.
+/// Whether the engine converts this command's answer even if the store could answer in RESP3.
+/// Switching the protocol of the store's connection costs the store about as much as executing one
+/// of these commands.
 #[rustfmt::skip]
 pub(crate) fn is_frequent(command: &Command) -> bool {
     matches!(
@@ -46,14 +48,14 @@ pub(crate) fn is_frequent(command: &Command) -> bool {
     )
 }
 
-/// Converts an answer to RESP3. In a part that has another form than expected (an error, a null),
-/// only the nulls are rewritten.
+/// Converts an answer to RESP3. Where a part of the answer does not have the expected form, for
+/// example an error or a null, only its nulls are rewritten.
 pub(crate) fn convert(answer: &Bytes, shape: Shape) -> Bytes {
     if let Some(answer) = reply::marked_resp3(answer) {
         return answer;
     }
     let form = match shape {
-        // In a transaction, the real answer comes with that of `EXEC`.
+        // In a transaction, the real answer arrives as part of the answer to `EXEC`.
         Shape::Typed(_) if answer.as_ref() == b"+QUEUED\r\n" => return answer.clone(),
         Shape::Typed(form) => form,
         Shape::Series(series) => return series.convert(answer).unwrap_or_else(|| answer.clone()),

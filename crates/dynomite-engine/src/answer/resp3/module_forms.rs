@@ -6,7 +6,8 @@ use super::form::Form::{
     self, Boolean, Double, JsonNumbers, List, Map, MapOfPairs, Named, Plain, Record, Set, Wrapped,
 };
 
-/// The time of a sample is an integer, which stays as it is.
+/// Also used for a sample of a time series. The sample's timestamp is an integer, and is left
+/// unchanged.
 pub(super) static DOUBLES: Form = List(&Double);
 pub(super) static SAMPLES: Form = List(&DOUBLES);
 static SERIES: Form = Record(&[

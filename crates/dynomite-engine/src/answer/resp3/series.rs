@@ -1,4 +1,5 @@
-//! The RESP3 form of an answer with several time series. It repeats words of the request, so no fixed form fits.
+//! The RESP3 form of an answer with several time series. Such an answer repeats arguments of the
+//! request, so no fixed form can describe it.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, reply, write};
@@ -22,7 +23,8 @@ enum Content {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Series {
     content: Content,
-    /// The aggregators or the reducer, as places in [`FUNCTIONS`]. A larger number is no function.
+    /// The aggregators or the reducer, as indexes into [`FUNCTIONS`]. An index out of range marks
+    /// an unused slot.
     functions: [u8; FUNCTIONS.len()],
 }
 
@@ -88,7 +90,8 @@ impl Series {
     }
 }
 
-/// In RESP2, only the last two labels of `WITHLABELS` tell a group's reducer and its sources.
+/// Writes one group of a `GROUPBY` answer. RESP2 reports the group's reducer and source series only
+/// with `WITHLABELS`, as the last two labels.
 fn write_group(out: &mut BytesMut, labels: &Bytes, reducers: &[&str]) -> Option<()> {
     let (mut own, mut sources) = (Vec::new(), Bytes::new());
     for label in reply::elements(labels)? {

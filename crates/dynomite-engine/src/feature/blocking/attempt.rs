@@ -1,7 +1,8 @@
-//! Turns a blocking command into a request that never blocks, and has the same answers.
+//! Turns a blocking command into an *attempt*: a request that never blocks, and has the same
+//! answers.
 //!
-//! `MULTI` would do that too, but a full store refuses every transaction. Workers must be able to
-//! empty its queues.
+//! Wrapping the command in `MULTI` would also prevent blocking. But a store that is out of memory
+//! refuses every transaction, and workers must still be able to pop from its queues.
 
 use std::time::Duration;
 
@@ -14,24 +15,28 @@ use crate::command;
 use crate::command::{Command, stream_option};
 use crate::lua::{POP_SCRIPT, include_lua};
 
-/// The id of the last entry of each stream: later attempts must not read from a later `$`.
+/// A script that returns the id of each stream's last entry. The id replaces `$` once, because a
+/// later attempt with `$` would miss the entries that were added in between.
 const LAST_IDS: &str = include_lua!("last_ids.lua");
 
-/// The first byte of the kind of a line says what its clients wait for.
+/// The first byte of a waiting line's `kind` says what the line's clients wait for.
 pub(super) const LIST: &[u8] = b"l";
 
 pub(super) const SORTED_SET: &[u8] = b"z";
 
-/// The name of the group follows.
+/// The kind for `XREADGROUP`. The name of the consumer group follows.
 const GROUP: &[u8] = b"g";
 
-/// The idle time of `CLAIM`, a colon and the name of the group follow.
+/// The kind for `XREADGROUP ... CLAIM`. The minimum idle time, a colon and the name of the group
+/// follow.
 const CLAIM: &[u8] = b"c";
 
-/// A unique name follows: every reader gets each entry, so no reader stands behind another.
+/// The kind for `XREAD`. A unique name follows, which gives each reader a line of its own, because
+/// every reader gets every entry.
 const READER: &[u8] = b"r";
 
-/// The consumer group of a kind of line, and the idle time from which its clients claim pending entries.
+/// Parses a line's `kind` into the consumer group, and the minimum idle time after which the line's
+/// clients claim pending entries.
 pub(super) fn group_of(kind: &[u8]) -> Option<(&[u8], Option<Duration>)> {
     if let Some(group) = kind.strip_prefix(GROUP) {
         return Some((group, None));
@@ -53,11 +58,12 @@ pub(super) struct BlockingCommand {
     pub(super) command: &'static Command,
     /// `None` for no limit.
     pub(super) timeout: Option<Duration>,
-    /// The keys that may end the wait, and the kind of their lines.
+    /// The keys whose changes may end the wait. `kind` selects the waiting line at each of these
+    /// keys.
     pub(super) keys: Vec<Bytes>,
     pub(super) kind: Bytes,
     attempt: Request,
-    /// The request that must go before the first attempt.
+    /// The request that resolves `$` to entry ids, and must be sent before the first attempt.
     last_ids: Option<Request>,
 }
 
@@ -66,7 +72,7 @@ pub(super) enum AttemptOutcome {
     /// This is the client's answer.
     Done(Bytes),
     Empty,
-    /// The next attempt is due at once.
+    /// The `$` ids have been resolved, so the first real attempt is due at once.
     Prepared,
 }
 
@@ -104,7 +110,8 @@ fn without_block(request: &Request) -> Result<(Request, Duration), Bytes> {
     let before = request.args_from(0).take(at);
     let args: Vec<&[u8]> = before.chain(request.args_from(at + 2)).collect();
     let attempt = Request::from_args(&args);
-    // A second `BLOCK` would stop the connection that all clients share.
+    // If a second `BLOCK` option remained, it would block the store connection that all clients
+    // share.
     match stream_option(&attempt, b"block") {
         Some(_) => Err(write::error_reply("ERR syntax error")),
         None => Ok((attempt, timeout)),
@@ -112,7 +119,7 @@ fn without_block(request: &Request) -> Result<(Request, Duration), Bytes> {
 }
 
 impl BlockingCommand {
-    /// `unique` must differ from that of every other blocked client of the ring.
+    /// `unique` must be different for every blocked client of the ring.
     pub(super) fn new(
         command: &'static Command,
         request: &Request,
@@ -124,7 +131,7 @@ impl BlockingCommand {
         let mut keys: Vec<Bytes> = places.iter().map(key).collect();
         let args: Vec<&[u8]> = request.args_from(0).collect();
         let last = args.len() - 1;
-        // The command that does not block has the same name without its `B`.
+        // The non-blocking command has the same name without the leading `B`.
         let plain = &args[0][1..];
         let mut last_ids = None;
         let (attempt, timeout) = match command.name {
@@ -148,7 +155,7 @@ impl BlockingCommand {
                 without_block(request)?
             }
         };
-        // A peer closes the connection of a request with too many arguments.
+        // A peer would close the connection if it got a request with too many arguments.
         if attempt.len() > MAX_ARGS {
             return Err(write::error_reply(
                 "ERR Dynomite: too many keys for a blocking command: send fewer",
@@ -193,7 +200,8 @@ impl BlockingCommand {
         AttemptOutcome::Prepared
     }
 
-    /// Where Redis answers `XREADGROUP` with nil, Kvrocks lists each stream without entries.
+    /// Whether `XREADGROUP` has found nothing in Kvrocks. Redis answers with nil in that case, but
+    /// Kvrocks lists each stream with no entries.
     fn has_no_new_entry(&self, answer: &Bytes) -> bool {
         let is_empty = |stream: &Bytes| {
             reply::elements(stream).is_some_and(|it| it.last().is_some_and(|it| it == "*0\r\n"))
@@ -205,8 +213,9 @@ impl BlockingCommand {
             && reply::elements(answer).is_some_and(|streams| streams.iter().all(is_empty))
     }
 
-    /// Whether a client that waits goes on waiting after this answer. As in Redis, a key that gets
-    /// another type ends no wait. With several keys, it would hide the other keys from every attempt.
+    /// Whether an already blocked client keeps waiting after this answer. As in Redis, a key that
+    /// changes its type does not end the wait. With several keys the wait does end, because every
+    /// attempt would fail at that key and never reach the other keys.
     pub(super) fn outlasts(&self, answer: &[u8]) -> bool {
         let ends = matches!(self.command.name, "blmove" | "brpoplpush" | "xreadgroup");
         reply::is_error(answer) && is_wrong_type(answer) && self.keys.len() == 1 && !ends

@@ -1,7 +1,8 @@
-//! The keeper: blocked clients of all nodes stand in line at their keys, oldest first.
+//! The waiting lines of blocked clients. For each key, one replica, the *keeper*, queues the
+//! blocked clients of all nodes, oldest first.
 //!
 //! When a key has *n* elements, the first *n* clients of its line are woken. A client stays in line
-//! until it leaves, so an attempt that finds nothing costs no place.
+//! until it is unblocked, so it keeps its position if its attempt finds nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,17 +18,19 @@ use crate::limits::{BOOKKEEPING_BYTES, MAX_LINES_BYTES, TICK};
 use crate::link::{Asker, Links};
 use crate::store::SideEvent;
 
-/// A store searches all pending entries for an idle one. So it is asked only this often within the idle time, and at
-/// least once a second.
+/// How often the store is polled for claimable entries within the minimum idle time of `CLAIM`, but
+/// at least once a second. Polls are limited because each one scans all pending entries.
 const POLLS_IN_IDLE_TIME: u32 = 16;
 
-/// A blocked client: its coordinator, and its ticket there.
+/// A blocked client: its coordinator, and the ticket number that the coordinator has given it.
 type LineMember = (Asker, u64);
 
-/// Clients of one kind compete for the content of a key.
+/// Identifies a waiting line. Clients that wait for the same key with the same `kind` compete for
+/// its elements.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LineId {
-    /// It comes first, because a store reports a changed key without its database.
+    /// The key is the first field, so that lines can be looked up by key alone. A store reports a
+    /// changed key without its database.
     pub(super) key: Bytes,
     pub(super) database: Database,
     pub(super) kind: Bytes,
@@ -36,18 +39,19 @@ pub(super) struct LineId {
 #[derive(Debug, Default)]
 struct Line {
     by_place: BTreeMap<u64, LineMember>,
-    /// The store owes an answer about the key.
+    /// A query about the key has been sent to the store, and is not yet answered.
     is_asked: bool,
-    /// Something has happened since the question.
+    /// The key or the line has changed since that query was sent, so the query must be repeated.
     is_stale: bool,
     /// The key is a stream that existed at the last answer.
     has_stream: bool,
-    /// When to look for an entry that its clients may claim.
+    /// When to poll next for an entry that the line's clients may claim.
     poll_at: Duration,
 }
 
 impl Line {
-    /// Clients that are not `heard` keep their place, but use no turn.
+    /// The first `count` clients whose coordinators are reachable (`heard`). The other clients keep
+    /// their positions, but are skipped.
     fn first(&self, count: usize, heard: impl Fn(Asker) -> bool) -> Vec<LineMember> {
         let clients = self.by_place.values().copied();
         clients
@@ -60,7 +64,7 @@ impl Line {
 #[derive(Debug)]
 pub(crate) struct WaitingLines {
     by_id: BTreeMap<LineId, Line>,
-    /// The place of each client, and its lines.
+    /// Each client's position in the order of arrival, and the lines that it is in.
     clients: BTreeMap<LineMember, (u64, Vec<LineId>)>,
     last_place: u64,
     bytes: usize,
@@ -83,10 +87,11 @@ impl WaitingLines {
         }
     }
 
-    /// A client for which there is no room is served by the retries of its coordinator.
+    /// Adds a client to the lines of its keys. If that would exceed the memory limit, the client is
+    /// not added, and relies on the periodic retries of its coordinator.
     pub(crate) fn join(&mut self, client: LineMember, kind: &[u8], keys: &[QualifiedKey]) {
         self.leave(client);
-        // Copies, because a slice would keep the whole receive buffer alive.
+        // Copy the bytes, because a slice would keep the whole receive buffer alive.
         let kind = Bytes::copy_from_slice(kind);
         let line = |qualified: &QualifiedKey| {
             let (database, key) = qualified.split();
@@ -120,7 +125,8 @@ impl WaitingLines {
             if let Some(line) = self.by_id.get_mut(id) {
                 line.by_place.remove(&place);
             }
-            // The client may have left an element for which it was woken.
+            // The client may have been woken for an element and not have taken it, so the next
+            // client may need to be woken.
             self.review(id);
         }
     }
@@ -131,7 +137,7 @@ impl WaitingLines {
         }
     }
 
-    /// Asks the store about a line, or drops an empty line.
+    /// Asks the store how many elements the line's key has, or removes the line if it is empty.
     fn review(&mut self, id: &LineId) {
         let Some(line) = self.by_id.get_mut(id) else {
             return;
@@ -172,7 +178,7 @@ impl WaitingLines {
         }
     }
 
-    /// Asks the store for the changes of consumer groups that it does not report.
+    /// Polls for changes of consumer groups, which the store does not report through tracking.
     pub(super) fn poll_groups(&mut self, now: Duration) {
         if !self.sensor.may_poll() {
             return;

@@ -1,18 +1,19 @@
 //! Blocking commands. No store ever blocks: the client waits at its coordinator.
 //!
 //! ```text
-//!   coordinator ── attempt (LPOP) ──▶ the store that decides: nothing there
+//!   coordinator ── attempt (LPOP) ──▶ the leader or only replica: no element
 //!               ── join ────────────▶ keeper: a replica of the key, the same for all coordinators
-//!               ◀─ wake ───────────── its store has reported a change
+//!               ◀─ wake ───────────── the keeper's store has reported a change of the key
 //!               ── attempt ─────────▶ an element: the client's answer
 //! ```
 //!
-//! An attempt is an ordinary request, so it is executed once, also when the leader changes. The keeper
-//! only says when to try: if it fails, a client waits longer, and no element gets lost.
+//! An attempt is an ordinary request, so it is executed exactly once, even if the leader changes.
+//! The keeper only tells coordinators when to try again. If the keeper fails, a client waits
+//! longer, but no element is lost.
 //!
 //! | files | contents |
 //! |---|---|
-//! | `mod`, `attempt` | the coordinator: waiting clients, and their requests that do not block |
+//! | `mod`, `attempt` | the coordinator: waiting clients, and their non-blocking attempts |
 //! | `lines`, `sensor` | the keeper: which client is next, and when a key has changed |
 
 mod attempt;
@@ -51,7 +52,8 @@ const TIMED_OUT: Bytes = Bytes::from_static(b"*-1\r\n");
 pub(super) const UNBLOCKED: Bytes =
     Bytes::from_static(b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n");
 
-/// A keeper, and the connection to it: a new connection has no lines.
+/// The replica that keeps the waiting lines, and the connection to it. After a reconnect, clients
+/// must join the lines again.
 type Keeper = (LinkId, Attempt);
 
 #[derive(Debug)]
@@ -65,7 +67,7 @@ enum AttemptState {
 struct Blocked {
     session: SessionId,
     sequence: u64,
-    /// As the client sent it.
+    /// The request as the client sent it.
     request: (&'static Command, Request),
     wanted: BlockingCommand,
     database: Database,
@@ -73,7 +75,7 @@ struct Blocked {
     _charge: Charge,
     deadline: Duration,
     at_deadline: Bytes,
-    /// When it is looked at without being woken.
+    /// When the next attempt or the timeout is due, even if no keeper wakes the client.
     alarm: Duration,
     step: AttemptState,
     /// A key may have changed since the last attempt began.
@@ -102,9 +104,9 @@ pub(crate) struct Blocking {
     by_ticket: BTreeMap<u64, Blocked>,
     last_ticket: u64,
     alarms: BTreeSet<(Duration, u64)>,
-    /// The keeper of each segment at the last tick.
+    /// The keeper of each segment (range of key hashes) at the last tick.
     keepers: Vec<Option<Keeper>>,
-    /// This node's own work as a keeper.
+    /// The waiting lines for which this node is the keeper.
     lines: WaitingLines,
 }
 
@@ -183,7 +185,7 @@ impl Blocking {
         }
     }
 
-    /// `CLIENT UNBLOCK`. An attempt that is on its way may still give the client an element.
+    /// Handles `CLIENT UNBLOCK`. An attempt that is in flight may still give the client an element.
     pub(super) fn end_wait(
         &mut self,
         cx: &mut Context<'_>,
@@ -215,7 +217,8 @@ impl Blocking {
         }
     }
 
-    /// Takes the next step for a blocked client. `is_leaving` says that it must not wait any more.
+    /// Takes the next step for a blocked client. `is_leaving` means that the client's connection is
+    /// closing, so the client must not keep waiting.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>, ticket: u64, is_leaving: bool) {
         let Some(blocked) = self.by_ticket.get_mut(&ticket) else {
             return;
@@ -239,7 +242,8 @@ impl Blocking {
             },
         }
         if is_leaving {
-            // A client that waits without a timeout expects no nil, but knows a closed connection.
+            // Close the connection without an answer. A client that waits without a timeout does
+            // not expect nil, but can handle a closed connection.
             cx.sessions.stop_reading(id);
             self.unblock(cx, ticket, Bytes::new());
         } else if cx.now.since_start >= blocked.deadline {
@@ -257,7 +261,8 @@ impl Blocking {
             return;
         };
         if let Some(hold) = cx.ring.hold().filter(|it| blocked.is_in(&it.range)) {
-            // Otherwise the end of the hold wakes the client.
+            // A rescale is holding back requests for these keys. Unless the hold is overdue, the
+            // client waits, and is woken when the hold ends.
             if hold.is_overdue {
                 self.unblock(cx, ticket, error_text::reply(error_text::MOVING));
             }
@@ -270,7 +275,7 @@ impl Blocking {
             database: blocked.database,
             ..cx.router()
         };
-        // A move may have separated the keys.
+        // A rescale may have moved the keys to different nodes.
         let segment = router.common_segment(&blocked.request.1, &blocked.key_places());
         let planned = segment.and_then(|segment| {
             let segment = segment.ok_or_else(|| router.cross_slot("this command"))?;
@@ -325,7 +330,7 @@ impl Blocking {
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.lines.connect_if_needed();
         self.lines.poll_groups(cx.now.since_start);
-        // Without tracking and without the order, nothing reports changes.
+        // Poll all lines if neither `CLIENT TRACKING` nor the replicated log reports changed keys.
         if !cx.catalog.has(StoreAbility::Tracking) && !cx.replication.order().holds_store() {
             self.lines.review_all();
         }
@@ -400,7 +405,8 @@ impl Correspondent for Blocking {
     }
 }
 
-/// The first replica in service. All nodes have the racks in the same order.
+/// The keeper for a segment is its first replica that is in service. All nodes list the racks in
+/// the same order, so they choose the same keeper.
 fn keeper_of(cx: &Context<'_>, segment: usize) -> Option<Keeper> {
     let mut replicas = cx.ring.topology().segment(segment).local.iter();
     replicas.find_map(|&id| {

@@ -1,12 +1,15 @@
-//! A connection on which the local store says when a key changes (`CLIENT TRACKING`).
+//! The *sensor* is a connection on which the local store reports changed keys (`CLIENT TRACKING`).
 //!
-//! The store reports the first change after each question about a key, whatever made the change: a
-//! client, a script, or the leader's entry. So the engine looks at no write itself.
+//! After each read of a key on this connection, the store reports the key's next change, whether it
+//! comes from a client, a script or a replicated log entry. So the engine does not have to inspect
+//! any writes itself.
 //!
-//! A store reports no change of a consumer group, and no entry that has become idle enough for `CLAIM`. So the sensor
-//! polls for those entries, and for the store's count of the commands that end a wait without a report.
+//! A store does not report changes of consumer groups, nor entries that have become idle enough for
+//! `CLAIM`. So the sensor polls for such entries. It also polls the call counts of the commands
+//! that can end a wait without a report, such as `XGROUP DESTROY`.
 //!
-//! A store without tracking only answers the questions. The order then names the changed keys.
+//! A store without tracking only answers the reads. The changed keys then come from the replicated
+//! log.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -23,7 +26,8 @@ use crate::interface::{Attempt, LinkId};
 use crate::limits::TRACKED_KEYS;
 use crate::store::{SideConnection, SideEvent, StoreValue};
 
-/// The lines of `INFO commandstats` for those commands. Redis 6.2 does not count subcommands apart.
+/// The lines of `INFO commandstats` for the commands that can end a wait without a tracking report.
+/// Redis 6.2 does not count subcommands separately.
 const SILENT_COMMANDS: [&[u8]; 3] = [
     b"cmdstat_xgroup|destroy:",
     b"cmdstat_xgroup:",
@@ -32,7 +36,7 @@ const SILENT_COMMANDS: [&[u8]; 3] = [
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Sensed {
-    /// So many clients of this line may find something.
+    /// This many clients of the line may find an element.
     Ready(LineId, usize),
     Changed(Bytes),
     AllChanged,
@@ -45,7 +49,7 @@ pub(super) enum Sensed {
 #[derive(Debug)]
 enum Asked {
     Anything,
-    /// Any answer but an error.
+    /// A setup command, which must not return an error.
     Success,
     Line(LineId),
     Group(LineId),
@@ -82,7 +86,8 @@ impl Sensor {
         }
         self.send(&["HELLO", "3"], Asked::Success);
         self.send(&["CLIENT", "TRACKING", "ON"], Asked::Success);
-        // A key that never changes would stay in the store's table, of a million keys by default.
+        // Limit the store's tracking table. A key that never changes stays in that table, which by
+        // default holds a million keys.
         let limit = TRACKED_KEYS.to_string();
         let setting = ["CONFIG", "SET", "tracking-table-max-keys", &limit];
         self.send(&setting, Asked::Anything);
@@ -94,7 +99,8 @@ impl Sensor {
     }
 
     pub(super) fn ask(&mut self, line: LineId) {
-        // A stream does not say how much is unread: one client tries, and the next after a success.
+        // For a stream, the number of unread entries is unknown. So `EXISTS` wakes one client, and
+        // the next client is woken after that one has succeeded.
         let command: &[u8] = match &line.kind[..] {
             LIST => b"LLEN",
             SORTED_SET => b"ZCARD",
@@ -192,7 +198,8 @@ impl Sensor {
                     sensed.push(Sensed::GroupsChanged);
                 }
             }
-            // A store that loads or is busy tracks nothing. The next tick begins again.
+            // A store that is loading or busy rejects the command, and so does not track the key.
+            // The next tick reconnects.
             (Some(Asked::Success), StoreValue::Error(_)) | (Some(Asked::Line(_)) | None, _) => {
                 self.store.close();
             }

@@ -1,5 +1,5 @@
-//! The arguments of `CLIENT LIST` and `CLIENT KILL`, as Redis and Valkey know them. They are tested
-//! on the finished lines.
+//! The filters of `CLIENT LIST` and `CLIENT KILL`, as in Redis and Valkey. They are applied to the
+//! formatted `CLIENT LIST` lines.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,8 @@ use dynomite_protocol::resp::{Request, write};
 use crate::error_text;
 use crate::error_text::shown;
 
-/// A filter waits in memory, and each of its tests runs for every client of the ring.
+/// Filters are limited, because a filter stays in memory while its request waits, and each of its
+/// tests runs for every client of the ring.
 const MAX_FILTER_BYTES: usize = 64 * 1024;
 
 const MAX_TESTS: usize = 16;
@@ -44,7 +45,7 @@ impl FieldTest {
 pub(crate) struct ClientFilter(Vec<(String, FieldTest, bool)>);
 
 impl ClientFilter {
-    /// `own` is the number of the client that asks.
+    /// `own` is the ID of the client that has sent the request.
     pub(super) fn new(request: &Request, own: u64) -> Result<Self, Bytes> {
         let syntax = || write::error_reply("ERR syntax error");
         let number = |at| request.number(at).map(i64::cast_unsigned);
@@ -90,7 +91,8 @@ impl ClientFilter {
                     skips_own = choice == "yes";
                     continue;
                 }
-                // A script's unset variable must not select every client.
+                // Refuse an empty value. It may come from an unset variable in a shell script, and
+                // must not kill every client.
                 (_, "") if kills => {
                     return Err(write::error_reply("ERR give each filter a value"));
                 }
@@ -117,7 +119,7 @@ impl ClientFilter {
             .ok_or_else(syntax)
     }
 
-    /// The users that it names.
+    /// The user names that the filter refers to.
     pub(super) fn users(&self) -> impl Iterator<Item = &str> {
         self.0.iter().filter_map(|(field, test, _)| match test {
             FieldTest::Equals(name) if field == "user" => Some(name.as_str()),

@@ -1,8 +1,9 @@
 //! The `CLIENT` requests that concern the clients of all nodes of the datacenter.
 //!
-//! A node's list may have megabytes. So an engine asks its peers in one round at a time, and several
-//! requests share the next round. A request that acts on clients has a round of its own, in which each
-//! node lists the clients that it has reached.
+//! A node's client list may be several megabytes long. So an engine runs only one *round* of
+//! queries to its peers at a time, and waiting `CLIENT LIST` requests share the next round. A
+//! request that acts on clients, such as `CLIENT KILL`, gets a round of its own, in which each node
+//! lists the clients that the request has affected.
 
 mod filter;
 mod query;
@@ -23,10 +24,10 @@ use crate::session::Parked;
 
 pub(super) use self::query::{Action, ClientQuery, asks_other_nodes};
 
-/// Requests that one round answers. Each gets its own copy of the list.
+/// The most requests that one round answers. Each request gets its own copy of the list.
 const MAX_ROUND_REQUESTS: usize = 16;
 
-/// Requests that wait for a round; beyond, they are refused.
+/// The most requests that may wait for a round. Further requests are refused.
 const MAX_WAITING_REQUESTS: usize = 1024;
 
 #[derive(Debug)]
@@ -42,7 +43,7 @@ struct ListRound {
     requests: Vec<ListRequest>,
     awaited: Vec<LinkId>,
     lines: String,
-    /// The last peer that had lines.
+    /// The last peer that has returned any client lines.
     source: Option<LinkId>,
     deadline: Duration,
 }
@@ -88,7 +89,7 @@ impl ClientLists {
         Some((first.session, Arc::clone(&first.query)))
     }
 
-    /// Asks the peers for their lines. `lines` are those of this node.
+    /// Asks the peers for their `CLIENT LIST` lines. `lines` has the lines of this node.
     pub(super) fn begin_round(&mut self, cx: &mut Context<'_>, lines: String) {
         let lists = self.waiting.iter().take_while(|it| !it.query.acts());
         let count = lists.count().clamp(1, MAX_ROUND_REQUESTS);
@@ -121,15 +122,16 @@ impl ClientLists {
         }
     }
 
-    /// Answers the requests of a round that is over. Returns a `CLIENT TRACKING` instead, with the node
-    /// that has its target.
+    /// Answers the requests of a round that is over. A `CLIENT TRACKING ... REDIRECT` is not
+    /// answered but returned, together with the node to which its target client is connected.
     pub(super) fn finish_round(
         &mut self,
         cx: &mut Context<'_>,
     ) -> Option<(ListRequest, Option<LinkId>)> {
         let round = self.round.as_mut()?;
-        // A node that has left the ring has no clients of the ring. But an action that may have got lost
-        // with its connection must not look complete.
+        // For a list, stop waiting for disconnected peers: a node that has left the ring has no
+        // clients of the ring. For an action, keep waiting: it may have been lost with the
+        // connection, and must not be reported as complete.
         if !round.requests[0].query.acts() {
             let peers = peers_with_lists(cx);
             round.awaited.retain(|peer| peers.contains(peer));

@@ -13,7 +13,7 @@ use crate::interface::SessionId;
 use crate::link::{Ability, Link, Notice};
 use crate::session::Client;
 
-/// No client has this number.
+/// A client ID that no client has.
 const NO_CLIENT: u64 = 0;
 
 /// Whether a `CLIENT` request may concern a client of another node.
@@ -41,7 +41,7 @@ pub(crate) enum Action {
         number: u64,
         with_error: bool,
     },
-    /// Finds the client with this number, which is to get invalidations.
+    /// Finds the client with this ID, to which invalidation messages are to be redirected.
     Redirect(u64),
 }
 
@@ -51,7 +51,8 @@ pub(crate) struct ClientQuery {
     request: Request,
 }
 
-/// `CLIENT KILL ADDRESS` has other answers than the form with filters.
+/// Whether this is the old form `CLIENT KILL ADDRESS`, whose answers differ from the form with
+/// filters.
 fn has_only_address(request: &Request) -> bool {
     request.len() == 3
 }
@@ -110,7 +111,8 @@ impl ClientQuery {
         Ok(query)
     }
 
-    /// `None` unless it acts on clients, in a form that this release knows.
+    /// Parses a query from a peer. Returns `None` unless the query acts on clients, in a form that
+    /// this release knows.
     pub(crate) fn of_peer(request: &Request) -> Option<Self> {
         Self::new(request, NO_CLIENT).ok().filter(Self::acts)
     }
@@ -127,7 +129,8 @@ impl ClientQuery {
         !matches!(self.action, Action::List(_))
     }
 
-    /// Whether the first node that has a line for it has the whole answer.
+    /// Whether the query targets a single client, so that the first node that finds the client
+    /// completes the answer.
     pub(super) fn names_one_client(&self) -> bool {
         matches!(self.action, Action::Unblock { .. } | Action::Redirect(_))
     }
@@ -149,7 +152,7 @@ impl ClientQuery {
         }
     }
 
-    /// The answer from the lines of all nodes.
+    /// Builds the answer from the client lines of all nodes.
     pub(crate) fn answer(&self, lines: &str) -> Bytes {
         match (&self.action, lines.lines().count()) {
             (Action::List(filter), _) => filter.answer(lines),

@@ -18,9 +18,10 @@ use crate::limits::{BOOKKEEPING_BYTES, MAX_TOPIC_BYTES, SUBSCRIBE_PATIENCE};
 use crate::link::{Link, Notice, Publication, Topic, TopicKind, silence_max};
 use crate::session::{Mode, Session};
 
-/// A command that is confirmed when all nodes know its topics. So the client gets every message that
-/// is published after the confirmation, at any node. Many clients do not wait for it, so the
-/// subscription takes effect at once, and its first messages wait behind the confirmation.
+/// A subscribe command that waits for its confirmation. It is confirmed when all nodes know its
+/// topics, so the client gets every message that is published at any node after the confirmation.
+/// Many clients do not wait for the confirmation. So the subscription takes effect at once, and its
+/// first messages are queued behind the confirmation.
 #[derive(Debug)]
 pub(super) struct Subscribing {
     session: SessionId,
@@ -46,7 +47,9 @@ fn count(out: &mut BytesMut, count: impl TryInto<i64>) {
     write::integer(out, count.try_into().unwrap_or(i64::MAX));
 }
 
-/// A subscriber in RESP2 could not tell answers from messages, so it has few commands.
+/// The answer for a subscriber or monitor whose commands are restricted; `None` if the command runs
+/// as usual. In RESP2, a subscriber could not tell answers from messages, so only a few commands
+/// are allowed.
 pub(crate) fn answer_subscriber(
     cx: &Context<'_>,
     id: SessionId,
@@ -79,7 +82,7 @@ impl Topics {
         command: &Command,
         request: &Request,
     ) -> RequestPlan {
-        // Confirmations are messages, not replies.
+        // Confirmations are push messages, so `CLIENT REPLY OFF` does not suppress them.
         if command.name.ends_with("subscribe") {
             cx.sessions.unmute_newest(id);
         }
@@ -315,10 +318,10 @@ impl Topics {
         out.freeze()
     }
 
-    /// Counts the subscribers of a topic, without the subscribers of silent peers.
+    /// Counts the subscribers of a topic, without the subscribers at unresponsive peers.
     ///
-    /// A peer that hangs closes no connection, but its probes stop. It still gets messages, in case
-    /// it comes back.
+    /// A peer that hangs does not close its connections, so it is recognised by its missing probes.
+    /// Messages are still sent to that peer, in case it recovers.
     fn count_subscribers(&self, cx: &Context<'_>, topic: &Topic) -> u64 {
         let Some(audience) = self.audiences.get(topic) else {
             return 0;

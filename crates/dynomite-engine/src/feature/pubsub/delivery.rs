@@ -13,7 +13,7 @@ use crate::session::Client;
 use crate::session::{Mode, Session};
 use crate::store::SideEvent;
 
-/// The racks whose nodes get a message from this node. They always include the own rack.
+/// The racks whose nodes get a message from this node. They always include the local rack.
 #[derive(Clone, Copy)]
 pub(super) enum Racks<'a> {
     All,
@@ -68,7 +68,8 @@ impl Topics {
         }
     }
 
-    /// A peer has dropped messages. A closed connection is how a subscriber learns of a gap.
+    /// Disconnects this node's subscribers of a topic, because a peer has dropped messages of that
+    /// topic. A closed connection is the only way to tell a subscriber that it has missed messages.
     pub(super) fn drop_subscribers(&self, cx: &mut Context<'_>, topic: &Topic) {
         for id in self.own_subscribers(topic) {
             tracing::warn!(
@@ -89,8 +90,9 @@ impl Topics {
         let Some(heard) = self.listener.handle(attempt, event) else {
             return false;
         };
-        // Each replica of a token has the same messages. The leader passes them on. Where a datacenter
-        // may have no leader, each replica serves its own rack, so a switchover changes nothing.
+        // The stores of all replicas of a token emit the same messages, so only the leader forwards
+        // them. Where a datacenter may have no leader, each replica delivers to its own rack
+        // instead. That works the same before and after a switchover of the home.
         let order = cx.replication.order();
         let (leads, has_home) = (order.store_leads(), order.has_home());
         let served = cx
@@ -105,7 +107,8 @@ impl Topics {
             } = publication;
             let event = EventChannel::parse(channel);
             let is_hidden = event.is_some_and(|event| {
-                // The copy of a move and the deletions of a sweep are no news for clients.
+                // Hide the events for keys that this group does not own. They come from a rescale,
+                // which copies keys in and deletes keys that have moved away.
                 let is_foreign = || {
                     let place = owned.as_ref().zip(event.key(payload));
                     place.is_some_and(|(owned, key)| !owned.contains(key))
@@ -132,7 +135,8 @@ impl Topics {
                     self.publish(cx, topic, &payload, racks);
                 }
             } else if let Some(channel) = &renumbered {
-                // Any other topic has matched the store's number.
+                // Use only the copy from the engine's own patterns. A client's topic has matched
+                // the store's database number, which differs from the client's number.
                 if events::RENUMBERED.contains(&&topic.name[..]) {
                     self.publish(cx, Topic::new(TopicKind::Channel, channel), payload, racks);
                 }

@@ -1,8 +1,10 @@
 //! Messages for the subscribers in other datacenters, in a ring with a home.
 //!
-//! A client's message and a keyspace event are in no log. So the engine that delivers them in its own
-//! datacenter also writes them into its token's log, as a `PUBLISH` on a reserved channel. The stores of
-//! every datacenter repeat that command, and their engines open the *envelope*.
+//! A client's `PUBLISH` and a keyspace event are not in the replicated log, which is what reaches
+//! other datacenters. So the engine that delivers such a message locally also wraps it in an
+//! *envelope*, and writes that into its token's log as a `PUBLISH` on a reserved channel. The
+//! stores of every datacenter replay that command, and their engines unwrap and deliver the
+//! message.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, write};
@@ -18,7 +20,8 @@ pub(super) const CHANNEL: &[u8] = b"dynomite:envelopes";
 
 static PUBLISH: Command = row("publish", 3, Access::Write, Class::Store);
 
-/// Writes a message into the log. No client waits for that, so local messages work without the home.
+/// Writes a message into the log. No client waits for that write, so local messages are delivered
+/// even while the home is unreachable.
 pub(super) fn send(cx: &mut Context<'_>, topic: &Topic, payload: &[u8]) {
     if !cx.replication.order().has_home() {
         return;
@@ -35,14 +38,15 @@ pub(super) fn send(cx: &mut Context<'_>, topic: &Topic, payload: &[u8]) {
         level: cx.settings.write_consistency,
         client: None,
     };
-    // One token for all channels keeps a publisher's order.
+    // Using this node's token for all channels keeps each publisher's messages in order.
     let plan = cx
         .router()
         .plan_one(&PUBLISH, &request, cx.ring.own_segment(), reach);
     cx.start(SessionId::default(), 0, plan);
 }
 
-/// The channel and the payload; `None` if this datacenter has had the message already.
+/// Unwraps an envelope into its channel and payload. Returns `None` if the message comes from this
+/// datacenter, which has delivered it already.
 pub(super) fn open(datacenter: &str, envelope: &[u8]) -> Option<(Topic, Bytes)> {
     let parts = commands(envelope)
         .next()

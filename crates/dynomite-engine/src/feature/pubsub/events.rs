@@ -1,8 +1,8 @@
-//! The numbers of databases in the channels of keyspace events.
+//! Translates the database numbers in the channel names of keyspace events.
 //!
-//! A store has other numbers for the clients' databases 1 and 2, and a client's pattern cannot be
-//! rewritten for them. So the engine subscribes to all events of these two databases while a topic may
-//! match one, and finds the subscribers itself.
+//! In a store, the clients' databases 1 and 2 have the numbers 16 and 17, and a client's glob
+//! pattern cannot be rewritten to these numbers. So while any topic may match an event of these two
+//! databases, the engine subscribes to all their events, and finds the matching subscribers itself.
 
 use bytes::Bytes;
 use dynomite_protocol::database::{Database, StoreDatabase};
@@ -10,7 +10,8 @@ use dynomite_protocol::database::{Database, StoreDatabase};
 use crate::command::glob;
 use crate::link::{Topic, TopicKind};
 
-/// A store's events for the clients' databases 1 and 2. No channel matches two of these patterns.
+/// Patterns for a store's events of the clients' databases 1 and 2. No channel matches two of these
+/// patterns.
 pub(super) const RENUMBERED: [&[u8]; 4] = [
     b"__key?????@1[67]__:*",
     b"__subkey?????@1[67]__:*",
@@ -18,7 +19,8 @@ pub(super) const RENUMBERED: [&[u8]; 4] = [
     b"__subkeyspaceevent@1[67]__:*",
 ];
 
-/// A store's events without those of the engine's databases. No channel matches two patterns.
+/// Patterns for all events of a store, except for events of the engine's internal databases. No
+/// channel matches two patterns.
 pub(super) const OF_CLIENTS: [&[u8]; 8] = [
     b"__key?????@[03-9]__:*",
     b"__key?????@1[0-7]__:*",
@@ -30,7 +32,7 @@ pub(super) const OF_CLIENTS: [&[u8]; 8] = [
     b"__subkeyspaceevent@1[0-7]__:*",
 ];
 
-/// Where an event has the name of its key.
+/// Where the name of the key is in an event.
 #[derive(Clone, Copy)]
 enum KeyPlace {
     Subject,
@@ -87,7 +89,8 @@ impl<'a> EventChannel<'a> {
         self.in_store.for_clients()
     }
 
-    /// `None` for a message that a script has made up.
+    /// The key of the event. Returns `None` for a malformed event, which a script may have
+    /// published itself.
     pub(super) fn key(self, payload: &'a [u8]) -> Option<&'a [u8]> {
         match self.key_place {
             KeyPlace::Subject => Some(self.subject),
@@ -122,7 +125,7 @@ pub(super) fn needs_renumbered(topic: &Topic) -> bool {
     let mut starts = HEADS
         .iter()
         .flat_map(|(head, _)| [1, 2].map(|it| format!("{head}{it}__:")));
-    // Most topics are told apart by their first byte.
+    // The first byte quickly rules out most topics.
     may_begin_with(&topic.name, b"_")
         && starts.any(|start| match topic.kind {
             TopicKind::Channel => topic.name.starts_with(start.as_bytes()),

@@ -1,4 +1,5 @@
-//! The engine as a subscriber of its own store, for messages of scripts and for keyspace events.
+//! Subscribes the engine to its local store, to get the messages that scripts publish, and keyspace
+//! events.
 
 use std::collections::VecDeque;
 
@@ -15,14 +16,16 @@ use crate::store::{CORRECTION_BEGINS, CORRECTION_ENDS, OutOfStep, SideConnection
 #[derive(Debug)]
 pub(super) struct Listener {
     pub(super) store: SideConnection,
-    /// Commands and their answers on this connection.
+    /// The number of commands sent on this connection. The next field counts their answers.
     sent: u64,
     answered: u64,
-    /// The name that each open command's answer repeats; `None` for a `PING`.
+    /// For each unanswered command, the topic name that its answer must echo; `None` for a `PING`.
     names: VecDeque<Option<Bytes>>,
-    /// Engines that want to know when so many commands are answered, each with its number.
+    /// Pending `Sync` notices: how many commands must be answered first, the engine that has asked,
+    /// and the number of its sync.
     syncs: VecDeque<(u64, Asker, u64)>,
-    /// Whether the present events come from the engine's correction of a store's fault.
+    /// Whether the current events come from the engine's own writes that correct a known bug of the
+    /// store. Clients must not see these events.
     is_correcting: bool,
 }
 
@@ -74,7 +77,8 @@ impl Listener {
         self.answered = self.sent;
     }
 
-    /// Sends `subscribe` or `unsubscribe`. Without a connection, `open` makes up for it.
+    /// Sends `subscribe` or `unsubscribe`. Without a connection this does nothing, because `open`
+    /// subscribes to all topics anyway.
     pub(super) fn send(&mut self, verb: &str, topic: &Topic) {
         let is_kept = verb == "unsubscribe" && CORRECTION_CHANNELS.contains(&&topic.name[..]);
         if self.store.is_open() && topic.kind != TopicKind::Monitor && !is_kept {
@@ -86,7 +90,8 @@ impl Listener {
     }
 
     pub(super) fn sync(&mut self, asker: Asker, number: u64) {
-        // If the last answer is lost, the answer to this `PING` shows that.
+        // Add a `PING`. If the answer to the last command is lost, the `PING`'s answer arrives in
+        // its place and reveals the loss.
         if self.store.is_open() && matches!(self.names.back(), Some(Some(_))) {
             self.store
                 .send_unpaired(Request::from_args(&["PING"]).raw());
@@ -98,7 +103,8 @@ impl Listener {
         }
     }
 
-    /// The next sync that is due: the store has executed its earlier commands, or never will.
+    /// The next sync that can be confirmed: the store has executed all commands before it, or the
+    /// connection has closed.
     pub(super) fn pop_synced(&mut self) -> Option<(Asker, u64)> {
         let done = self.syncs.pop_front_if(|(sent, ..)| *sent <= self.answered);
         done.map(|(_, asker, number)| (asker, number))
@@ -128,7 +134,8 @@ impl Listener {
         Some(heard)
     }
 
-    /// A key may expire while a correction reads it, and that event is real.
+    /// Whether an event was caused by the engine's correction of a store bug, and must be hidden.
+    /// Expiry events are never hidden: a key may really expire while a correction reads it.
     fn is_correction(
         &mut self,
         Publication {
@@ -141,7 +148,9 @@ impl Listener {
         self.is_correcting && EventChannel::parse(channel).is_some_and(|it| !it.is_expiry(payload))
     }
 
-    /// The messages of a correction arrive together. So one without an end has failed, or a client has made it up.
+    /// Stops hiding events if a correction's end marker has not arrived. The messages of a
+    /// correction arrive together, so the correction has failed, or a client has published the
+    /// begin marker itself.
     pub(super) fn tick(&mut self) {
         self.is_correcting &= self.store.unparsed_bytes() > 0;
     }
@@ -157,7 +166,8 @@ impl Listener {
                 self.store.close_for(OutOfStep::Misfit);
             }
             Some(None) => {}
-            // `ERR` is a command that this store lacks. Other errors pass, so the next tick retries.
+            // `ERR` means that this store does not have the command. Other errors are temporary, so
+            // close the connection, and the next tick retries.
             Some(_) if reply::is_error(answer) && !answer.starts_with(b"-ERR") => {
                 self.store.close();
             }

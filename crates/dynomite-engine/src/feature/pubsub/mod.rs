@@ -1,7 +1,8 @@
 //! Publish and subscribe.
 //!
-//! Every engine of a datacenter knows the topics that have subscribers, and at which nodes. So a message goes straight
-//! from the publisher's node to those nodes, and needs no leader.
+//! A *topic* is a channel or a pattern. Every engine of a datacenter knows which topics have
+//! subscribers, and at which nodes. So a message goes straight from the publisher's node to those
+//! nodes, and needs no leader.
 //!
 //! ```text
 //!   subscriber's node ── listen, sync ──▶ every node ── SUBSCRIBE ──▶ its store
@@ -13,10 +14,10 @@
 //! |---|---|
 //! | `mod` | the subscribers of a topic, as the engines announce them |
 //! | `commands` | the commands of clients |
-//! | `delivery` | the way of a message, and subscribers that do not read |
+//! | `delivery` | delivering a message, and disconnecting slow subscribers |
 //! | `envelope` | messages for other datacenters |
-//! | `events` | the databases of keyspace events |
-//! | `listener` | messages from the own store |
+//! | `events` | database numbers in keyspace events |
+//! | `listener` | messages from the local store |
 //! | `monitor` | `MONITOR`, a subscription to the commands of all clients |
 
 mod commands;
@@ -43,9 +44,9 @@ pub(crate) use self::commands::answer_subscriber;
 #[derive(Debug, Default)]
 struct Audience {
     own: BTreeSet<SessionId>,
-    /// The sessions of peers, each with the number of its clients.
+    /// The sessions of the peers that have subscribers, each with its number of subscribers.
     peers: BTreeMap<SessionId, u64>,
-    /// Whether the engine itself needs the store's messages.
+    /// Whether the engine itself subscribes to this topic at the store.
     has_engine: bool,
 }
 
@@ -58,7 +59,7 @@ impl Audience {
 #[derive(Debug, Default)]
 struct Subscriber {
     topics: BTreeSet<Topic>,
-    /// How many of them are from `SSUBSCRIBE`.
+    /// How many of the topics are shard channels, from `SSUBSCRIBE`.
     shards: usize,
 }
 
@@ -67,13 +68,15 @@ pub(crate) struct Topics {
     audiences: BTreeMap<Topic, Audience>,
     /// The clients of this node that have subscriptions.
     subscribers: BTreeMap<SessionId, Subscriber>,
-    /// The subscriptions of this node's clients; see [`MAX_TOPIC_BYTES`](crate::limits::MAX_TOPIC_BYTES).
+    /// The memory used by the subscriptions of this node's clients; see
+    /// [`MAX_TOPIC_BYTES`](crate::limits::MAX_TOPIC_BYTES).
     bytes: usize,
-    /// Commands that wait for their confirmation, by the number of their sync.
+    /// Subscribe commands that wait for their confirmation, by the number of their `Sync` notice.
     subscribing: BTreeMap<u64, Subscribing>,
     last_sync: u64,
     listener: Listener,
-    /// Whether [`Topic::MONITOR`] has an audience. Each request asks, so it must not cost a search.
+    /// Whether [`Topic::MONITOR`] has subscribers. This is cached, because it is checked for every
+    /// request.
     is_monitored: bool,
     /// How many topics need [`events::RENUMBERED`].
     renumbered_needs: usize,
@@ -93,7 +96,8 @@ impl Topics {
         }
     }
 
-    /// Changes an audience. The store has a subscription for each audience that is not empty.
+    /// Changes the subscribers of a topic. The engine stays subscribed at the store exactly while
+    /// the topic has subscribers.
     fn change(&mut self, topic: &Topic, change: impl FnOnce(&mut Audience)) {
         let known = self.audiences.remove_entry(topic);
         let was_known = known.is_some();
@@ -163,7 +167,7 @@ impl Topics {
         }
     }
 
-    /// Tells a peer all topics of this node, over a new connection.
+    /// Sends all topics of this node's clients to a peer, over a new connection.
     pub(super) fn announce_all(&self, now: Now, links: &mut Links, peer: LinkId) {
         for (topic, _) in self.audiences.iter().filter(|(_, it)| !it.own.is_empty()) {
             self.announce(now, links, &[peer], topic);
@@ -198,7 +202,8 @@ impl Topics {
 
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         if cx.replication.order().has_home() {
-            // A following store cannot give the events itself: to it, an expiry is a `DEL`.
+            // Listen for keyspace events, to forward them to other datacenters. A follower's store
+            // cannot produce the right events itself, because it sees an expiry as a `DEL`.
             let events = events::OF_CLIENTS.map(|it| (TopicKind::Pattern, it));
             for (kind, name) in events
                 .into_iter()
@@ -237,7 +242,7 @@ impl Correspondent for Topics {
     }
 }
 
-/// The head of a message that no request has asked for: an array, or a push in RESP3.
+/// Writes the header of a message that is not an answer to a request: an array, or a push in RESP3.
 fn push_head(out: &mut BytesMut, length: usize, resp3: bool) {
     write::aggregate(out, if resp3 { b'>' } else { b'*' }, length);
 }

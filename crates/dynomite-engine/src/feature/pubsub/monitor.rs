@@ -17,11 +17,13 @@ use crate::link::{Ability, Link, Publication, Topic};
 use crate::session::Mode;
 use crate::users::is_administration;
 
-/// A line is cut at these limits, so that one large request neither stalls a node nor drops a monitor.
+/// A line is truncated at these limits, so that one large request neither stalls a node nor gets a
+/// monitor disconnected.
 const SHOWN_ARGUMENTS: usize = 128;
 const SHOWN_ARGUMENT_BYTES: usize = 1024;
 
-/// A monitor could not tell answers from lines, and must not go on watching as another user.
+/// Refuses most commands from a client in `MONITOR` mode. The client could not tell answers from
+/// monitor lines, and must not switch to another user while it keeps monitoring.
 pub(super) fn answer_monitor(command: &Command) -> Option<Bytes> {
     let is_allowed = matches!(command.name, "ping" | "quit" | "reset");
     let text = "ERR Dynomite: COMMAND is refused after MONITOR: send RESET first, or use another connection";
@@ -44,7 +46,8 @@ impl Topics {
         self.is_monitored
     }
 
-    /// Call it when a request arrives, because a request that waits is planned several times.
+    /// Publishes a client's request to the monitors. Call this when the request arrives, not when
+    /// it is planned, because a waiting request is planned several times.
     #[cold]
     pub(crate) fn show_to_monitors(
         &mut self,
@@ -56,7 +59,9 @@ impl Topics {
         let (Some(client), Ok(command)) = (client, cx.catalog.command_of(request)) else {
             return;
         };
-        // Like a mistyped `AUTH`, these may have a password anywhere, as `MIGRATE` and `CONFIG SET` do.
+        // Hide refused and administrative commands. They may have a password in any argument, as
+        // `MIGRATE` and `CONFIG SET` do. Unknown commands, such as a mistyped `AUTH`, are hidden
+        // for the same reason.
         let is_hidden =
             matches!(command.class, Class::Refused(_)) || is_administration(command, request);
         let database = cx.sessions.database(id);
@@ -76,7 +81,8 @@ impl Topics {
     }
 }
 
-/// How many of the first arguments are never a password, even in a request with a mistake.
+/// How many of the first arguments may be shown, because they are never a password, even in a
+/// malformed request.
 fn open_arguments(command: &Command, request: &Request) -> usize {
     match command.name {
         "hello" if matches!(request.arg(1), b"2" | b"3") => 2,

@@ -24,8 +24,8 @@ fn name_of(text: &[u8]) -> Name {
 #[derive(Debug)]
 struct Script {
     text: Bytes,
-    /// Whether it came by `SCRIPT LOAD`. Loaded scripts are evicted last: their clients expect them
-    /// to stay, while clients of `EVAL` send the text again.
+    /// Whether the script was added by `SCRIPT LOAD`. Loaded scripts are evicted last: their
+    /// clients expect them to stay, while clients of `EVAL` send the text again.
     loaded: bool,
     /// The value of `Scripts::uses` at its last use.
     used: u64,

@@ -1,7 +1,8 @@
-//! `FUNCTION`: every token has all libraries.
+//! The `FUNCTION` commands. The stores of every token have all function libraries.
 //!
-//! A library is data of a store, unlike a script: followers, copies and backups get it with the keys.
-//! So a change is a write at every token, and the engine remembers nothing.
+//! Unlike a script, a library is part of a store's data: followers, full copies and backups get it
+//! together with the keys. So a change of a library is a write at every token, and the engine
+//! caches nothing.
 
 use bytes::Bytes;
 use dynomite_protocol::rdb::Dump;
@@ -44,7 +45,8 @@ pub(crate) fn plan_function(
     Ok(plan)
 }
 
-/// A change of libraries in the form that stores get.
+/// Rewrites a request that changes libraries into the form that stores get, with the engine's guard
+/// code in each library.
 pub(crate) fn libraries_to_send(cx: &Context<'_>, request: &Request) -> Result<Request, Bytes> {
     let scope = key_scope(cx);
     let last = request.len() - 1;
@@ -53,7 +55,8 @@ pub(crate) fn libraries_to_send(cx: &Context<'_>, request: &Request) -> Result<R
     } else if request.arg_is(1, "load") {
         Ok(request.with_arg(last, &guarded_library(request.arg(last), scope)))
     } else if request.arg_is(1, "restore") {
-        // Peers have the same limit. A request above it would cost their connection.
+        // The guards make the payload larger. Peers have the same size limit, and would close the
+        // connection at a larger request.
         let fits = |it: &Vec<u8>| it.len() <= cx.settings.max_request_bytes;
         let payload = guarded_dump(request.arg(2), scope).filter(fits);
         let payload = payload.ok_or_else(|| {

@@ -1,8 +1,9 @@
-//! Scripts and functions: where they go, and the guards that they get on their way.
+//! Routes scripts and functions, and adds *guards* to them: Lua code that checks which keys and
+//! databases they access.
 //!
 //! | files | contents |
 //! |---|---|
-//! | `mod`, `cache` | scripts, also by their digest |
+//! | `mod`, `cache` | scripts, including calls by digest |
 //! | `functions` | libraries of functions |
 
 mod cache;
@@ -52,7 +53,8 @@ impl Scripts {
         let changed = if let Some(id) = reach.client {
             self.script_to_send(cx, id, command, request)?
         } else if is_digest(command) {
-            // A forwarded write is never sent again, and some store may know the script.
+            // Another datacenter never resends a forwarded write. So an unknown digest is passed on
+            // and not refused, because some store may know the script.
             self.spelled_out(request)
         } else {
             self.learn(request.arg(1), false);
@@ -65,7 +67,7 @@ impl Scripts {
         Ok(plan)
     }
 
-    /// A client's script in the form that stores get; `None` if it has that form.
+    /// Rewrites a client's script into the form that stores get; `None` if it needs no change.
     pub(super) fn script_to_send(
         &mut self,
         cx: &mut Context<'_>,
@@ -73,7 +75,7 @@ impl Scripts {
         command: &Command,
         request: &Request,
     ) -> Result<Option<Request>, Bytes> {
-        // A function has its guard since it was loaded.
+        // A function got its guard when its library was loaded.
         if command.name.starts_with("fcall") {
             return Ok(None);
         }
@@ -109,8 +111,9 @@ impl Scripts {
             .or(spelled_out))
     }
 
-    /// `SCRIPT`. Every engine caches the scripts it sees. The stores get them too, for engines that
-    /// forward `EVALSHA`. A script is not data: a node that misses it misses no write.
+    /// Plans a `SCRIPT` command. Every engine caches the scripts that it sees. The stores get the
+    /// scripts too, for the sake of engines that forward `EVALSHA` unchanged. A script is not data,
+    /// so a node that misses it has not missed a write.
     pub(super) fn plan_everywhere(
         &mut self,
         cx: &Context<'_>,
@@ -150,8 +153,9 @@ fn script_scope(cx: &Context<'_>) -> KeyScope {
     })
 }
 
-/// The scope of code that may begin in database 0, as every function may. With one node in each rack,
-/// such code can flush whatever the settings say, as in earlier releases.
+/// The keys and databases that code may access if it may start in database 0, as every function
+/// may. With one node in each rack, such code can flush regardless of the settings, as in older
+/// releases.
 fn key_scope(cx: &Context<'_>) -> KeyScope {
     if cx.ring.is_spread() {
         KeyScope::Declared(cx.settings.placement.hash_tag)
@@ -164,7 +168,8 @@ fn key_scope(cx: &Context<'_>) -> KeyScope {
     }
 }
 
-/// The error begins with the words of Netflix's engine.
+/// The error for a script whose keys are on several nodes. It begins with the same text as in
+/// Netflix's engine.
 fn script_spans_nodes(cx: &Context<'_>) -> Bytes {
     let advice = cx.router().hash_tag_advice();
     // Executed: no. Give the keys a common hash tag, as in `{tag}:key`, or keep them in one of the

@@ -19,18 +19,18 @@ use crate::session::{Mode, Parked};
 pub(crate) fn read_keys(command: &Command, request: &Request) -> Vec<Bytes> {
     let reads = command.access == Access::Read || command.class == Class::Script;
     let keys = command::key_args(command, request).filter(|_| reads);
-    // Copies, because a slice would keep the whole receive buffer alive.
+    // Copy the keys, because a slice would keep the whole receive buffer alive.
     keys.map(Bytes::copy_from_slice).collect()
 }
 
-/// The keys that a request may change at once.
+/// The keys that a request may change immediately. A blocking command has no such keys.
 pub(crate) fn written_keys(command: &Command, request: &Request) -> Vec<Bytes> {
     let writes = command.access == Access::Write && !command.blocks(request);
     let keys = command::key_args(command, request).filter(|_| writes);
     keys.map(Bytes::copy_from_slice).collect()
 }
 
-/// An invalidation of these keys; without keys, of all.
+/// The invalidation message for these keys. An empty list invalidates all keys.
 pub(super) fn invalidation(keys: &[Bytes], resp3: bool) -> Bytes {
     let mut out = BytesMut::from(if resp3 {
         ">2\r\n$10\r\ninvalidate\r\n"
@@ -80,7 +80,9 @@ impl Tracker {
         }
     }
 
-    /// The client waits for the reports to begin. Their beginning would invalidate its first reads.
+    /// Turns tracking on. The answer waits until the nodes have begun to report changed keys,
+    /// because the start of these reports invalidates all keys, and so would invalidate the
+    /// client's first reads.
     pub(super) fn begin(
         &mut self,
         cx: &mut Context<'_>,
@@ -145,8 +147,9 @@ impl Tracker {
         }
     }
 
-    /// A store's report may come after the answer to a write, and its client would read the old value from
-    /// its cache. So that client gets an invalidation right behind the answer, as from Redis.
+    /// Invalidates the keys that a tracking client writes itself, right after the answer to the
+    /// write, as Redis does. The store's report of the change may arrive later, and until then the
+    /// client would read the old value from its cache.
     pub(crate) fn invalidate_own(&mut self, cx: &mut Context<'_>, id: SessionId, keys: Vec<Bytes>) {
         let tracking = self.clients.get(&id);
         let Some(tracking) = tracking.filter(|it| it.redirect.is_none() && !it.no_loop) else {
@@ -172,7 +175,8 @@ impl Tracker {
                 self.bytes += bytes;
             }
             while self.bytes > MAX_TRACKED_BYTES {
-                // Evicting a neighbour of the new key spreads evictions as the reads are spread.
+                // Evict the next entry after the new key. Evictions are then distributed over the
+                // keys in the same way as reads.
                 let reads = &self.reads;
                 let next = reads.range(&read..).nth(1).or(reads.first());
                 let Some(evicted) = next.cloned() else { break };
@@ -182,7 +186,8 @@ impl Tracker {
         }
     }
 
-    /// A node's reports begin or end. Changes before the beginning and after the end are unknown.
+    /// A node has started or stopped reporting changed keys. Changes may have been missed before
+    /// the start or after the stop, so all keys are invalidated.
     pub(crate) fn take_reporting(&mut self, cx: &mut Context<'_>, node: LinkId, reports: bool) {
         let had_reports = self.reporting.remove(&node);
         if reports && self.is_asking {
@@ -196,7 +201,7 @@ impl Tracker {
         }
     }
 
-    /// These keys have changed in a store; without keys, all.
+    /// These keys have changed in a store. An empty list means all keys.
     pub(crate) fn take_changed(&mut self, cx: &mut Context<'_>, keys: &[Bytes]) {
         if keys.is_empty() {
             (self.reads, self.bytes) = Default::default();
@@ -211,7 +216,9 @@ impl Tracker {
             let reads = self.reads.range(..=last).rev();
             let reads = reads.take_while(|(read, _)| read == key).cloned();
             for read in reads.collect::<Vec<_>>() {
-                // On another connection the invalidation may overtake a read that has not run yet.
+                // Keep tracking the key if the client has redirected its invalidations and has
+                // requests in flight. On the other connection, the invalidation may overtake a read
+                // that has not run yet.
                 let is_busy = cx.sessions.in_flight(read.1) > 0;
                 if !is_busy
                     || self
@@ -237,7 +244,8 @@ impl Tracker {
         }
     }
 
-    /// The client may have changed to broadcast mode since its read.
+    /// Invalidates a key that a client has read, unless the client has switched to broadcast mode
+    /// since that read.
     fn invalidate_read(&self, cx: &mut Context<'_>, (key, id): (Bytes, SessionId)) {
         if self.tracks_reads(id) {
             self.invalidate(cx, id, &[key]);

@@ -6,16 +6,17 @@
 //!                 ◀─ changed ────  every key that changes in that store
 //! ```
 //!
-//! Every replica reports, because a read may come from a follower that lags behind the leader's report.
-//! A key is remembered before its read starts, and its invalidation waits behind the read's answer. When
-//! reports may be missing, clients are told to drop all keys.
+//! Every replica reports its changes, because a read may be answered by a follower that applies a
+//! change after the leader has reported it. A key is remembered before its read starts, and its
+//! invalidation is queued behind the read's answer. If reports may have been lost, clients are told
+//! to drop all keys.
 //!
 //! | files | contents |
 //! |---|---|
 //! | `invalidations` | the coordinator: which client has read which key, and the invalidations |
 //! | `options` | the commands of clients |
 //! | `redirects` | invalidations for another client, which may be at another node |
-//! | `reporter` | the changes of the own store |
+//! | `reporter` | reports the changed keys of the local store |
 
 mod invalidations;
 mod options;
@@ -51,7 +52,8 @@ struct Tracking {
     mode: TrackingMode,
     prefixes: Vec<Bytes>,
     redirect: Option<Redirect>,
-    /// It has little effect, because a store does not say which client has changed a key.
+    /// The `NOLOOP` option. It has little effect, because a store does not report which client has
+    /// changed a key.
     no_loop: bool,
     /// The last command was `CLIENT CACHING`.
     caching: bool,
@@ -64,15 +66,19 @@ pub(crate) struct Tracker {
     by_prefix: BTreeSet<SessionId>,
     /// Clients that wait for the first reports, each with the position of its answer and a deadline.
     starting: BTreeMap<SessionId, (u64, Duration)>,
-    /// Each key with a client that has read it. Entries of former clients stay until they are evicted.
+    /// Pairs of a key and a client that has read it. Entries of former clients stay until they are
+    /// evicted.
     reads: BTreeSet<(Bytes, SessionId)>,
     bytes: usize,
-    /// Whether the nodes were asked for reports, and the nodes that send them.
+    /// Whether the nodes were asked to report changed keys. The next field has the nodes that do
+    /// report them.
     is_asking: bool,
     reporting: BTreeSet<LinkId>,
-    /// When the caches are dropped next, if a node serves without reporting.
+    /// When all clients are next told to drop their caches. That happens periodically while a node
+    /// serves reads without reporting its changes.
     next_drop: Duration,
-    /// The clients of this node to which clients of other nodes have redirected.
+    /// The clients of this node to which clients of other nodes have redirected their
+    /// invalidations.
     targets: BTreeSet<SessionId>,
     reporter: Reporter,
 }

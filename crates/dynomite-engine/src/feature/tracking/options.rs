@@ -63,7 +63,7 @@ fn add_prefixes(known: &mut Vec<Bytes>, more: Vec<Bytes>) -> Result<(), String> 
     Ok(())
 }
 
-/// The number behind `REDIRECT` in a `CLIENT TRACKING ON`.
+/// The client ID after `REDIRECT` in a `CLIENT TRACKING ON`.
 pub(crate) fn redirect_number(request: &Request) -> Option<u64> {
     let mut at = 3;
     while at < request.len() && !request.arg_is(at, "redirect") {
@@ -73,7 +73,8 @@ pub(crate) fn redirect_number(request: &Request) -> Option<u64> {
     number.map(i64::cast_unsigned)
 }
 
-/// `node` is the peer that has the client which `REDIRECT` names.
+/// Parses the options of `CLIENT TRACKING ON`. `node` is the peer to which the `REDIRECT` target is
+/// connected.
 fn tracking_options(
     cx: &Context<'_>,
     request: &Request,
@@ -140,7 +141,8 @@ impl Tracker {
         Ok(wanted)
     }
 
-    /// `node` is the peer that has the client which `REDIRECT` names.
+    /// Handles `CLIENT TRACKING ON` and `OFF`. `node` is the peer to which the `REDIRECT` target is
+    /// connected.
     pub(crate) fn switch(
         &mut self,
         cx: &mut Context<'_>,

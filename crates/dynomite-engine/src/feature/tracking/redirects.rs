@@ -1,12 +1,13 @@
-//! Invalidations that another client gets. A Service may have sent that *target* to another node.
+//! `CLIENT TRACKING ... REDIRECT`: another client, the *target*, gets the invalidations. A
+//! Kubernetes Service may have connected the target to another node.
 //!
 //! ```text
 //!   tracking client's node ── invalidate ──▶ target's node ──▶ target
 //!                          ◀─ gone ────────
 //! ```
 //!
-//! Invalidations get lost with the link between the two nodes. So the target is then told to drop all
-//! keys, and the tracking client is disconnected, because it could not cache safely any more.
+//! If the link between the two nodes breaks, invalidations are lost. So the target is then told to
+//! drop all keys. The tracking client is disconnected, because it can no longer cache safely.
 
 use bytes::Bytes;
 
@@ -19,9 +20,10 @@ use crate::session::{Client, Mode};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Redirect {
-    /// The number of the target.
+    /// The client ID of the target.
     pub number: u64,
-    /// The peer that has the target; `None` if the target is at this node, or is gone.
+    /// The peer to which the target is connected; `None` if the target is at this node, or has
+    /// disconnected.
     pub node: Option<LinkId>,
 }
 
@@ -30,7 +32,7 @@ impl Redirect {
         self.node.is_none() && cx.sessions.client_with_number(self.number).is_none()
     }
 
-    /// Passes on an invalidation of the client `id`.
+    /// Sends an invalidation for the tracking client `id` to its target.
     pub(super) fn invalidate(self, cx: &mut Context<'_>, id: SessionId, keys: &[Bytes]) {
         let is_usable = |link: &Link| link.takes_order_messages() && !link.is_congested();
         match (self.node, cx.sessions.client_with_number(self.number)) {
@@ -55,7 +57,8 @@ impl Redirect {
     }
 }
 
-/// In RESP2 only a subscriber can take a message.
+/// Sends an invalidation to a target at this node. In RESP2, only a subscriber can receive such a
+/// message.
 fn deliver(cx: &mut Context<'_>, target: SessionId, keys: &[Bytes]) {
     let resp3 = cx.sessions.is_in(target, Mode::Resp3);
     if resp3 || cx.sessions.is_in(target, Mode::Subscriber) {
@@ -65,7 +68,8 @@ fn deliver(cx: &mut Context<'_>, target: SessionId, keys: &[Bytes]) {
 }
 
 impl Tracker {
-    /// A client of another node redirects to this number. Returns the target, if it is here.
+    /// A client of another node redirects to this client ID. Returns the target, if it is connected
+    /// to this node.
     pub(crate) fn add_target(&mut self, cx: &mut Context<'_>, number: u64) -> Option<SessionId> {
         let target = cx.sessions.client_with_number(number)?;
         cx.sessions.set_mode(target, Mode::RedirectTarget, true);
@@ -94,7 +98,8 @@ impl Tracker {
         self.notify_back(cx, to, notice);
     }
 
-    /// As in Redis, a client learns that its target is gone only when an invalidation is due.
+    /// A target at another node has disconnected. As in Redis, the tracking client learns that only
+    /// when an invalidation is due.
     pub(super) fn take_gone(&mut self, cx: &mut Context<'_>, number: u64, has_missed_keys: bool) {
         for (id, tracking) in &mut self.clients {
             if let Some(redirect) = tracking.redirect.as_mut().filter(|it| it.number == number) {

@@ -1,6 +1,7 @@
-//! Passes the changed keys of the own store to every engine that has tracking clients.
+//! Sends the changed keys of the local store to every engine that has tracking clients.
 //!
-//! The store broadcasts them (`CLIENT TRACKING ON BCAST`), so it keeps no table of keys.
+//! The store reports all changes (`CLIENT TRACKING ON BCAST`), so it needs no table of tracked
+//! keys.
 
 use std::collections::BTreeMap;
 
@@ -22,9 +23,10 @@ const OPENING: [&[&str]; 2] = [&["HELLO", "3"], &["CLIENT", "TRACKING", "ON", "B
 #[derive(Debug)]
 pub(crate) struct Reporter {
     store: SideConnection,
-    /// Answers to [`OPENING`] that the store owes.
+    /// How many answers to [`OPENING`] are outstanding.
     owed: usize,
-    /// The engines that want reports, each with what it was last told: whether it gets all changes.
+    /// The engines that want reports. The value is what each engine was last told: whether it is
+    /// getting all changes.
     askers: BTreeMap<Asker, bool>,
 }
 
@@ -62,7 +64,8 @@ impl Reporter {
                         StoreValue::Text(key) => Some(key),
                         _ => None,
                     };
-                    // A store reports the keys of all its databases.
+                    // A store reports the keys of all its databases, so filter out the engine's
+                    // internal keys.
                     let keys: Vec<Bytes> = keys
                         .into_iter()
                         .filter_map(text)
@@ -98,7 +101,8 @@ impl Tracker {
         self.tell_reporting(cx);
     }
 
-    /// Tells engines when their reports begin and end. A peer that does not read gets no reports.
+    /// Tells engines when their reports start and stop. The reports stop for a peer that has too
+    /// many unread bytes.
     fn tell_reporting(&mut self, cx: &mut Context<'_>) {
         let reporter = &mut self.reporter;
         cx.links.flush(&mut reporter.store);

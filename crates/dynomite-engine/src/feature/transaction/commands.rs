@@ -26,7 +26,8 @@ fn not_in_transaction(command: &Command) -> Bytes {
     error_text::about(command.name, text)
 }
 
-/// Whether a command changes what the connection sends, which must not happen within the answer to `EXEC`.
+/// Whether a command changes the protocol or the kind of messages that the client receives. That
+/// must not happen in the middle of the answer to `EXEC`.
 fn changes_answers(command: &Command, request: &Request) -> bool {
     let is = |word| request.arg_is(1, word);
     match command.name {
@@ -36,7 +37,8 @@ fn changes_answers(command: &Command, request: &Request) -> bool {
     }
 }
 
-/// The source of the answer to a command in a transaction, and the form in which the store gets it.
+/// Returns where the answer to a queued command will come from, and the rewritten request for the
+/// store, if it needs rewriting.
 pub(super) fn prepare(
     cx: &mut Context<'_>,
     scripts: &mut Scripts,
@@ -64,7 +66,8 @@ pub(super) fn prepare(
             AnswerSource::Engine(command, request.copy_from(0))
         }
         Class::Store if command.name == "info" && cx.ring.is_spread() => {
-            // An empty section would read as a ring without keys.
+            // Refuse an explicit request for key counts. The counts are left out here, which would
+            // look like a ring without keys.
             if (1..request.len()).any(|at| request.arg_is(at, "keyspace")) {
                 return Err(not_in_transaction(command));
             }
@@ -110,15 +113,16 @@ pub(super) fn prepare(
     Ok((source, cx.router().with_store_target(command, request)?))
 }
 
-/// A part of the answer to `EXEC` that the engine makes.
+/// A part of the answer to `EXEC` that the engine produces.
 pub(crate) enum OwnPart<'a> {
-    /// No store gets this command.
+    /// A command that the engine executes itself.
     Command(&'static Command, &'a Request),
-    /// The store's answer to `INFO`, which lacks the engine's fields.
+    /// The store's answer to `INFO`, to which the engine must add its own fields.
     Info(Bytes),
 }
 
-/// The answer to `EXEC`. `execute` is called only if the store has succeeded.
+/// Builds the answer to `EXEC`. `execute` produces the engine's own parts, and is called only if
+/// the store has executed the transaction.
 pub(crate) fn exec_answer(
     layout: ExecLayout,
     answer: &Bytes,

@@ -1,17 +1,18 @@
-//! Transactions for the keys of one node.
+//! Transactions. All keys of a transaction must be on one node.
 //!
 //! ```text
 //!   client ── MULTI, commands ──▶ coordinator: queues them, and answers QUEUED
-//!          ── EXEC ─────────────▶ one block ──▶ the store that decides: MULTI ... EXEC
+//!          ── EXEC ─────────────▶ one block ──▶ the leader or only replica: MULTI ... EXEC
 //! ```
 //!
 //! | files | contents |
 //! |---|---|
-//! | `mod` | a client's queue, and when `EXEC` executes nothing |
-//! | `commands` | which commands it may queue, and where their answers come from |
-//! | `watch` | its watch |
+//! | `mod` | a client's queued commands, and the cases in which `EXEC` is aborted |
+//! | `commands` | which commands may be queued, and where their answers come from |
+//! | `watch` | `WATCH` |
 //!
-//! `store/block` has the format of a block, and `store/pipe` executes it.
+//! A *block* is a whole transaction packed into one request. `store/block` defines its format, and
+//! `store/pipe` executes it.
 
 mod commands;
 mod watch;
@@ -79,7 +80,8 @@ impl Queued {
 
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
-    /// A client in [`Mode::Transaction`] that has no queue has a transaction that has failed.
+    /// Each client's queued commands. If a client in [`Mode::Transaction`] has no entry, its
+    /// transaction has failed.
     queues: BTreeMap<SessionId, Queued>,
     watches: Watches,
 }
@@ -120,7 +122,8 @@ impl Transactions {
         }
     }
 
-    /// A command after `MULTI`; `None` if it takes effect at once.
+    /// Plans a command after `MULTI`. Returns `None` if the command runs at once, as outside a
+    /// transaction.
     pub(super) fn plan_inside(
         &mut self,
         cx: &mut Context<'_>,
@@ -170,8 +173,8 @@ impl Transactions {
         self.queues.remove(&id);
     }
 
-    /// The answer to a request that has failed its first check. As in Redis, an `EXEC` ends its
-    /// transaction all the same.
+    /// The answer to a request that has failed validation, such as an unknown command or a wrong
+    /// number of arguments. As in Redis, a rejected `EXEC` still ends its transaction.
     pub(super) fn reject(
         &mut self,
         cx: &mut Context<'_>,
@@ -201,7 +204,7 @@ impl Transactions {
         self.watches.end(cx, id);
     }
 
-    /// The places of a client's queued and watched keys.
+    /// The positions in the ring of a client's queued and watched keys.
     fn places(&self, id: SessionId) -> impl Iterator<Item = Place> {
         let queued = self.queues.get(&id).into_iter().flat_map(|it| &it.places);
         queued.copied().chain(self.watches.place_of(id))
@@ -230,14 +233,15 @@ impl Transactions {
         self.watches.tick(cx);
     }
 
-    /// The commands and the bytes that a client has queued.
+    /// How many commands and bytes a client has queued.
     pub(crate) fn size_of(&self, id: SessionId) -> (usize, usize) {
         self.queues
             .get(&id)
             .map_or((0, 0), |it| (it.layout.answers.len(), it.charge.bytes()))
     }
 
-    /// The requests since a client's `MULTI`, in no order, and as a store would get them.
+    /// The requests since a client's `MULTI`, in no particular order, and as a store would get
+    /// them.
     pub(super) fn queued_requests(&self, id: SessionId) -> Vec<Request> {
         let Some(queued) = self.queues.get(&id) else {
             return Vec::new();
@@ -267,7 +271,8 @@ impl Transactions {
             (keys, _) => keys.unwrap_or_default(),
         };
         let mut places = places_of(cx, request, &keys)?;
-        // The ring may grow before the `EXEC`.
+        // Record the places in both databases, because a rescale may put them on different nodes
+        // before the `EXEC`.
         if cx.router().crosses_zero(command, request) {
             let in_zero = |at: &usize| Place::Token(cx.settings.placement.token(request.arg(*at)));
             places.extend(keys.iter().map(in_zero).chain([Place::FirstGroup]));
@@ -348,7 +353,8 @@ fn error(text: &str) -> RequestPlan {
     RequestPlan::Answer(write::error_reply(text))
 }
 
-/// The segment of all these places; the own segment if there are no places.
+/// The segment (range of key hashes) that contains all these places, or this node's segment if
+/// there are no places.
 fn segment_of_all(
     cx: &Context<'_>,
     mut places: impl Iterator<Item = Place>,

@@ -1,4 +1,5 @@
-//! The clients' watches. The store that decides keeps each watch, under a name that is never used again.
+//! `WATCH`. Each watch is kept at the store of the keys' leader or only replica, under a name that
+//! is never reused.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +22,9 @@ use crate::store::{Block, MAY_WAIT, READS, Verb};
 enum Watch {
     /// A refused `WATCH` protects nothing, so the next transaction must not run.
     Refused {
-        /// Whether a new `WATCH` starts afresh. Pooled clients send no `UNWATCH` after a refusal.
-        /// False if the client may still rely on an earlier watch, or has not waited for the refusal.
+        /// Whether a new `WATCH` may replace this state, which pooled clients need because they
+        /// send no `UNWATCH` after a refusal. It is false if the client may still rely on an
+        /// earlier watch, or has pipelined more requests without waiting for the refusal.
         is_replaceable: bool,
     },
     Sent(SentWatch),
@@ -43,10 +45,11 @@ impl Watch {
 #[derive(Debug, Clone, Copy)]
 struct SentWatch {
     number: u64,
-    /// The store compares this count with the commands that it has executed.
+    /// How many `WATCH` commands were sent. `EXEC` fails unless the store has executed the same
+    /// number.
     count: u64,
     place: Place,
-    /// Whether some keys have another place.
+    /// Whether some watched keys have a place other than `place`.
     has_others: bool,
 }
 
@@ -70,8 +73,8 @@ impl Watches {
         matches!(self.by_client.get(&id), Some(Watch::Sent(it)) if it.has_others)
     }
 
-    /// Counts a command that no store has seen, so that `EXEC` fails as if a key had changed. Without a range, all
-    /// watches are lost.
+    /// Makes the `EXEC` of each watch in `range` fail as if a key had changed, by counting a
+    /// `WATCH` that no store has seen. Without a range, this affects all watches.
     pub(super) fn lose(&mut self, range: Option<&Range>) {
         for watch in self.by_client.values_mut() {
             if let Watch::Sent(it) = watch
@@ -82,7 +85,7 @@ impl Watches {
         }
     }
 
-    /// The leader has not begun the watch, so the client's request waits for the next tick.
+    /// The leader has postponed the watch, so the client's `WATCH` is sent again at the next tick.
     pub(super) fn defer(&mut self, cx: &mut Context<'_>, id: SessionId, request: &Request) {
         self.take(cx, id);
         cx.sessions.hold(id, request);
@@ -146,7 +149,8 @@ impl Watches {
             count,
             requests: request.raw().clone(),
         };
-        // A read behind a deferred watch would not be protected, so the next request waits for the answer.
+        // The leader may postpone a first `WATCH`, and a read that ran in the meantime would not be
+        // protected. So the next request waits for the answer.
         let merge = if count == 1 {
             cx.sessions.park(id, Parked::Answers);
             Merge::Watch(Box::new(request.clone()))
@@ -158,7 +162,8 @@ impl Watches {
             .plan_decided(id, &READS, block.write(), segment, merge))
     }
 
-    /// Frees a watch at its store. No client waits for that: the name is never used again.
+    /// Frees a watch at its store. No client has to wait for that, because the watch's name is
+    /// never reused.
     pub(super) fn end(&mut self, cx: &mut Context<'_>, id: SessionId) {
         let watch = self.take(cx, id);
         let Some(Watch::Sent(SentWatch { number, place, .. })) = watch else {
@@ -176,7 +181,8 @@ impl Watches {
         let plan = cx
             .router()
             .plan_decided(id, &READS, block.write(), segment, Merge::Only);
-        // In the client's lane it cannot overtake its `WATCH`. No slot has this sequence number.
+        // Send it as a request of this client, so that it cannot overtake the `WATCH`. No request
+        // has this sequence number, so the answer is dropped.
         cx.start(id, u64::MAX, plan.in_database(cx.database));
     }
 
@@ -188,7 +194,8 @@ impl Watches {
         self.set(cx, id, Watch::Refused { is_replaceable });
     }
 
-    /// Hands a watch to its `EXEC`: its name and its count of commands, or nothing.
+    /// Removes a client's watch for its `EXEC`. Returns the watch's name and its number of `WATCH`
+    /// commands, or an empty name if there is no watch.
     pub(super) fn use_up(&mut self, cx: &mut Context<'_>, id: SessionId) -> (Bytes, u64) {
         match self.take(cx, id) {
             Some(Watch::Sent(it)) => (watch_name(cx, it.number), it.count),
