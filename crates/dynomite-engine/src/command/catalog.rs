@@ -172,7 +172,7 @@ impl Catalog {
                 tracing::warn!(
                     lacking = fatal.len(),
                     "the store closes its connection at an unknown command, as ARDB does: the ring stays classical, \
-                     and refuses scripts, blocking commands and the commands that the store lacks"
+                     and refuses scripts, blocking commands and the commands that the store does not have"
                 );
             }
             self.lacks.extend(StoreAbility::ALL);
@@ -189,7 +189,7 @@ impl Catalog {
         let lacks = |name| !commands.iter().filter_map(name_of).any(|it| it == name);
         self.has_touch = !lacks("touch");
         if lacks("getex") {
-            tracing::warn!("the store is older than Redis 6.2: it gets relative expiry times");
+            tracing::warn!("the store is older than Redis 6.2: expiry times are sent to it as relative TTLs");
             self.lacks.push(StoreAbility::AbsoluteExpiry);
         }
         if lacks("lmpop") {

@@ -22,17 +22,17 @@ pub struct Cut {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CutRefused {
     /// The node is itself warming up, so its store may be missing writes that are held back.
-    #[error("this node is {0}, not NORMAL: take another donor, or wait until it serves")]
+    #[error("this node is {0}, not NORMAL: use another donor, or wait until it serves")]
     State(RunState),
-    #[error("the store is not connected, or takes no more: wait for it, or take another donor")]
+    #[error("the store is not connected, or is overloaded: wait for it, or use another donor")]
     Store,
     #[error("writes that were held back are still on their way to the store: try again")]
     Held,
     #[error("{0}")]
     NotCounted(NotCounted),
-    #[error("{MAX_CUTS} cuts are being made already: try again")]
+    #[error("{MAX_CUTS} warm-up cutovers are already in progress: try again")]
     Busy,
-    #[error("the store's answer to INFO tells no replication offset of a primary: {0}")]
+    #[error("the store's answer to INFO has no replication offset of a primary: {0}")]
     Answer(String),
 }
 
@@ -40,8 +40,8 @@ pub enum CutRefused {
 /// contains.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0} does not number its writes (it is Netflix's engine, or an older one of this project): \
-     no cut is exact before all engines of the datacenter do"
+    "{0} does not number its writes (it is Netflix's engine, or an old release of this one): \
+     a warm-up's cutover is exact only if all engines of the datacenter number their writes"
 )]
 pub struct NotCounted(pub String);
 
@@ -49,7 +49,7 @@ pub struct NotCounted(pub String);
 /// copy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotCaptured {
-    #[error("this node is {0}: only in WRITES_ONLY are writes captured")]
+    #[error("this node is {0}: writes are held back for a warm-up only in WRITES_ONLY")]
     State(RunState),
     #[error(
         "writes were refused since WRITES_ONLY began (they waited for longer than the timeout, \
@@ -59,12 +59,12 @@ pub enum NotCaptured {
     /// The donor uses one order, but this engine was not given the address from which its store
     /// would replicate.
     #[error(
-        "the donor orders its writes, and this node's sidecar is too old for that: renew its pod"
+        "the donor uses one order, and this node's sidecar is too old for that: upgrade its pod"
     )]
     NoFeed,
     /// Some writes are neither in the copy nor held back. The string is the name of a node that has
     /// no connection to this node.
-    #[error("writes of {0} from before the cut are still on their way, and the cut is tried again")]
+    #[error("writes of {0} from before the cutover are still on their way: retrying the cutover")]
     NotCovered(String),
     #[error("{0}")]
     NotCounted(NotCounted),

@@ -509,7 +509,7 @@ impl Link {
             )),
             // A peer's messages begin with spaces.
             None if matches!(self.inbox.first(), Some(b'-' | b'+')) => Some(
-                "a port for clients answers there; peers are at another one, 8101 by default"
+                "a port for clients answers there; use the port for peers, 8101 by default"
                     .to_owned(),
             ),
             _ => None,

@@ -53,7 +53,7 @@ impl Links {
             let silence = now.since_start.saturating_sub(since);
             // Any bytes show that the connection itself works.
             if is_peer && now.since_start >= since.max(link.last_received) + silence_max(timeout) {
-                self.disconnect(now, id, "it has been silent for too long");
+                self.disconnect(now, id, "the peer has not responded for too long");
                 return;
             }
             if silence >= suspect_after(timeout) && !link.suspect {
@@ -70,7 +70,7 @@ impl Links {
             return;
         };
         link.suspect = true;
-        tracing::debug!(link = %link.endpoint, ?silence, "no answer; reads go elsewhere");
+        tracing::debug!(link = %link.endpoint, ?silence, "no answer; reads go to other replicas");
         let legs: Vec<Leg> = link
             .in_flight
             .iter()

@@ -146,7 +146,7 @@ impl OrderMessage {
     /// Decodes a complete RESP string. Returns `Ok(None)` for an unknown message of a newer
     /// release.
     pub(crate) fn read(string: &Bytes) -> Result<Option<Self>, &'static str> {
-        let invalid = "an invalid message of the order";
+        let invalid = "an invalid replication message";
         let mut body = reply::string(string).ok_or(invalid)?;
         let from = &mut body;
         let message = match from.try_get_u8().map_err(|_| invalid)? {

@@ -192,7 +192,7 @@ impl Sessions {
                 who = session.name(),
                 unread_bytes = session.unread(),
                 limit,
-                "closing a connection that does not read its answers: make the client ask for less at once"
+                "closing a connection that does not read its answers: make the client request less data at once"
             );
             self.abort(id);
         }

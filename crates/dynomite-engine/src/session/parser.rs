@@ -36,7 +36,7 @@ pub(super) fn next_request(session: &mut Session, limits: &Limits) -> Next {
             Ok(None) => return Next::Nothing,
             Ok(Some(header)) if header.encrypted => {
                 return Next::Unusable(
-                    "it encrypts: give this node the peer's secure_server_option and pem_key_file"
+                    "the peer encrypts: give this node the peer's secure_server_option and pem_key_file"
                         .to_owned(),
                 );
             }
