@@ -1,6 +1,8 @@
-//! Gives a script or a function the clients' numbers of databases.
+//! Translates the database numbers that a script or a function uses into the store's database
+//! numbers.
 //!
-//! A store has the engine's own keys in its databases 1 and 2, where an unchanged `SELECT 1` would lead.
+//! The engine keeps its own keys in the store's databases 1 and 2. An untranslated `SELECT 1` would
+//! reach those keys.
 
 use dynomite_protocol::database::{Database, DatabaseSet};
 use memchr::memmem;
@@ -10,15 +12,15 @@ use crate::lua::include_lua;
 
 const CHECKS: &str = include_lua!("database_guard.lua");
 
-/// The commands that [`CHECKS`] looks at, beside those of the module Search.
+/// The commands that [`CHECKS`] inspects, besides the commands of the Search module.
 const CHECKED: [&str; 6] = ["select", "move", "copy", "swapdb", "flushdb", "flushall"];
 
-/// What code may do with databases.
+/// Which databases a script or a function may use and flush.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum DatabaseScope {
-    /// It may use and flush each database.
+    /// The code may use and flush every database.
     All,
-    /// It has only database 0, and no command of the module Search.
+    /// The code may use only database 0, and may not call any command of the Search module.
     BesideIndexes,
     Limited {
         start: Database,
@@ -29,7 +31,8 @@ pub(crate) enum DatabaseScope {
 }
 
 impl DatabaseScope {
-    /// Statements in one line that replace `redis` and `server`.
+    /// Lua statements, on one line, that replace `redis` and `server` with wrappers that enforce
+    /// this scope.
     pub(super) fn checks(self) -> String {
         let limits = match self {
             Self::All | Self::BesideIndexes => "0,0".to_owned(),
@@ -53,7 +56,7 @@ impl DatabaseScope {
     }
 }
 
-/// The fields of a table in Lua, for the databases that have a value.
+/// The fields of a Lua table, `[database]=value,` for each database that has a value.
 fn fields(value: impl Fn(Database) -> Option<u32>) -> String {
     let fields = Database::all().filter_map(|it| Some(format!("[{it}]={},", value(it)?)));
     fields.collect()
@@ -74,7 +77,7 @@ pub(crate) fn may_call_for_databases(code: &[u8]) -> bool {
     })
 }
 
-/// The name in arguments that begin like `('GET',`.
+/// The command name, if the arguments of a call begin with a string literal, as in `('GET',`.
 fn literal_command(arguments: &[u8]) -> Option<&[u8]> {
     let inner = arguments.trim_ascii_start().strip_prefix(b"(")?;
     let [quote @ (b'\'' | b'"'), text @ ..] = inner.trim_ascii_start() else {

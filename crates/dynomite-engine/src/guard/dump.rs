@@ -4,7 +4,8 @@ use dynomite_protocol::rdb::{Dump, DumpWriter};
 
 use crate::limits::MAX_SCRIPTS_BYTES;
 
-/// The payload with each library changed; `None` if it is invalid, or above [`MAX_SCRIPTS_BYTES`].
+/// Applies `change` to each library in the payload. Returns `None` if the payload is invalid, or
+/// exceeds [`MAX_SCRIPTS_BYTES`].
 pub(super) fn with_libraries(payload: &[u8], change: impl Fn(&[u8]) -> Vec<u8>) -> Option<Vec<u8>> {
     let dump = Dump::of(payload).filter(|_| payload.len() <= MAX_SCRIPTS_BYTES)?;
     let (mut out, mut room, mut has_changed) = (DumpWriter::default(), MAX_SCRIPTS_BYTES, false);

@@ -1,8 +1,9 @@
 //! Keeps a script or a function away from keys that may be on other nodes.
 //!
-//! A store executes whatever a script calls. A key of another node would be read as missing, or
-//! written where no client finds it. So the script gets a first statement that checks each call.
-//! The statement of `replication_guard` follows it.
+//! A store executes whatever a script calls. A key that belongs to another node would be read as
+//! missing, or written where no client finds it. So the engine prepends a statement to the script
+//! that checks the keys of each call. The statement of `replication_guard` comes after that
+//! statement.
 
 use dynomite_protocol::hash::HashTag;
 use dynomite_protocol::resp::Request;
@@ -12,25 +13,28 @@ use super::replication_guard::{NAMES, assignment, may_reach_set_repl};
 use crate::lua::{include_lua, with_guard};
 use crate::store::library_corrections;
 
-/// One line, so that Lua's own errors keep their line numbers. A store reports a failed `redis.call`
-/// at the guard's line.
+/// The guard of a script. It is a single line, so that Lua's own errors keep their line numbers.
+/// The store reports a failed `redis.call` at the guard's line.
 const SCRIPT: &str = "local redis,server=redis do local R=redis CHECKS end ";
 
 const CHECKS: &str = include_lua!("key_guard.lua");
 
 const LIBRARY: &str = include_lua!("library.lua");
 
-/// These comments enclose the guard of a library. Later releases must still find the guards in old data.
+/// `BEGIN` and `END` are Lua comments that enclose the guard of a library. Do not change them:
+/// later releases must still find the guards in stored libraries.
 const BEGIN: &[u8] = b"--[[dynomite guard]]";
 
 const END: &[u8] = b"--[[end of dynomite guard]]";
 
-/// No command tells a function its database. But only in database 0 does a store object that this key,
-/// which does not exist, would stay where it is.
+/// A Lua expression that is true if a function runs in database 0. No command returns the current
+/// database, so this tries to `MOVE` a key that does not exist to database 0. Only in database 0
+/// does that fail with "source and destination objects are the same".
 const FUNCTION_IS_IN_ZERO: &str =
     r"(function(r) return r~=0 and r.err:find('same') end)(R.pcall('MOVE','\0dynomite:none',0))";
 
-/// `is_in_zero` is an expression for whether the code runs in database 0.
+/// The Lua statements that check keys. `is_in_zero` is a Lua expression that is true if the code
+/// runs in database 0.
 fn checks(tag: Option<HashTag>, is_in_zero: &str) -> String {
     let hashed = tag.map_or_else(
         || "return k".to_owned(),
@@ -46,7 +50,7 @@ fn checks(tag: Option<HashTag>, is_in_zero: &str) -> String {
         .replace("IS_IN_ZERO", is_in_zero)
 }
 
-/// The first line of a library in Lua, and the rest.
+/// Splits a Lua library into its first line (`#!lua …`) and the rest.
 fn split_library(text: &[u8]) -> Option<(&[u8], &[u8])> {
     let is_lua = text.get(..5)?.eq_ignore_ascii_case(b"#!lua");
     let end = text.iter().position(|&byte| is_lua && byte == b'\n')?;
@@ -56,22 +60,24 @@ fn split_library(text: &[u8]) -> Option<(&[u8], &[u8])> {
 /// The keys that a script or a function may touch.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum KeyScope {
-    /// Its calls need no check.
+    /// Any key, so the calls need no check.
     All,
-    /// All keys of these databases, which are on one node.
+    /// Any key of these databases. Each of them is stored entirely on one node.
     Databases(DatabaseScope),
-    /// Its declared keys, and keys with the same hash tags.
+    /// Only the declared keys, and keys with the same hash tags.
     Declared(Option<HashTag>),
 }
 
-/// A library with the guards of [`guarded`] scripts in its functions.
+/// Returns the library with a guard that gives its functions the same checks as a [`guarded`]
+/// script.
 pub(crate) fn guarded_library(text: &[u8], scope: KeyScope) -> Vec<u8> {
     let text = unguarded_library(text);
     let Some((first_line, code)) = split_library(&text) else {
         return text;
     };
     let hides_set_repl = may_reach_set_repl(code);
-    // A leader corrects scripts as they come, but it never sees the code of a function.
+    // The leader adds workarounds for store bugs to each script that it executes. It never sees the
+    // code of a function, so a library gets these workarounds when it is loaded.
     let correction = library_corrections(code, "R");
     let mut statements = match scope {
         KeyScope::Declared(tag) => checks(tag, FUNCTION_IS_IN_ZERO),
@@ -93,7 +99,7 @@ pub(crate) fn guarded_library(text: &[u8], scope: KeyScope) -> Vec<u8> {
     [first_line, BEGIN, guard.as_bytes(), b" ", END, code].concat()
 }
 
-/// A library as its client sent it.
+/// Removes the guard, which gives the library as the client sent it.
 pub(super) fn unguarded_library(text: &[u8]) -> Vec<u8> {
     let without_guard = || {
         let (first_line, code) = split_library(text)?;
@@ -140,7 +146,8 @@ mod tests {
     fn assert_fits(scope: KeyScope) {
         let script = guarded(&Request::from_args(&["EVAL", ""]), scope, true).unwrap();
         let library = guarded_library(b"#!lua\n_G vadd", scope);
-        // A cached script may have replaced its digest before, but a library has all the room.
+        // `EVALSHA` may already have grown by a whole cached script, so a script's guard may use
+        // only the rest of `MAX_GROWTH`. A library's guard may use all of it.
         for (guard, room) in [
             (script.arg(1), MAX_GROWTH - MAX_SCRIPT_BYTES),
             (&library[6..], MAX_GROWTH),

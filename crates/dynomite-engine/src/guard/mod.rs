@@ -2,9 +2,9 @@
 //!
 //! | files | contents |
 //! |---|---|
-//! | `key_guard` | code touches only the keys of its own node |
-//! | `database_guard` | code has the clients' databases, and not the engine's |
-//! | `replication_guard` | code cannot keep a write from the replicas |
+//! | `key_guard` | a script may touch only keys that are on its own node |
+//! | `database_guard` | a script may use the clients' databases, but not the engine's |
+//! | `replication_guard` | a script cannot exclude a write from replication |
 //! | `dump` | the libraries inside the payload of `FUNCTION DUMP` |
 
 mod database_guard;
@@ -26,7 +26,8 @@ pub(crate) fn guarded_dump(payload: &[u8], scope: KeyScope) -> Option<Vec<u8>> {
     dump::with_libraries(payload, |text| guarded_library(text, scope))
 }
 
-/// The answer to `FUNCTION LIST` or `DUMP`, with the libraries as their clients sent them.
+/// Removes the guards from the answer to `FUNCTION LIST` or `DUMP`, so that clients see the
+/// libraries as they sent them.
 pub(crate) fn without_guards(answer: &Bytes) -> Bytes {
     if let Some(payload) = reply::string(answer) {
         let changed = dump::with_libraries(&payload, unguarded_library);

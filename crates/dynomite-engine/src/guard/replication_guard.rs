@@ -1,25 +1,29 @@
 //! Makes `redis.set_repl` do nothing, so that every write of a script reaches every replica.
 //!
 //! Followers and copies get only what a store puts into its replication stream. A store has no
-//! setting against `set_repl`, and its tables are read-only. So locals hide each name that leads to it.
+//! setting that disables `set_repl`, and its Lua tables are read-only. So the guard declares local
+//! variables that shadow every name through which a script could reach `set_repl`.
 
 use memchr::memmem;
 
 use crate::lua::include_lua;
 
-/// The names that lead to `set_repl`: the store's table, the table of globals, and loaded code.
+/// The Lua names through which a script can reach `set_repl`: the `redis` table and its alias, the
+/// table of globals, and the functions that load code.
 pub(super) const NAMES: &str = "redis,server,_G,getfenv,load,loadstring";
 
 const REPLACE: &str = include_lua!("replication_guard.lua");
 
-/// A statement in one line that replaces [`NAMES`]. `globals` is an expression for the real `_G`.
+/// A Lua statement, on one line, that assigns safe replacements to [`NAMES`]. `globals` is an
+/// expression for the real `_G`.
 pub(super) fn assignment(globals: &str) -> String {
     let replace = REPLACE.replace("NAMES", NAMES);
     format!("{NAMES}={replace}(redis,{globals}); ")
 }
 
-/// Whether code may reach `set_repl`. Most code only names plain fields, as in `redis.call`, and
-/// stays as it is. A name in a comment or a string counts too, which only costs a needless guard.
+/// Whether the code might reach `set_repl`. Most code only accesses plain fields, as in
+/// `redis.call`, and needs no guard. A name inside a comment or a string also counts, which only
+/// costs a needless guard.
 pub(crate) fn may_reach_set_repl(code: &[u8]) -> bool {
     let is_in_name = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
     NAMES.split(',').any(|name| {

@@ -1,4 +1,5 @@
-//! A part that one replica decides before all replicas get it.
+//! The stages of a memcached write that one replica (the decider) executes first. Its result is
+//! then sent to all replicas.
 
 use bytes::Bytes;
 
@@ -48,7 +49,7 @@ impl Jobs {
         }
     }
 
-    /// Turns a part that is decided into an ordinary write.
+    /// Turns the part into an ordinary replicated write, after the decider has returned its result.
     pub(crate) fn note_decided(&mut self, id: PartId, write: Bytes, answer: Bytes) {
         let Some(job) = self.by_id.get_mut(id.job) else {
             return;

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `mod` | all jobs, from their start to their answer |
 //! | `plan` | a job and its parts before they start |
-//! | `decision` | a part that one replica of memcached decides first |
+//! | `decision` | a memcached write that one replica executes first, to decide its result |
 //! | `quorum` | which reply wins when several racks execute a part |
 
 mod decision;
@@ -32,9 +32,10 @@ pub(crate) use self::quorum::{Question, Rule, Verdict, Vote};
 #[derive(Debug)]
 pub(crate) struct Job {
     session: SessionId,
-    /// Whether a client sent it. Stored here because the session may close first.
+    /// Whether a client sent the request. Stored here because the session may close before the job
+    /// finishes.
     from_client: bool,
-    /// The position of its answer among the session's answers.
+    /// The position of this job's answer among the session's answers.
     sequence: u64,
     access: Access,
     kind: CommandKind,
@@ -57,7 +58,7 @@ impl Job {
         self.started
     }
 
-    /// The answer, when every part has one. The job is then used up.
+    /// Returns the job's answer once every part has an answer. The job must not be used afterwards.
     fn take_answer(&mut self) -> Option<Bytes> {
         if let (Merge::Only, [part]) = (&self.merge, &mut self.parts[..]) {
             return part.answer.take();
@@ -106,14 +107,14 @@ impl Default for Jobs {
 }
 
 impl Jobs {
-    /// Room for a new job; `None` if too much is in flight.
+    /// Reserves memory for a new job. Returns `None` if too many jobs or bytes are in flight.
     pub(crate) fn reserve(&self, plan: &JobPlan) -> Option<Charge> {
         self.bytes
             .try_charge(plan.bytes())
             .filter(|_| self.by_id.len() < MAX_IN_FLIGHT)
     }
 
-    /// Answers a job that does not start.
+    /// Rejects a job before it starts, and queues the error as its answer.
     pub(crate) fn refuse(
         &mut self,
         session: SessionId,
@@ -193,7 +194,7 @@ impl Jobs {
         Some(part)
     }
 
-    /// This vote, and not that of the own rack, decides if the replies differ.
+    /// Makes this rack's reply win if the replies differ. By default the local rack's reply wins.
     pub(crate) fn prefer(&mut self, leg: Leg) {
         if let Some(part) = self.part_mut(leg.part()) {
             part.question.own = leg.vote as usize;
@@ -206,7 +207,8 @@ impl Jobs {
         }
     }
 
-    /// Records the state of one node's reply. A doubt does not replace a known outcome.
+    /// Records the state of one node's reply. An open vote, such as `Doubtful`, does not replace a
+    /// known outcome.
     pub(crate) fn set_vote(&mut self, leg: Leg, vote: Vote) {
         let part = self.part_mut(leg.part());
         if let Some(place) = part.and_then(|part| part.votes.get_mut(leg.vote as usize))
@@ -216,7 +218,7 @@ impl Jobs {
         }
     }
 
-    /// Gives a part its answer. With its last part the job is finished.
+    /// Sets the answer of a part. The job finishes when all its parts have an answer.
     pub(crate) fn finish_part(
         &mut self,
         now: Now,
@@ -259,7 +261,8 @@ impl Jobs {
         self.finished.pop_front()
     }
 
-    /// The next job that has waited since `limit` or longer. The caller ends it, or gives it more time.
+    /// The next job that has been waiting since `limit` or longer. The caller must fail the job or
+    /// extend its timeout.
     pub(crate) fn next_overdue(&mut self, limit: Duration) -> Option<JobId> {
         self.forget_finished();
         self.by_age
@@ -267,7 +270,7 @@ impl Jobs {
             .map(|(_, id)| id)
     }
 
-    /// Gives an overdue job another timeout.
+    /// Restarts the timeout of an overdue job.
     pub(crate) fn extend(&mut self, now: Now, id: JobId) {
         self.by_age.push_back((now.since_start, id));
     }

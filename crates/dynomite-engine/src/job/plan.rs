@@ -41,11 +41,12 @@ pub(crate) struct JobPlan {
     /// On the heap: a part is large, and a plan is moved many times.
     pub parts: Vec<JobPart>,
     pub merge: Merge,
-    /// For each part the segment of its keys, when other datacenters must get it too.
+    /// The ring segment of each part's keys, if other datacenters must get a copy of the write.
     pub copies: SmallVec<usize, 1>,
     /// How many parts count in the metric of fragments.
     pub fragments: usize,
-    /// Whether a following datacenter may answer it without the home.
+    /// Whether a following datacenter may acknowledge the request itself, without waiting for the
+    /// home datacenter.
     pub may_be_local: bool,
 }
 
@@ -63,7 +64,7 @@ impl JobPlan {
         }
     }
 
-    /// The same for a request that is spread over the nodes of a rack.
+    /// Like [`Self::new`], for a request that is split among the nodes of a rack.
     pub(crate) fn fragmented(command: &Command, parts: Vec<JobPart>, merge: Merge) -> Self {
         Self {
             fragments: parts.len(),
@@ -105,31 +106,35 @@ pub(crate) struct JobPart {
     pub targets: SmallVec<LinkId, 3>,
     pub(super) votes: SmallVec<Vote, 3>,
     pub(super) answer: Option<Bytes>,
-    /// Only a part that one replica decides first has stages.
+    /// Set only for a memcached write that one replica executes first, to decide its result.
     pub(super) stage: Option<Box<Stage>>,
     pub numbering: Numbering,
-    /// The group of its keys, if it may go through that group's leader.
+    /// The replica group of the part's keys, if the part may go through that group's leader.
     pub group: Option<Token>,
-    /// Whether it has gone that way.
+    /// Whether the part has been submitted to the group's leader.
     pub(super) is_submitted: bool,
-    /// Whether its leader must answer with its effects.
+    /// Whether the leader must return the write's effects together with the answer.
     pub(super) needs_effects: bool,
-    /// Whether a store that lags must not answer it.
+    /// Whether the part reads data. A store that lags behind must not answer such a part.
     pub reads_keys: bool,
-    /// Whether only the leader, or the only replica, may execute it.
+    /// Whether the part must be executed in one place only: by the leader, or by the group's only
+    /// replica.
     pub needs_decider: bool,
-    /// Whether it overtakes a script that the store runs.
+    /// Whether the part must reach the store even while the store is busy with a script, as `SCRIPT
+    /// KILL` must.
     pub is_urgent: bool,
     pub hints: ExecutionHints,
-    /// The error in place of its answer as soon as all nodes that were asked are silent.
+    /// If set, the part fails with this error as soon as all nodes that were asked are
+    /// unresponsive.
     pub if_silent: Option<&'static [u8]>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Numbering {
-    /// No number: a read, or a write from an engine that does not number.
+    /// The part gets no write number: it is a read, or a write from an engine that does not number
+    /// its writes.
     None,
-    /// The next number of this group, for its replicas.
+    /// The part gets this coordinator's next write number for this replica group.
     Group(Token),
     Given(WriteNumber),
 }
@@ -166,7 +171,7 @@ impl JobPart {
         }
     }
 
-    /// The answer, when this reply has won the vote.
+    /// The client's answer, given that `reply` has won the vote.
     fn answer_for(&self, reply: Bytes) -> Bytes {
         match self.stage.as_deref() {
             Some(Stage::Replicating(_)) if is_error(&reply) => {
@@ -212,12 +217,14 @@ impl JobPart {
         )
     }
 
-    /// Whether the reply of a single store is its answer, even without a leader.
+    /// Whether the part's answer is the reply of a single store, so that no replies are compared
+    /// even without a leader.
     pub(crate) fn has_one_reply(&self) -> bool {
         self.targets.len() == 1 || self.question.access == Access::Read && !self.needs_quorum()
     }
 
-    /// How many racks get it. Racks outside the quorum need every write, but no read.
+    /// How many racks the part is sent to. Racks that do not count for the quorum get every write,
+    /// but no read.
     pub(crate) fn racks_asked(&self) -> usize {
         match self.question.access {
             Access::Read => self.question.voters,

@@ -20,13 +20,14 @@ use crate::error_text;
 pub(crate) enum Vote {
     Unsent,
     Pending,
-    /// It has been asked, but it seems not to answer.
+    /// The node has been asked, but seems unresponsive.
     Doubtful,
-    /// It executed the request.
+    /// The node executed the request successfully.
     Good(Bytes),
-    /// It executed the request, which failed there.
+    /// The node executed the request, and returned an error.
     Bad(Bytes),
-    /// It did not execute the request, or the outcome is unknown. Holds the error to show.
+    /// The node did not execute the request, or the outcome is unknown. Holds the error for the
+    /// client.
     Gone(Bytes),
 }
 
@@ -57,7 +58,7 @@ impl Vote {
     }
 }
 
-/// How answers are weighed.
+/// The rule by which the racks' replies decide the answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Rule {
     /// A consistency level over the racks of the datacenter.
@@ -67,7 +68,7 @@ pub(crate) enum Rule {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Nothing: answers are missing.
+    /// No answer yet: more replies are needed.
     Wait,
     Done(Bytes),
     AskAnother,
@@ -78,10 +79,10 @@ pub(crate) enum Verdict {
 pub(crate) struct Question {
     pub rule: Rule,
     pub access: Access,
-    /// Position of the local rack's owner among the votes.
+    /// The index of the local rack's replica among the votes.
     pub own: usize,
     pub compare: Compare,
-    /// How many votes, from the first on, count for a quorum.
+    /// The first `voters` votes count for a quorum.
     pub voters: usize,
     pub needed: usize,
 }
@@ -118,8 +119,8 @@ fn gone(question: &Question, votes: &[Vote]) -> Bytes {
         .unwrap_or_else(|| error_text::reply(error_text::NO_QUORUM))
 }
 
-/// The first rack that executes the read answers. If a rack is in doubt, the next rack is asked
-/// too.
+/// The first rack that executes the read answers. If a rack seems unresponsive, the next rack is
+/// asked too.
 fn one_read(question: &Question, votes: &[Vote]) -> Verdict {
     if let Some(reply) = first_good(votes).or_else(|| first_bad(votes)) {
         return Verdict::Done(reply);
@@ -153,8 +154,8 @@ fn one_write(question: &Question, votes: &[Vote]) -> Verdict {
     Verdict::Done(first_bad(votes).unwrap_or_else(|| gone(question, votes)))
 }
 
-/// Needs more than half of the racks that count, unreachable racks included. Does not wait for
-/// other racks.
+/// Needs replies from more than half of the voting racks, where unreachable racks count in the
+/// total. Does not wait for racks that do not vote.
 fn quorum(question: &Question, votes: &[Vote], must_agree: bool) -> Verdict {
     let needed = question.needed;
     let votes = &votes[..question.voters.min(votes.len())];
@@ -173,7 +174,8 @@ fn quorum(question: &Question, votes: &[Vote], must_agree: bool) -> Verdict {
     }
     if good.len() + open < needed {
         let error = first_bad(votes).unwrap_or_else(|| gone(question, votes));
-        // This error says that the request was not executed.
+        // `STATE` tells the client that the write was not executed. That is wrong if any rack has
+        // executed it, or still may.
         let is_wrong =
             error == error_text::STATE && question.access == Access::Write && good.len() + open > 0;
         return Verdict::Done(if is_wrong {
@@ -222,7 +224,8 @@ fn majority_by_element(good: &[&Bytes], needed: usize, fallback: Option<&Bytes>)
 }
 
 fn same(a: &Bytes, b: &Bytes, compare: Compare) -> bool {
-    // No key, no TTL or no element is the same answer at any time.
+    // A reply that means "no such key", "no TTL" or "no element" does not vary with time, so it
+    // must match exactly.
     let is_definite = |it: &Bytes| {
         [&b":-"[..], b"$-1", b"*0"]
             .iter()
@@ -248,7 +251,8 @@ fn everyone(question: &Question, votes: &[Vote]) -> Verdict {
     if votes.iter().any(Vote::is_open) {
         return Verdict::Wait;
     }
-    // Only one node runs the script that a client kills.
+    // `SCRIPT KILL` goes to all nodes, but only one node runs the script. Ignore the `NOTBUSY`
+    // errors of the other nodes.
     let error = votes.iter().find_map(|vote| match vote {
         Vote::Bad(reply) if !reply.starts_with(b"-NOTBUSY") => Some(reply.clone()),
         _ => None,

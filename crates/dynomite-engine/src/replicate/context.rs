@@ -1,4 +1,4 @@
-//! The lower parts of the engine, as the replication may use them.
+//! The lower layers of the engine that replication may use.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::session::Sessions;
 /// The parts that the engine lends to the replication for one event.
 pub(crate) struct Context<'a> {
     pub now: Now,
-    /// How long a request may take.
+    /// The request timeout.
     pub timeout: Duration,
     pub settings: &'a Settings,
     pub catalog: &'a Catalog,
@@ -26,7 +26,7 @@ pub(crate) struct Context<'a> {
     pub counters: &'a mut Counters,
 }
 
-/// The parts that a report reads.
+/// Read-only access to the lower layers, for status reports.
 #[derive(Clone, Copy)]
 pub(crate) struct View<'a> {
     pub settings: &'a Settings,
@@ -55,7 +55,7 @@ impl Context<'_> {
         self.finish_part(part, error_text::reply(error));
     }
 
-    /// Whether the node stops, and its clients have their answers.
+    /// Whether the node is shutting down, and all its clients have received their answers.
     pub(super) fn is_leaving(&self) -> bool {
         self.sessions.have_clients_finished() && self.jobs.of_clients() == 0
     }

@@ -1,4 +1,5 @@
-//! The jobs that were planned before some moment, and so by the ring map of that moment.
+//! Tracks the jobs that were planned before a given moment, and therefore routed by the ring map of
+//! that moment. A rescale waits for these jobs to finish.
 
 use super::{Context, Replication};
 use crate::error_text;
@@ -7,7 +8,8 @@ use crate::link::JobId;
 
 #[derive(Debug)]
 pub(crate) enum EarlierJobs {
-    /// Some may still wait in their lanes, with numbers up to this one.
+    /// Some of the jobs may still be queued in their connections' lanes. Their queue numbers are at
+    /// most this number.
     Waiting(u64),
     Started(Vec<JobId>),
 }
@@ -28,7 +30,8 @@ impl Replication {
         open.is_empty()
     }
 
-    /// Keeps all clients from answers that a former owner of their keys may give.
+    /// Fails every job, so that no client gets an answer from a node that has ceased to own the
+    /// keys.
     pub(crate) fn fail_all_jobs(&mut self, cx: &mut Context<'_>) {
         for (id, sequence, plan) in self.lanes.take_all() {
             cx.jobs.refuse(id, sequence, plan, error_text::MOVING);

@@ -1,17 +1,22 @@
-//! Keeps the requests of one connection in order, although they take several ways.
+//! Keeps the requests of one connection in order, although they take different paths to the stores.
+//! A *lane* is the queue of one connection.
 //!
-//! Writes go through the leader, and reads at `DC_ONE` go straight to a store. In a pipeline, a read
-//! behind a write follows it through the leader, and a write behind a read waits for its answer.
+//! Writes go through the leader, and reads at `DC_ONE` go straight to a store. In a pipeline, a
+//! read that follows a write also goes through the leader. A write that follows a direct read waits
+//! until the read is answered.
 //!
-//! A new leader executes a read again, because its answer is not in the log. The read must not see a
-//! later write of its own connection, so that write waits too, as does a transaction. A connection that mixes reads and writes
-//! in its pipelines waits only once: its next reads are logged like writes.
+//! After a failover, the new leader executes an unanswered read again, because the read's answer is
+//! not in the log. The repeated read must not see a later write of its own connection. So such a
+//! write waits for the read's answer too, and so does a transaction. A connection that mixes reads
+//! and writes in its pipelines waits only once: its next reads are put into the log like writes.
 //!
-//! A search runs on a side connection of the store, where later requests would overtake it. So it is the only open job
-//! of its connection.
+//! A search query runs on a separate connection to the store, so later requests could overtake it.
+//! It therefore runs only while its connection has no other job in flight.
 //!
-//! With local writes, each change between the local way and the home waits for a round trip. A connection that
-//! mixes both in its pipelines would fall behind, so its plain requests follow an open request to the home.
+//! With local writes, a connection waits for a round trip each time it switches between the local
+//! replica and the home datacenter. A connection that mixes both paths in its pipelines would fall
+//! behind. So while one of its requests is in flight to the home, its requests that could be local
+//! go to the home too.
 
 use std::collections::VecDeque;
 
@@ -22,13 +27,14 @@ use crate::command::Access;
 use crate::interface::SessionId;
 use crate::job::JobPlan;
 
-/// Reads that are logged after a write has come behind an open read.
+/// How many of a connection's next reads are put into the log, after a write has been pipelined
+/// behind an unanswered read.
 const LOGGED_READS: u16 = 256;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Way {
     Leader,
-    /// To the replica in the own rack, which answers without the home.
+    /// To the replica in the local rack, which answers without waiting for the home datacenter.
     Local,
     #[default]
     Direct,
@@ -36,9 +42,9 @@ pub(super) enum Way {
 
 #[derive(Debug)]
 pub(super) struct Waiting {
-    /// Grows with each job that has to wait, in any lane.
+    /// A sequence number that increases with each job that has to wait, across all lanes.
     number: u64,
-    /// The position of its answer.
+    /// The position of the job's answer among the connection's answers.
     pub sequence: u64,
     pub plan: JobPlan,
 }
@@ -47,20 +53,23 @@ pub(super) struct Waiting {
 #[derive(Debug, Default)]
 struct Lane {
     is_client: bool,
-    /// How many have no answer yet, and the way that they take.
+    /// How many jobs are in flight, and the path that they take.
     open: usize,
     way: Way,
-    /// How many jobs that may be local have started since the last other job.
+    /// How many of the most recently started jobs in a row could be answered without the home
+    /// datacenter.
     plain: usize,
-    /// Of the last open read through a leader: whether it may be executed again.
+    /// Whether the last unanswered read that went through a leader may be executed again; `None` if
+    /// there is no such read.
     repeatable_read: Option<bool>,
-    /// Whether a write has started since no job was open.
+    /// Whether a write has started since the connection last had no job in flight.
     has_write: bool,
-    /// Whether the last job that has started runs aside.
+    /// Whether the most recently started job runs on a separate connection to the store, as a
+    /// search query does.
     runs_aside: bool,
-    /// How many more reads are logged.
+    /// How many more reads are put into the log like writes.
     logged_reads: u16,
-    /// Jobs that wait for the open jobs.
+    /// Jobs that wait until the jobs in flight have been answered.
     waiting: VecDeque<Waiting>,
     waiting_bytes: usize,
 }
@@ -70,12 +79,14 @@ impl Lane {
         let overtakes = self.repeatable_read == Some(true) && runs_once(plan)
             || self.runs_aside
             || plan.runs_aside();
-        // A peer's connection carries the requests of many clients.
+        // Jobs on a peer's connection never wait, because that connection carries the requests of
+        // many clients.
         self.open == 0 || self.way == way && !overtakes || !self.is_client
     }
 }
 
-/// Whether a job cannot be repeated together with an earlier read.
+/// Whether a job is executed exactly once, so that a new leader cannot repeat it together with an
+/// earlier read.
 fn runs_once(plan: &JobPlan) -> bool {
     plan.access == Access::Write || matches!(plan.merge, Merge::Transaction(_))
 }
@@ -97,14 +108,14 @@ impl Lanes {
         );
     }
 
-    /// Returns the jobs that still wait.
+    /// Removes the lane, and returns the jobs that were still waiting in it.
     pub(super) fn close(&mut self, id: SessionId) -> VecDeque<Waiting> {
         self.by_session
             .remove(id)
             .map_or_default(|lane| lane.waiting)
     }
 
-    /// The way of the connection's jobs that have no answer yet.
+    /// The path that the connection's jobs in flight take.
     pub(super) fn open_way(&self, id: SessionId) -> Option<Way> {
         self.by_session
             .get(id)
@@ -112,14 +123,14 @@ impl Lanes {
             .map(|lane| lane.way)
     }
 
-    /// Whether a job is open that only the leader can answer.
+    /// Whether the connection has a job in flight that only the leader can answer.
     pub(super) fn awaits_leader(&self, id: SessionId) -> bool {
         self.by_session
             .get(id)
             .is_some_and(|lane| lane.way == Way::Leader && lane.open > lane.plain)
     }
 
-    /// Whether the open jobs of a client are all reads.
+    /// Whether the connection is a client's, and all its jobs in flight are reads.
     pub(super) fn only_reads(&self, id: SessionId) -> bool {
         self.by_session
             .get(id)
@@ -130,7 +141,7 @@ impl Lanes {
         self.by_session.get(id).map_or(0, |lane| lane.waiting_bytes)
     }
 
-    /// Gives a job back if it may start now, and keeps it otherwise.
+    /// Returns the job if it may start now. Otherwise queues the job, and returns `None`.
     pub(super) fn admit(
         &mut self,
         id: SessionId,
@@ -182,7 +193,7 @@ impl Lanes {
         self.by_session.get(id)?.waiting.front().map(|it| &it.plan)
     }
 
-    /// The first waiting job, if it may start now on this way.
+    /// Takes the first waiting job, if it may start now on the path `way`.
     pub(super) fn take_first(&mut self, id: SessionId, way: Way) -> Option<(u64, JobPlan)> {
         let lane = self.by_session.get_mut(id)?;
         if !lane.may_start(&lane.waiting.front()?.plan, way) {
@@ -193,7 +204,8 @@ impl Lanes {
         Some((sequence, plan))
     }
 
-    /// A job starts. Returns whether it is a read that a leader may execute again.
+    /// Records that a job starts. Returns whether the job is a read that a new leader may execute
+    /// again.
     pub(super) fn enter(&mut self, id: SessionId, way: Way, plan: &JobPlan) -> bool {
         let Some(lane) = self.by_session.get_mut(id) else {
             return false;
@@ -216,7 +228,7 @@ impl Lanes {
         repeatable
     }
 
-    /// A job has its answer. Returns whether waiting jobs may start.
+    /// Records that a job has been answered. Returns whether waiting jobs may start.
     pub(super) fn leave(&mut self, id: SessionId) -> bool {
         let Some(lane) = self.by_session.get_mut(id) else {
             return false;

@@ -1,27 +1,29 @@
-//! Brings a job to its stores. [`Replication::way_of`] is the one place that chooses the way, and
-//! [`Replication::launch`] sends the job along it:
+//! Delivers a job to the stores that must execute it. There are four paths, called *ways*.
+//! [`Replication::way_of`] is the only place that chooses the way, and [`Replication::launch`]
+//! sends the job along it:
 //!
 //! | way | for | folder |
 //! |---|---|---|
-//! | through the token's order | writes and quorum reads, by default | `ordered/` |
-//! | to the replica in the own rack | plain requests of a following datacenter with local writes | `ordered/` |
+//! | through the token's leader | writes and quorum reads, by default | `ordered/` |
+//! | to the replica in the local rack | simple requests in a following datacenter that has local writes enabled | `ordered/` |
 //! | straight to the stores | reads at `DC_ONE`, and all requests of a classical ring | `classical/` |
-//! | one copy to each other datacenter | writes of a ring without a home, in addition | `remote/` |
+//! | one copy to each other datacenter | writes of a ring without a home datacenter, in addition to their normal way | `remote/` |
 //!
-//! The ways never change each other. [`Replication`] passes on what one must know of the other.
+//! The module of one way never changes the state of another. [`Replication`] passes information
+//! between them.
 //!
-//! No higher part gets [`Ordered`] itself. Features and reports read an [`OrderView`], the driver's
-//! events enter by [`ReplicaIo`], and the rescaling has [`MoveSupport`].
+//! Higher layers never get [`Ordered`] itself. Features and reports read an [`OrderView`], the
+//! driver's events enter through [`ReplicaIo`], and a rescale uses [`MoveSupport`].
 //!
 //! | files | contents |
 //! |---|---|
-//! | `mod` | the choice, and the events of links |
+//! | `mod` | choosing the way, and handling the events of links |
 //! | `lanes` | a connection's requests stay in order, although they take several ways |
-//! | `timeout` | jobs that wait too long |
-//! | `earlier_jobs` | jobs that were planned by an earlier ring map |
+//! | `timeout` | request timeouts |
+//! | `earlier_jobs` | jobs that were routed by an earlier ring map |
 //! | `peers` | other coordinators that have connected to this node |
 //! | `warm_up` | run states, cuts and copies |
-//! | `context` | the lower parts, as this folder may use them |
+//! | `context` | the lower layers that this folder may use |
 
 mod classical;
 mod context;
@@ -100,7 +102,8 @@ impl Replication {
         if is_local {
             return Way::Local;
         }
-        // A follower may still have the value from before a `WATCH`, or before an open write.
+        // A read after `WATCH`, or behind an unanswered write, must go to the leader too: a
+        // follower may still have an older value.
         let needs_leader = plan.access == Access::Write
             || self.lanes.open_way(id) == Some(Way::Leader)
             || cx.sessions.is_in(id, Mode::Watch);
@@ -140,7 +143,9 @@ impl Replication {
         let handling = Handling {
             is_repeatable: self.lanes.enter(id, way, &plan),
             is_local: way == Way::Local,
-            // A follower would hardly have the connection's open writes, and a watch has seen the leader's clock.
+            // Allow a follower read only if the client has no write in flight and no `WATCH`. A
+            // follower is unlikely to have writes that are still in flight, and a `WATCH` has seen
+            // the keys by the leader's clock.
             is_in_rack: self.lanes.only_reads(id) && !cx.sessions.is_in(id, Mode::Watch),
         };
         let from_client = cx.sessions.client(id).is_some();
@@ -172,8 +177,9 @@ impl Replication {
         self.classical.distribute(cx, self.ordered.replica(), part);
     }
 
-    /// The replicas that are known to have a client's acknowledged writes. Call it at each tick while the client
-    /// waits. News also wakes a client that `listens`.
+    /// Counts the replicas that are known to have a client's acknowledged writes, for `WAIT`. Call
+    /// it at each tick while the client waits. If `listens` is true, the next report from a replica
+    /// also wakes the client.
     pub(crate) fn count_holders(
         &mut self,
         cx: &mut Context<'_>,
@@ -183,12 +189,14 @@ impl Replication {
         self.ordered.count_holders(cx, client, listens)
     }
 
-    /// A client has been told that its writes cannot be counted, so its next write begins a new count.
+    /// Records that a client has got the error that its writes cannot be counted. Its next write
+    /// starts a new count.
     pub(crate) fn note_uncounted(&mut self, client: SessionId) {
         self.ordered.holders().note_told(client);
     }
 
-    /// A job has its answer. Returns whether later jobs of its connection may start now.
+    /// Records that a job has been answered. Returns whether later jobs of its connection may start
+    /// now.
     pub(crate) fn note_finished(&mut self, id: SessionId) -> bool {
         self.lanes.leave(id)
     }
@@ -211,11 +219,13 @@ impl Replication {
         }
     }
 
-    /// Starts the waiting jobs of a connection that has ended: a client may close it after a write.
+    /// Starts the waiting jobs of a connection that has closed. A client may disconnect right after
+    /// it sends a write, and that write must still be executed.
     pub(crate) fn close_lane(&mut self, cx: &mut Context<'_>, id: SessionId) {
         self.ordered.holders().close(id);
         for Waiting { sequence, plan, .. } in self.lanes.close(id) {
-            // A client that has left must not take an element.
+            // Skip blocking commands such as `BLPOP`: they would remove an element that no client
+            // receives.
             if !matches!(plan.merge, Merge::Attempt(_)) {
                 self.start(cx, id, sequence, plan);
             }
@@ -234,7 +244,8 @@ impl Replication {
             .or_else(|| self.classical.reads_due_at())
     }
 
-    /// Lets the order do all that the last events have made possible. Returns the keys that the store has changed.
+    /// Does all the work of the order that the latest events have made possible. Returns the keys
+    /// that the store has changed.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) -> ChangedKeys {
         if self.classical.take_direct_read() {
             self.replica_io().note_direct_read();
@@ -265,12 +276,13 @@ impl Replication {
         }
     }
 
-    /// Whether writes for other datacenters wait for their commit.
+    /// Whether any copies of writes for other datacenters are still waiting for the writes to
+    /// commit.
     pub(crate) fn holds_copies(&self) -> bool {
         !self.remote.is_empty()
     }
 
-    /// Takes what a replica says about the requests that it was sent.
+    /// Handles a replica's reply to the requests that this coordinator sent it.
     fn take_reply(
         &mut self,
         cx: &mut Context<'_>,
@@ -309,14 +321,16 @@ impl Replication {
         self.ordered.note_new_racks(settings, ring, former);
     }
 
-    /// Takes the next step towards the order, or away from it, after anything that it depends on.
+    /// Takes the next step towards switching one order on or off. Call it after any event that can
+    /// affect the switch.
     fn review_order(&mut self, cx: &mut Context<'_>) {
         if self.ordered.review(cx, self.classical.store_use()) {
             self.classical.note_beginning_of_order();
         }
     }
 
-    /// A draining engine keeps its replica until its clients have their answers and another replica leads.
+    /// Closes the remaining sessions of an engine that shuts down. Its replica keeps running until
+    /// the clients have their answers and another replica is the leader.
     fn close_when_handed_over(&mut self, cx: &mut Context<'_>) {
         if !cx.is_leaving() {
             return;
@@ -330,8 +344,8 @@ impl Replication {
         }
     }
 
-    /// Closes all sessions after their answers, except clients in a transaction, and those that the order needs to
-    /// hand over.
+    /// Closes each session once its requests are answered. The exceptions are clients in a
+    /// transaction, and the sessions that the replica needs to hand over leadership.
     pub(crate) fn drain(&mut self, cx: &mut Context<'_>) {
         self.ordered.touch(cx.now);
         for id in cx.sessions.ids() {
@@ -382,7 +396,8 @@ impl Replication {
                 ordered.note_link(cx, id);
             }
             LinkEvent::Gap(id) | LinkEvent::Down(id) => {
-                // The own replica does not report over the link to the store.
+                // The local replica does not send its commit reports over the link to the store, so
+                // none is lost when that link fails.
                 if id != LinkId::STORE {
                     remote.forget_replica(id);
                 }
@@ -423,7 +438,7 @@ impl Replication {
         self.ordered.moves()
     }
 
-    /// For the questions that concern classical replication alone.
+    /// Read access to state that concerns only classical replication.
     pub(crate) fn classical(&self) -> &Classical {
         &self.classical
     }
@@ -452,7 +467,8 @@ impl Replication {
         self.ordered.covers(ring, links, token)
     }
 
-    /// The racks that get the messages of this node's store, which has this token, where no leader sends them.
+    /// The racks to which this node forwards the messages of its store, when no leader forwards
+    /// them. `token` is this node's token.
     pub(crate) fn served_racks<'a>(
         &self,
         ring: &'a Ring,
@@ -473,7 +489,8 @@ impl Replication {
                 it.takes_requests() && it.order_state() == Some(OrderState::Serving)
             }),
         };
-        // All nodes have the racks in the same order, so they agree on the substitute for a replica.
+        // All nodes list the racks in the same order, so they agree on which replica substitutes
+        // for a replica that does not serve.
         let substitute = owners.iter().copied().find(serves).filter(|_| has_home);
         let racks = topology.racks().iter().zip(owners);
         racks
@@ -492,7 +509,8 @@ impl Replication {
         self.classical.missing_writes(self.ordered.replica())
     }
 
-    /// The request in the form that all racks get; `None` if it goes as it is.
+    /// Rewrites a request so that it has the same result in every rack. Returns `None` if it can be
+    /// sent unchanged.
     pub(crate) fn made_deterministic(
         &mut self,
         now: Now,
@@ -501,9 +519,11 @@ impl Replication {
         command: &Command,
         request: &Request,
     ) -> Option<Request> {
-        // With one order, the leader's store decides. But a stream entry must have the same id in
-        // every datacenter, and each has its own leaders. An only replica gives ids too, as it does
-        // in transactions and scripts.
+        // Under one order no rewrite is needed, because only the leader's store executes the
+        // request. `XADD` differs in two ways. A stream entry must have the same id in every
+        // datacenter, and each datacenter has its own leaders, so with several datacenters the
+        // engine chooses the id. With a single rack the store chooses it even without a leader, as
+        // it does in transactions and scripts.
         let is_decided = if command.name == "xadd" {
             let has_decider = self.ordered.is_agreed() || ring.topology().racks().len() == 1;
             has_decider && ring.topology().datacenters().len() == 1
@@ -514,7 +534,7 @@ impl Replication {
         rewrites.then(|| rewrite(command.name, request, now, &mut self.stream_clock))?
     }
 
-    /// Notes a write that this node distributes itself.
+    /// Records a write that this node sends to the racks itself, without a leader.
     pub(crate) fn note_own_write(
         &mut self,
         cx: &Context<'_>,
@@ -538,7 +558,7 @@ impl Replication {
     }
 }
 
-/// Whether no replica of some token answers this node.
+/// Whether there is a token for which this node can reach no replica.
 fn misses_token(View { ring, links, .. }: View<'_>, is_own_serving: bool) -> bool {
     let answers = |id: &LinkId| match *id {
         LinkId::STORE => is_own_serving,

@@ -1,5 +1,5 @@
-//! Other coordinators that have connected to this node: whether each is the expected peer, and its
-//! control messages.
+//! Handles other coordinators that have connected to this node: checks that each is the expected
+//! peer, and processes its control messages.
 
 use std::time::Duration;
 
@@ -17,7 +17,8 @@ use crate::link::{Notice, OrderMessage, WriteNumber};
 use crate::session::{Peer, PeerSpeaks};
 
 impl Replication {
-    /// Takes what the header of a peer's request says about the peer, and answers a probe's questions.
+    /// Records what the header of a peer's request reveals about the peer. If the request is a
+    /// probe, also reports this node's number of clients and of missed writes.
     pub(crate) fn take_header(
         &self,
         cx: &mut Context<'_>,
@@ -36,8 +37,8 @@ impl Replication {
         }
     }
 
-    /// Within a datacenter, the first message shows whether the sender numbers its writes. From
-    /// another datacenter, it asks for the name of ours.
+    /// Handles a peer's first message. Within a datacenter, that message shows whether the sender
+    /// numbers its writes. A peer in another datacenter uses it to ask for this datacenter's name.
     fn take_greeting(&self, cx: &mut Context<'_>, id: SessionId, header: &Header) {
         if header.tag == Tag::Where && is_ring(&cx.settings.datacenter) {
             return cx
@@ -125,8 +126,9 @@ impl Replication {
         }
     }
 
-    /// The number of a peer's write, if it has one. Fails with the peer's error for a write that comes
-    /// too late. `command` is `None` for a request that is refused anyway.
+    /// Returns the number of a peer's write, if it has a number. If the write arrives too late,
+    /// returns the error to send to the peer. `command` is `None` for a request that is refused
+    /// anyway.
     pub(crate) fn check_arrival(
         &mut self,
         cx: &mut Context<'_>,
@@ -151,7 +153,8 @@ impl Replication {
         Ok(Some(number))
     }
 
-    /// Gives the plan of a peer's write its number. A write without a plan counts as missing.
+    /// Attaches the write number to the plan of a peer's write. A write that could not be planned
+    /// counts as missed.
     pub(crate) fn with_number(
         &mut self,
         planned: JobOrAnswer,
@@ -168,7 +171,7 @@ impl Replication {
         Ok(job)
     }
 
-    /// Nothing more comes over this session.
+    /// Cleans up after a peer's session has closed.
     pub(crate) fn end_session(&mut self, cx: &Context<'_>, id: SessionId) {
         self.ordered.end_session(cx, id);
         if let Some(PeerSpeaks::Source(source)) = cx.sessions.peer(id).map(Peer::speaks) {

@@ -27,8 +27,8 @@ impl Replication {
         }
     }
 
-    /// Whether a job gets another timeout, because a store has worked on a slow request meanwhile.
-    /// At a plain Redis its client would wait too.
+    /// Whether a job's timeout is extended, because its store has been busy with a slow request. A
+    /// client of a standalone Redis would keep waiting too.
     fn waits_for_slow_request(&self, cx: &Context<'_>, job: JobId) -> bool {
         let now = cx.now.since_start;
         let has_worked = |id: LinkId| {

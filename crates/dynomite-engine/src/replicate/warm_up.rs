@@ -1,5 +1,6 @@
-//! The engine's part in a warm-up, on the donor and on the newcomer. Under one order a copy is tied to
-//! a position in the log, and otherwise to the numbers of the writes.
+//! The engine's part in a warm-up, both on the donor and on the node that warms up. Under one
+//! order, a log position identifies which writes a copy contains. Otherwise the write numbers of
+//! the coordinators do.
 
 use dynomite_protocol::received::Received;
 
@@ -10,17 +11,18 @@ use crate::interface::{Committed, CutId, CutRefused, NotCaptured, NotCounted, No
 use crate::link::Link;
 
 impl Replication {
-    /// Writes that were held back leave as soon as the new state and the store let them; in STANDBY
-    /// they are refused.
+    /// Changes the run state. Writes that were held back are sent as soon as the new state and the
+    /// store allow it. In `STANDBY` they are refused.
     pub(crate) fn set_state(&mut self, cx: &mut Context<'_>, state: RunState) {
         self.classical.set_state(cx, self.ordered.replica(), state);
         self.review_order(cx);
     }
 
-    /// Asks the store where it is, between two writes.
+    /// Starts a cut: asks the store for its replication offset at a point between two writes.
     pub(crate) fn cut(&mut self, cx: &mut Context<'_>) -> Result<CutId, CutRefused> {
-        // In STANDBY no write reaches the store, so the cut stays valid. Only the sidecar asks for
-        // cuts, and it must know whether the data is complete.
+        // `STANDBY` is allowed too: no write reaches the store in that state, so the cut stays
+        // valid. Only the sidecar asks for cuts, and it is responsible for knowing whether the data
+        // is complete.
         if !matches!(self.state(), RunState::Normal | RunState::Standby) {
             return Err(CutRefused::State(self.state()));
         }
@@ -38,7 +40,8 @@ impl Replication {
         check_counted(view)?;
         let mut received = self.classical.received(now);
         received.position = self.ordered.replica().received();
-        // Under one order no numbered write is in flight, and an idle coordinator is silent.
+        // Skip this under one order: no numbered write is in flight, and an idle coordinator sends
+        // nothing, so it would look unresponsive.
         if received.position.is_none() {
             self.classical
                 .mark_silent_sources(now, view.sessions, &mut received);
@@ -46,7 +49,8 @@ impl Replication {
         Ok(received)
     }
 
-    /// Whether the held writes can follow a copy that has exactly the writes of `donor`.
+    /// Checks that the held writes follow, without a gap, a copy that has exactly the writes that
+    /// `donor` lists.
     pub(crate) fn check_capture(
         &self,
         now: Now,
@@ -55,7 +59,8 @@ impl Replication {
     ) -> Result<(), NotCaptured> {
         match self.classical.capture() {
             Capture::Off => Err(NotCaptured::State(self.state())),
-            // The leader's log has the writes after the copy.
+            // Under one order the held writes do not matter: the writes after the copy come from
+            // the leader's log.
             _ if donor.position.is_some() => self
                 .order()
                 .store()
@@ -76,7 +81,8 @@ impl Replication {
         }
     }
 
-    /// The store is now a copy that has exactly the writes of `donor`. An error changes nothing.
+    /// Completes a warm-up's copy: the store now has exactly the writes that `donor` lists. On an
+    /// error, nothing changes.
     pub(crate) fn commit(
         &mut self,
         cx: &mut Context<'_>,
@@ -91,7 +97,7 @@ impl Replication {
     }
 }
 
-/// Whether every engine of the datacenter numbers its writes.
+/// Checks that every engine of the datacenter numbers its writes.
 fn check_counted(view: View<'_>) -> Result<(), NotCounted> {
     if let Some(peer) = view
         .links

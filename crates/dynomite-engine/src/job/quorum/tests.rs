@@ -3,8 +3,9 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Votes as letters: `.` unsent, `?` pending, `~` doubtful, a capital for a good reply, a small
-/// letter for an error, `-` for nobody there.
+/// Parses votes from letters: `.` unsent, `?` pending, `~` doubtful, an upper-case letter for a
+/// good reply, a lower-case letter for an error, and `-` for a node that did not execute the
+/// request.
 fn votes(letters: &str) -> Vec<Vote> {
     letters
         .chars()

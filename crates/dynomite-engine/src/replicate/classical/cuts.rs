@@ -1,4 +1,5 @@
-//! The exact cut of a warm-up: the engine's part on the donor.
+//! The donor's side of a warm-up's cut (cutover): finds the replication offset at which the donor's
+//! store contains exactly a known set of numbered writes.
 //!
 //! ```text
 //!  donor      writes ... 41 42 ─┬─ 43 44 ...   INFO goes between two writes: its answer has the
@@ -8,9 +9,10 @@
 //!                              drop  keep        nothing lies between the copy and what is held
 //! ```
 //!
-//! Nothing is held at the donor. The newcomer may release its held writes only when, for every
-//! coordinator that is connected to the donor, its first captured number is at most the one after
-//! the donor's last. `gate` checks that.
+//! The donor holds back no writes. The node that warms up (the newcomer) holds back live writes,
+//! and may apply them only if they follow the copy without a gap. For every coordinator that is
+//! connected to the donor, the first held write number must be at most the donor's last number plus
+//! one. `gate` checks that.
 
 use std::collections::VecDeque;
 
@@ -27,8 +29,9 @@ use crate::limits::MAX_CUTS;
 use crate::link::{InFlight, Message, Purpose};
 use crate::replicate::context::Context;
 
-/// Replication id, offset and keys match only within one answer, and stores before Redis 7 accept
-/// one section or all.
+/// A plain `INFO`, without section names. The replication id, the offset and the key count are only
+/// consistent if they come from one answer, and stores before Redis 7 accept only one section or
+/// all sections.
 static WHERE: Bytes = Bytes::from_static(b"*1\r\n$4\r\nINFO\r\n");
 
 #[derive(Debug, Default)]
@@ -94,7 +97,8 @@ impl Classical {
         Ok(())
     }
 
-    /// Adds the numbers to a cut that the order has made. They count again when the order ends.
+    /// Completes a cut that was taken under one order, by adding the classical write numbers
+    /// received so far. These numbers matter again if the ring returns to classical replication.
     pub(crate) fn finish_ordered_cut(&mut self, now: Now, id: CutId, cut: Option<StoreCut>) {
         let outcome = cut.ok_or(CutRefused::Store).map(|cut| {
             let mut received = self.received(now);
@@ -113,8 +117,8 @@ impl Classical {
         self.cuts.outputs.pop_front()
     }
 
-    /// A write that was handed to the store was not executed. Cuts that wait for their answer
-    /// follow it in the queue, so it is not in them either.
+    /// Records that a write that was sent to the store was not executed. Pending cuts are behind
+    /// that write in the store's queue, so they do not contain the write either.
     pub(super) fn note_lost(&mut self, link: LinkId, message: &InFlight) {
         if let Some(tag) = message.tag.filter(|_| link == LinkId::STORE) {
             if self.protections.has(Protection::LostWrites) {
@@ -147,7 +151,8 @@ fn position(answer: &[u8]) -> Result<(String, u64, u64), String> {
     let replication_id = Some(info.replication_id()).filter(|id| !id.is_empty());
     let offset = info.text("master_repl_offset").parse().ok();
     let (replication_id, offset) = replication_id.zip(offset).ok_or_else(words)?;
-    // Without keys there is no line. A line that cannot be read must not pass for an empty store.
+    // `INFO` has no `db0` line for an empty database. A line that cannot be parsed must not be
+    // mistaken for an empty store.
     let (line, keys) = (info.text("db0"), info.count("keys"));
     if keys == 0 && !line.is_empty() && !line.starts_with("keys=0") {
         return Err(words());
@@ -159,7 +164,8 @@ fn position(answer: &[u8]) -> Result<(String, u64, u64), String> {
 mod tests {
     use super::*;
 
-    /// A restored donor is copied before its order begins.
+    /// A donor that was restored from a backup is copied before it starts one order, so the
+    /// classical cut must work for Kvrocks too.
     #[test]
     fn a_store_without_replication_ids_is_cut_at_its_sequence_number() {
         let info =

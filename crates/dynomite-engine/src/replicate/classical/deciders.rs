@@ -1,8 +1,10 @@
-//! Finds the replica that decides a part, in a ring whose stores cannot have one order.
+//! Chooses the decider of a write: the replica that executes the write first, and whose result all
+//! replicas then store. This is for memcached, which does not support one order.
 //!
-//! There is no election. Every coordinator asks the replicas in the same order, and a replica declines
-//! while it warms up or lacks writes. So all coordinators change their decider at the same moment,
-//! unless the network divides them. If all replicas decline, a second round insists.
+//! There is no election. Every coordinator asks the replicas in the same order, and a replica
+//! declines while it warms up or has missed writes. So all coordinators switch to another decider
+//! at the same moment, unless the network is partitioned. If all replicas decline, the coordinator
+//! asks them again and *insists*: a replica must then accept even if it has missed writes.
 
 use dynomite_protocol::resp::reply;
 
@@ -16,7 +18,7 @@ use crate::replicate::ordered::Replica;
 use crate::store::memcached::WriteStamp;
 
 impl Classical {
-    /// Whether the own store takes a decision.
+    /// Whether this node's store may act as the decider.
     pub(crate) fn may_decide(&self, links: &Links, insists: bool) -> bool {
         let is_fit =
             || links.get(LinkId::STORE).is_some_and(Link::is_trusted) && !self.lacks_writes();
@@ -26,7 +28,8 @@ impl Classical {
             && (insists || is_fit())
     }
 
-    /// Asks the next replica that may decide, from this attempt on.
+    /// Sends the write to the next replica that may be the decider, starting with attempt number
+    /// `first`.
     pub(super) fn ask_decider(&self, cx: &mut Context<'_>, id: PartId, first: usize) {
         let Some((part, deciding)) = cx
             .jobs
@@ -62,7 +65,8 @@ impl Classical {
         }
     }
 
-    /// A peer is asked even if it last said that it does not serve, because that may be a second ago.
+    /// Whether `target` may be asked to decide. A peer is asked even if it last reported that it
+    /// does not serve, because that report may be a second old.
     fn is_candidate(&self, links: &Links, target: LinkId, insists: bool) -> bool {
         if insists && self.is_stale(target) {
             false
@@ -75,7 +79,7 @@ impl Classical {
         }
     }
 
-    /// Takes a decider's answer, or its silence.
+    /// Handles the decider's answer, or the fact that the decider is unresponsive.
     pub(super) fn take_decision(
         &mut self,
         cx: &mut Context<'_>,
@@ -114,7 +118,8 @@ impl Classical {
             Vote::Gone(error) if error == error_text::STATE => {
                 self.ask_decider(cx, id, next);
             }
-            // A decider that is only overloaded goes on deciding for other coordinators.
+            // Do not fail over. An overloaded decider still decides for other coordinators, so
+            // there would be two deciders.
             Vote::Gone(error) if error == error_text::OVERLOADED => {
                 cx.finish_part(id, error);
             }
@@ -142,7 +147,8 @@ impl Classical {
         }
     }
 
-    /// Learns a peer's newest stamp, so that new writes are newer even if this node's clock is slow.
+    /// Records the newest write timestamp of a peer, so that new writes get later timestamps even
+    /// if this node's clock is slow.
     pub(super) fn take_probe(&mut self, answer: &[u8]) {
         if let Some(stamp) = reply::integer(answer).and_then(|it| it.try_into().ok()) {
             self.newest_stamp = self.newest_stamp.max(WriteStamp(stamp));
@@ -150,9 +156,11 @@ impl Classical {
     }
 }
 
-/// A silent decider may execute the request much later, on top of newer writes.
+/// Gives up on a decider, and sends it an undo request if there is one. An unresponsive decider may
+/// execute the write much later, on top of newer writes.
 fn abandon_decider(cx: &mut Context<'_>, leg: Leg, decider: LinkId, vote: &Vote) {
-    // A node stands by before it stops, so a roll fails no request.
+    // A node enters `STANDBY` before it stops, and then declines to decide. Such a node has not
+    // executed the write, so a rolling restart fails no request.
     let was_declining = *vote != Vote::gone(error_text::STORE_REFUSED)
         && cx.links.get(decider).is_some_and(|link| !link.is_serving());
     let Some(deciding) = cx.jobs.deciding_mut(leg.part()) else {
@@ -163,13 +171,15 @@ fn abandon_decider(cx: &mut Context<'_>, leg: Leg, decider: LinkId, vote: &Vote)
         deciding.decision.note_doubt();
     }
     if let Some(undo) = deciding.decision.undo() {
-        // A node that cannot be reached also misses the numbered write that follows, and notices that.
+        // Ignore a failure to send. An unreachable node also misses the numbered write that
+        // follows, and detects that gap.
         let message = Message::unnumbered(Purpose::Leg(leg), &undo);
         let _ = cx.links.send(cx.now, decider, message, cx.counters);
     }
 }
 
-/// The minority of a divided ring must not change its replica for a write that will fail.
+/// Whether enough replicas are connected for a quorum. On the minority side of a partition the
+/// write will fail, so it must not change the decider's store first.
 fn can_reach_quorum(links: &Links, part: &JobPart) -> bool {
     let voters = part.targets.iter().take(part.question.voters);
     let connected = voters.filter(|it| links.get(**it).is_some_and(Link::takes_requests));

@@ -1,5 +1,5 @@
-//! Which requests reach the own store. During a warm-up, writes are held back, and released in order
-//! if they follow the copy without a gap.
+//! Decides which requests reach this node's store. During a warm-up, writes are held back. They are
+//! released in order if they follow the donor's copy without a gap.
 
 use std::time::Duration;
 
@@ -40,8 +40,8 @@ fn refuse(cx: &mut Context<'_>, access: Access) -> Vote {
 }
 
 impl Classical {
-    /// Sends a message to the local store, holds it back, or refuses it. `reads_keys` says that it asks
-    /// for data, and not for the state of the store.
+    /// Sends a message to the local store, holds it back, or refuses it. `reads_keys` is true if
+    /// the message reads data, and false if it only asks about the state of the store.
     pub(super) fn admit_to_store(
         &mut self,
         cx: &mut Context<'_>,
@@ -71,7 +71,8 @@ impl Classical {
                 .unwrap_or_else(|| self.send_to_store(cx, replica, message)),
         };
         match (message.tag, &vote) {
-            // For a local write, `ask_numbered` records the loss once the number is used.
+            // If this node is the write's coordinator, `ask_numbered` records the miss instead,
+            // once it knows that the number is used.
             (Some(tag), Vote::Gone(_)) if !self.numbers.is_own(tag) => self.numbers.passed(tag),
             (Some(tag), Vote::Pending | Vote::Doubtful) => self.numbers.arrived(tag),
             _ => {}
@@ -79,8 +80,13 @@ impl Classical {
         vote
     }
 
-    /// Held writes go first. A write that is distributed waits for the end of the order. And a warm-up
-    /// enters `RESUMING` a moment before the link to the store is back.
+    /// Whether a write must wait although the run state allows it. There are three cases:
+    ///
+    /// - Earlier writes are still held, and must go first.
+    /// - One order still controls the store, so a classical write must wait until the order has
+    ///   ended.
+    /// - A warm-up has entered `RESUMING`, which happens a moment before the store is connected
+    ///   again.
     fn must_hold(&self, cx: &Context<'_>, replica: &Replica) -> bool {
         self.held.len() > 0
             || replica.holds_store()
@@ -112,7 +118,8 @@ impl Classical {
         refuse(cx, Access::Write)
     }
 
-    /// Lets the held writes go when the state and the store allow it.
+    /// Sends the held writes to the store, if the run state allows that and the store's queue has
+    /// space.
     pub(crate) fn release_held(&mut self, cx: &mut Context<'_>, replica: &Replica) {
         if admission(self.state, Access::Write) != Admission::Send || replica.holds_store() {
             return;
@@ -176,8 +183,9 @@ impl Classical {
         self.numbers.capture()
     }
 
-    /// Whether every write is in the donor's copy, or held. A coordinator that has long had no connection to this
-    /// node does not count: the node misses its writes after any cut, and its numbers show that.
+    /// Whether every write is either in the donor's copy or held here. A coordinator that has been
+    /// disconnected from this node for a long time is ignored: this node would miss its writes
+    /// after any cut, and the gap in its write numbers reveals that later.
     pub(crate) fn covers(&self, now: Duration, donor: &Received) -> bool {
         let mut first = self.numbers.captured_from();
         for name in donor.sources().keys() {
@@ -190,7 +198,8 @@ impl Classical {
         donor.is_followed_by(&first).is_ok() || !self.protections.has(Protection::Coverage)
     }
 
-    /// The store is now a copy that has exactly the writes of `donor`. Drops those among the held writes.
+    /// Called when the store has become a copy with exactly the writes that `donor` lists. Drops
+    /// the held writes that the copy already contains.
     pub(crate) fn adopt(
         &mut self,
         cx: &mut Context<'_>,
@@ -216,7 +225,8 @@ impl Classical {
             self.vote(cx, replica, leg, Vote::gone(error_text::PAST));
         }
         self.numbers.end_capture();
-        // A copy with a position is exactly what the log says.
+        // A copy that has a log position contains exactly the log's writes, and so no classical
+        // writes.
         let has_writes = donor.sources().values().any(|source| source.last > 0);
         self.has_distributed = donor.position.is_none() && (self.has_distributed || has_writes);
         committed

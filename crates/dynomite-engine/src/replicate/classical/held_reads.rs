@@ -1,4 +1,5 @@
-//! A follower may answer a write before its store has executed it. Direct reads wait here until the store has.
+//! Delays reads that bypass the leader until the local store has caught up. A follower may
+//! acknowledge a write before its store has executed it, and a later read must see that write.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,16 +17,18 @@ pub(super) struct HeldReads {
     legs: VecDeque<Leg>,
     /// Since when reads have waited for the store.
     since: Option<Duration>,
-    /// The store is late, so other racks are asked too.
+    /// Whether the store has taken too long to catch up. The reads are then also sent to other
+    /// racks.
     is_overdue: bool,
-    /// A read has arrived since the replica's last turn.
+    /// Whether a read has arrived since the replica was last advanced.
     has_read: bool,
-    /// When the first held read arrived, until the replica has had a turn.
+    /// When the first held read arrived. Cleared when the replica is next advanced.
     due_at: Option<Now>,
 }
 
 impl HeldReads {
-    /// Returns the vote of a read that must wait. No read overtakes a held read, except for the probes of peers.
+    /// Holds the read if it must wait, and then returns its vote. No read may overtake a held read,
+    /// except the `PING` probes of peers.
     pub(super) fn hold(&mut self, now: Now, replica: &Replica, read: Message<'_>) -> Option<Vote> {
         let leg = read
             .purpose
@@ -56,13 +59,14 @@ impl Classical {
         self.reads.due_at
     }
 
-    /// Whether a read waits, or has arrived since the last call.
+    /// Whether a read is waiting, or any read has arrived since the last call.
     pub(crate) fn take_direct_read(&mut self) -> bool {
         self.reads.due_at = None;
         std::mem::take(&mut self.reads.has_read) || self.reads.since.is_some()
     }
 
-    /// The reads pass the gate again, because the store may be lost by now.
+    /// Releases the held reads once the store has caught up. They pass the checks of `gate` again,
+    /// because the store may have failed in the meantime.
     pub(crate) fn release_reads(&mut self, cx: &mut Context<'_>, replica: &Replica) {
         if self.reads.since.is_none() || replica.is_ahead_of_store() {
             return;
@@ -75,7 +79,8 @@ impl Classical {
         }
     }
 
-    /// Held reads turn to other racks after the same time as the reads on a silent link.
+    /// Sends held reads to other racks too, after the same timeout as for reads on an unresponsive
+    /// link.
     pub(super) fn watch_reads(&mut self, cx: &mut Context<'_>, replica: &Replica) {
         let Some(since) = self.reads.since else {
             return;

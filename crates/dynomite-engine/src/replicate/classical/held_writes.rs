@@ -1,4 +1,5 @@
-//! The writes that wait for the end of a warm-up, or of the order.
+//! The queue of classical writes that wait until a warm-up has finished, or until one order has
+//! been switched off.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -26,7 +27,7 @@ pub(crate) struct HeldWrites {
 }
 
 impl HeldWrites {
-    /// Takes a write, or gives it back when the queue is full.
+    /// Queues a write, or returns it as the error if the queue is full.
     pub(crate) fn push(&mut self, write: HeldWrite) -> Result<(), HeldWrite> {
         let bytes = self.bytes + write.payload.len();
         if self.queue.len() >= MAX_HELD_WRITES || bytes > MAX_HELD_BYTES {

@@ -5,11 +5,12 @@
 //!   coordinator b                    SET k 2 ──▶ arrives first
 //! ```
 //!
-//! Both are acknowledged, by the two replicas that each reached in time. A client that went from
-//! `a` to `b` meant 2 to stay, and here 1 would: a replica that copied this one would make the
-//! wrong value that of the majority. So `SET k 1` is refused. If the later write overwrote the key,
-//! nothing is missing. Otherwise the node misses a write and is warmed up again. Only writes of
-//! different coordinators can change places: one connection keeps order.
+//! Each write is acknowledged by the two replicas that it reached in time. A client that moved from
+//! `a` to `b` expects the value 2, but this replica would end with 1. If another replica then
+//! copied this one, the majority would have the wrong value. So `SET k 1` is refused. If the later
+//! write overwrote the whole key, nothing is missing. Otherwise the node has missed a write, and is
+//! warmed up again. Only writes of different coordinators can be reordered, because one connection
+//! keeps its order.
 
 use std::hash::{DefaultHasher, Hasher as _};
 use std::time::Duration;
@@ -24,14 +25,17 @@ use crate::interface::Protection;
 use crate::link::WriteNumber;
 use crate::replicate::context::Context;
 
-/// By how much a write must have been overtaken to be refused. Two clients that write one key at the
-/// same moment are in no known order, and a busy ring delivers late.
+/// A write is refused only if the write that overtook it was sent at least this much later. Two
+/// clients that write one key at the same moment have no known order, and a busy ring delays
+/// messages.
 const OVERTAKEN: Duration = Duration::from_millis(500);
 
-/// Slots for recent keys, indexed by digest; the last key written to a slot wins. 384 KiB.
+/// The number of slots for recently written keys, 384 KiB in all. A key's digest selects its slot,
+/// and the last key written to a slot wins.
 const PLACES: usize = 16 * 1024;
 
-/// A time is kept in units of so many milliseconds, so that four bytes are enough for two years.
+/// Times are stored in units of this many milliseconds, so that four bytes are enough for two
+/// years.
 const UNIT_MILLIS: u128 = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,14 +48,14 @@ enum WriteArrival {
     Overtaken,
 }
 
-/// Identifies a key. The token cannot: all keys with one hash tag share a token, and some hashes
-/// have few values.
+/// A hash that identifies a key. The key's token would not do: all keys with one hash tag share a
+/// token, and some token hash functions have few distinct values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct KeyDigest(u64);
 
 impl KeyDigest {
     fn of(key: &[u8]) -> Self {
-        // Without a seed, for all runs of a simulation must be alike.
+        // No random seed, because a simulation must be deterministic.
         let mut hasher = DefaultHasher::new();
         hasher.write(key);
         Self(hasher.finish())
@@ -62,7 +66,8 @@ impl KeyDigest {
     }
 }
 
-/// When a key was last written, by the time at which its coordinators sent the writes.
+/// When a key was last written, for each kind of write. The times are those at which the
+/// coordinators sent the writes.
 #[derive(Debug, Clone, Copy, Default)]
 struct Written {
     key: KeyDigest,
@@ -117,7 +122,7 @@ impl RecentWrites {
 }
 
 impl Classical {
-    /// Notes a write that this node distributes itself and has a share in.
+    /// Records a write that this node coordinates, for those of its keys that this node stores.
     pub(crate) fn note_own_write(
         &mut self,
         cx: &Context<'_>,
@@ -151,8 +156,8 @@ impl Classical {
         true
     }
 
-    /// Classifies a write that another coordinator sent at this time, by our clock. Records the
-    /// write if it is in order.
+    /// Classifies a write that another coordinator sent at `sent`, by our clock. Records the write
+    /// if it is in order.
     fn arrival(
         &mut self,
         cx: &Context<'_>,
@@ -218,7 +223,7 @@ mod tests {
             newest.note(KEY, SENT + OVERTAKEN * by, later);
             let found = newest.arrival(KEY, SENT, late);
             assert_eq!(found, expected, "{late:?}, {later:?}");
-            // Another key, and another one at the same place.
+            // Neither a different key nor a different key in the same slot is affected.
             for other in [KeyDigest(8), KeyDigest(7 + 16 * 1024)] {
                 assert_eq!(newest.arrival(other, SENT, late), InOrder);
             }

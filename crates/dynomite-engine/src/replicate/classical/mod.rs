@@ -1,14 +1,15 @@
-//! Dynomite's classical replication: the coordinator sends a request straight to the store of each
-//! rack, and weighs their replies. Under one order, only reads at `DC_ONE` and questions about a store
-//! take this way. This folder reads the order's state, to stay away from a store that the order holds.
+//! Dynomite's classical, leaderless replication: the coordinator sends a request straight to the
+//! store of each rack, and compares their replies. Under one order, only reads at `DC_ONE` and
+//! questions about a store take this path. This module reads the order's state, so that it does not
+//! write to a store that the order controls.
 //!
 //! | files | contents |
 //! |---|---|
 //! | `mod` | sending a part, and counting the replies |
-//! | `gate`, `held_reads`, `held_writes`, `cuts` | which requests reach the own store; the exact copy of a warm-up |
+//! | `gate`, `held_reads`, `held_writes`, `cuts` | which requests reach this node's store; the exact cutover of a warm-up |
 //! | `numbers`, `late_writes` | detecting missed and late writes |
 //! | `staleness` | which replica answers a read |
-//! | `deciders` | which replica of memcached decides a write |
+//! | `deciders` | which memcached replica executes a write first, and so decides its result |
 
 mod cuts;
 mod deciders;
@@ -55,7 +56,8 @@ pub(crate) struct Classical {
     newest: RecentWrites,
     staleness: Staleness,
     cuts: Cuts,
-    /// The newest stamp that a decider has given, as far as this coordinator knows.
+    /// The newest write timestamp that a memcached decider has assigned, as far as this coordinator
+    /// knows.
     newest_stamp: WriteStamp,
     /// See [`StoreUse::has_distributed`].
     has_distributed: bool,
@@ -93,7 +95,8 @@ impl Classical {
             && part.question.rule == Rule::Level(Consistency::DcOne);
         let legs = (0..part.racks_asked()).map(|vote| Leg::new(id, vote));
         let numbering = part.numbering;
-        // If only two replicas answer a quorum read, the stale one must not win.
+        // If this node has missed writes, prefer another replica's reply. Otherwise the stale local
+        // reply would win when only two replicas answer a quorum read.
         if part.question.access == Access::Read
             && part.needs_quorum()
             && self.lacks_writes()
@@ -118,9 +121,9 @@ impl Classical {
         self.settle_part(cx, replica, id);
     }
 
-    /// Sends a write with the next number of `group` to every replica of that group. A node
-    /// that covers for a missing node gets no number. If no node accepts the write, the number is
-    /// reused.
+    /// Sends a write with the next number of `group` to every replica of that group. A node of
+    /// another group, which only substitutes for a missing node, gets the write without a number.
+    /// If no replica accepts the write, the number is reused.
     fn ask_numbered(&mut self, cx: &mut Context<'_>, replica: &Replica, id: PartId, group: Token) {
         let Some(part) = cx.jobs.part(id) else {
             return;
@@ -138,7 +141,7 @@ impl Classical {
             self.has_distributed = true;
             self.numbers.use_up(group, tag);
             if group == cx.settings.token {
-                // If the local store refused the write, this node now misses it.
+                // If the local store refused the write, this records it as missed.
                 self.numbers.passed(tag);
             }
         }
@@ -163,7 +166,8 @@ impl Classical {
             kind: Kind::Request,
             payload: &payload,
             tag,
-            // Replies are compared, so they must have one protocol.
+            // Send no hints if replies are compared, because all replies must then use the same
+            // protocol version.
             hints: if part.has_one_reply() {
                 part.hints
             } else {
@@ -226,7 +230,7 @@ impl Classical {
         }
     }
 
-    /// No answer to a message will come.
+    /// Handles a message that will never be answered.
     pub(super) fn take_loss(
         &mut self,
         cx: &mut Context<'_>,
@@ -245,7 +249,8 @@ impl Classical {
                 } else if !message.write
                     && part.is_some_and(|it| it.reads_keys && is_heavy(&it.payload))
                 {
-                    // This read may have ended the store, and must not end the next one.
+                    // This expensive read may have crashed the store. Do not retry it, or it could
+                    // crash the next replica's store too.
                     Vote::Bad(error_text::reply(error_text::NOT_SENT_AGAIN))
                 } else {
                     Vote::gone(error_text::STORE_REFUSED)
@@ -285,7 +290,9 @@ impl Classical {
 
     pub(super) fn tick(&mut self, cx: &mut Context<'_>, replica: &Replica) {
         self.numbers.prune(cx.now.since_start);
-        // A comparison may soon repair the keys of their writes, which would then take effect twice.
+        // Close the connections of unresponsive peers. A comparison of replicas may soon repair the
+        // keys of their delayed writes. If those writes arrived afterwards, they would take effect
+        // twice.
         if !replica.holds_store() {
             cx.sessions.abort_silent_peers(cx.now, RECONNECTS);
         }
@@ -299,7 +306,8 @@ impl Classical {
         self.watch_reads(cx, replica);
     }
 
-    /// Tells a peer, over a new connection, the number of the last write before it.
+    /// On a new connection to a peer, tells the peer the number of the last write that this
+    /// coordinator has sent to its group.
     pub(super) fn introduce(&self, cx: &mut Context<'_>, peer: LinkId) {
         if let Some(token) = cx.links.token_of(peer) {
             cx.links
@@ -320,12 +328,14 @@ impl Classical {
         self.numbers.session_ended(now.since_start, source, id);
     }
 
-    /// A coordinator has given this number. Its writes up to there are missing unless they have arrived.
+    /// Records that a coordinator has assigned this write number. Its writes up to that number
+    /// count as missed, unless they have arrived.
     pub(super) fn note_given(&mut self, number: WriteNumber) {
         self.numbers.passed(number);
     }
 
-    /// A job has not started. If it is a peer's write, the store now misses it.
+    /// Called for a job that was refused before it started. If the job is a peer's write, records
+    /// that the store has missed it.
     pub(super) fn note_refused(&mut self, plan: &JobPlan) {
         for part in &plan.parts {
             if let Numbering::Given(number) = part.numbering {
@@ -347,8 +357,9 @@ impl Classical {
         self.has_distributed = false;
     }
 
-    /// Puts the order's entries into the account of received writes, as coordinators that are gone. A replica that
-    /// has left the order elsewhere then counts as behind.
+    /// Called when one order is switched off. Records the order's log entries among the received
+    /// writes, as if they came from coordinators that have since stopped. A replica that left the
+    /// order at a different log position then counts as behind.
     pub(super) fn note_end_of_order(&mut self, now: Now, ending: &Ending) {
         let at = &ending.position;
         let mut note = |prefix: &str, id: &[u64], last: u64, may_lack_more: bool| {
@@ -356,7 +367,8 @@ impl Classical {
                 last,
                 ..Source::default()
             };
-            // No coordinator will tell it which writes it lacks. With one missed write, reads prefer other replicas.
+            // No coordinator will ever tell this replica which entries it has missed. Record one
+            // missed write, so that reads prefer other replicas.
             if may_lack_more {
                 source.lost(last + 1);
             }
@@ -369,10 +381,10 @@ impl Classical {
         );
         if ending.is_complete {
             note(Received::ENDED_ORDER, &order, at.last.0, false);
-            // Release 0.5 has only this source.
+            // Release 0.5 knows only this source, which is named after the term.
             note(Received::ENDED_ORDER, &term, at.last.0, false);
         } else {
-            // Only commits have the same numbers at all replicas.
+            // Only committed entries have the same numbers on all replicas.
             note(
                 Received::ENDED_ORDER,
                 &order,
@@ -392,8 +404,9 @@ impl Classical {
         self.numbers.received(now.since_start)
     }
 
-    /// Reports a silent coordinator as disconnected. A partition that drops packets closes no connection
-    /// for minutes, and until then the operator and a copying node would take the missing writes for writes in flight.
+    /// Reports an unresponsive coordinator as disconnected. A partition that drops packets closes
+    /// no connection for minutes. Until then, the operator and a node that warms up would mistake
+    /// the missed writes for writes in flight.
     pub(super) fn mark_silent_sources(
         &self,
         now: Now,
@@ -427,7 +440,8 @@ impl Classical {
     }
 }
 
-/// Whether a part may be sent without a leader. The order may have ended since its plan.
+/// Whether a part may be sent without a leader. One order may have been switched off since the part
+/// was planned.
 fn may_distribute(links: &Links, part: &JobPart) -> bool {
     let understands = |target: LinkId| !links.get(target).is_some_and(Link::is_earlier_engine);
     !part.needs_decider || matches!(part.targets[..], [only] if understands(only))

@@ -1,13 +1,15 @@
-//! Numbered writes: which number comes next for each token, and which writes of each coordinator
-//! arrived here.
+//! Write numbers, with which a replica detects missed writes. Each coordinator numbers its writes
+//! to each token. This module tracks the next number to assign, and which numbers of each
+//! coordinator have arrived here.
 //!
 //! ```text
 //!  as coordinator   given[token]: 41 ──▶ the write gets 42; kept when at least one node took it
 //!  as replica       source: last 41   ──▶ 42 arrives    41 or less: late, refused    44: 42-43 missing
 //! ```
 //!
-//! A source belongs to the newest connection its coordinator has introduced itself on. While the
-//! node captures (`WRITES_ONLY`), a source also says from which number on nothing is missing here.
+//! A *source* is a coordinator as a replica sees it. Only the newest connection on which the
+//! coordinator has introduced itself counts. While the node *captures* writes (holds them back in
+//! `WRITES_ONLY`), each source also records the number from which all its writes are held here.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -20,14 +22,15 @@ use slotmap::SlotMap;
 use crate::interface::SessionId;
 use crate::link::{SourceId, WriteNumber};
 
-/// Every coordinator that runs and can reach this node has connected within this time.
+/// Every coordinator that is running and can reach this node connects within this time.
 pub(super) const RECONNECTS: Duration = Duration::from_secs(10);
 
 /// Since when a coordinator has had no connection to this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Closed {
     at: Duration,
-    /// How long it had been closed before, as the donor of this knowledge said.
+    /// How long the coordinator had already been disconnected at `at`, according to the donor that
+    /// this record was copied from.
     before: Duration,
 }
 
@@ -41,25 +44,26 @@ impl Closed {
 struct Coordinator {
     name: Arc<str>,
     source: Source,
-    /// The session of its last introduction; `None` for the local engine.
+    /// The session on which the coordinator last introduced itself; `None` for the local engine.
     session: Option<SessionId>,
     closed: Option<Closed>,
-    /// From this number on, everything has been captured.
+    /// All writes from this number on are held here.
     captured_from: Option<u64>,
 }
 
-/// Whether the held writes can follow a copy.
+/// Whether the held writes have no gap, so that they can be applied on top of a donor's copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Capture {
     /// The state is not `WRITES_ONLY`.
     Off,
-    /// Every write is held since the state began.
+    /// Every write since the start of `WRITES_ONLY` is held.
     On,
-    /// Some were refused meanwhile.
+    /// Some writes were refused during `WRITES_ONLY`, so the held writes have a gap.
     Void,
 }
 
-/// The numbers given here, and those received.
+/// The write numbers that this node has assigned as a coordinator, and those that it has received
+/// as a replica.
 #[derive(Debug)]
 pub(crate) struct Numbers {
     given: BTreeMap<Token, u64>,
@@ -112,7 +116,7 @@ impl Numbers {
         }
     }
 
-    /// At least one node has taken the write with this number.
+    /// Marks the number as used, because at least one node has accepted the write.
     pub(super) fn use_up(&mut self, token: Token, tag: WriteNumber) {
         self.given.insert(token, tag.number);
     }
@@ -132,8 +136,8 @@ impl Numbers {
         }
     }
 
-    /// A coordinator introduces itself on a connection. Returns the source, and the connection it
-    /// had before: nothing that still arrives over that one counts.
+    /// Records that a coordinator has introduced itself on a connection. Returns its source and its
+    /// previous connection. Whatever still arrives over the previous connection must be ignored.
     pub(crate) fn introduced(
         &mut self,
         name: &str,
@@ -152,7 +156,7 @@ impl Numbers {
         (id, former)
     }
 
-    /// Nothing more arrives over a connection.
+    /// Records that a coordinator's connection has closed.
     pub(super) fn session_ended(&mut self, now: Duration, source: SourceId, session: SessionId) {
         let known = self.sources.get_mut(source);
         if let Some(known) = known.filter(|known| known.session == Some(session)) {
@@ -165,13 +169,13 @@ impl Numbers {
         }
     }
 
-    /// Whether a write comes after its place has been given up, or a second time.
+    /// Whether a write is a duplicate, or arrives after it was already counted as missed.
     pub(crate) fn is_late(&self, tag: WriteNumber) -> bool {
         let known = self.sources.get(tag.source);
         known.is_none_or(|known| tag.number <= known.source.last)
     }
 
-    /// A write was taken: it is in the store's queue, or held back.
+    /// Records that a write was accepted: it is in the store's queue, or held back.
     pub(super) fn arrived(&mut self, tag: WriteNumber) {
         if let Some(known) = self.sources.get_mut(tag.source) {
             let expected = known.source.last + 1;
@@ -182,7 +186,8 @@ impl Numbers {
         }
     }
 
-    /// Numbers up to this one were given; writes that have not arrived count as missing.
+    /// Records that the coordinator has assigned all numbers up to this one. Writes that have not
+    /// arrived count as missed.
     pub(crate) fn passed(&mut self, tag: WriteNumber) {
         if let Some(known) = self.sources.get_mut(tag.source)
             && tag.number > known.source.last
@@ -222,7 +227,7 @@ impl Numbers {
         known.map_or(now, |it| it.closed.map_or(Duration::ZERO, |it| it.age(now)))
     }
 
-    /// Numbers given by others that did not arrive.
+    /// How many numbered writes this node has missed.
     pub(crate) fn missing(&self) -> u64 {
         let sources = self.sources.values();
         sources.map(|known| known.source.missed()).sum()
@@ -232,8 +237,8 @@ impl Numbers {
         self.sources.len()
     }
 
-    /// Starts to hold every write. The next number of each connected coordinator is the first that
-    /// is captured.
+    /// Starts to hold back every write. For each connected coordinator, the held writes begin with
+    /// its next number.
     pub(super) fn begin_capture(&mut self) {
         self.capture = Capture::On;
         for (id, known) in &mut self.sources {
@@ -249,7 +254,8 @@ impl Numbers {
         }
     }
 
-    /// From which number on everything has been captured, by incarnation.
+    /// For each coordinator, by its incarnation, the number from which all its writes are held
+    /// here.
     pub(super) fn captured_from(&self) -> BTreeMap<String, u64> {
         let sources = self.sources.values();
         sources
@@ -257,10 +263,12 @@ impl Numbers {
             .collect()
     }
 
-    /// The store is now a copy with exactly the writes of `donor`. Returns the last number seen of
-    /// each coordinator: writes beyond the copy are missing unless they are held.
+    /// Called when the store has become a copy with exactly the writes that `donor` lists. Returns
+    /// the last number seen from each coordinator: writes that are not in the copy count as missed,
+    /// unless they are held.
     pub(crate) fn adopt(&mut self, now: Duration, donor: &Received) -> Vec<WriteNumber> {
-        // No further copy of this donor could fill a gap in the numbers of a coordinator that it does not know.
+        // Forget a long-disconnected coordinator that the donor does not know. Another copy from
+        // this donor could never fill a gap in its numbers.
         let is_kept = |it: &Coordinator| {
             it.closed.is_none_or(|it| it.age(now) < RECONNECTS)
                 || donor.sources().contains_key(&*it.name)
@@ -292,8 +300,9 @@ impl Numbers {
         seen
     }
 
-    /// Distributed writes begin again after an order. Its entries count as one ended coordinator. Earlier gaps stay,
-    /// because only a copy fills them, and the order may have been too short for that.
+    /// Records the entries of an ended order as the writes of one stopped coordinator, when
+    /// classical replication resumes. Gaps from before the order remain: only a full copy fills
+    /// them, and the order may have ended before a copy was made.
     pub(super) fn restart_account(&mut self, now: Duration, name: &str, source: Source) {
         let id = self.source_named(name);
         if let Some(known) = self.sources.get_mut(id) {

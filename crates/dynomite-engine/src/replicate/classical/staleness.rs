@@ -1,7 +1,9 @@
-//! Which replica answers a read: that of the own rack, unless it is away or lacks writes.
+//! Chooses the replica that answers a read: the local rack's replica, unless it is down or has
+//! missed writes.
 //!
-//! Every engine reports with each probe how many writes its store lacks. A store is stale while a
-//! serving replica lacks fewer. A write that all replicas lack therefore moves no read.
+//! In its answer to each probe, every engine reports how many writes its store has missed. A store
+//! is stale while a serving replica has missed fewer writes. So a write that all replicas have
+//! missed does not redirect any reads.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,17 +18,18 @@ use crate::replicate::ordered::Replica;
 
 #[derive(Debug, Default)]
 pub(super) struct Staleness {
-    /// How many writes the local store lacked at the last check, and when that count last rose.
+    /// How many writes the local store had missed at the last check, and when that count last rose.
     missing: u64,
     rose_at: Duration,
-    /// Whether reads prefer another rack, because the local store lacks writes.
+    /// Whether reads prefer another rack, because the local store has missed writes.
     is_behind: bool,
-    /// Stores that lack more writes than a serving replica.
+    /// The stores that have missed more writes than a serving replica of their token.
     stale: Vec<LinkId>,
 }
 
 impl Classical {
-    /// How many writes the local store lacks. With one order, its leader sends them.
+    /// How many writes the local store has missed. Under one order this is 0, because the leader
+    /// resends missed writes.
     pub(crate) fn missing_writes(&self, replica: &Replica) -> u64 {
         if replica.holds_store() {
             0
@@ -35,7 +38,7 @@ impl Classical {
         }
     }
 
-    /// The same at the last tick, as peers are told.
+    /// The number of missed writes as of the last tick. This is the number that peers are told.
     pub(crate) fn reported_missing(&self) -> u64 {
         self.staleness.missing
     }
@@ -44,7 +47,8 @@ impl Classical {
         self.staleness.stale.contains(&node)
     }
 
-    /// Whether a replica may have more than the local store, also by what was learned since the last tick.
+    /// Whether another replica may have writes that the local store has missed, including misses
+    /// detected since the last tick.
     pub(super) fn lacks_writes(&self) -> bool {
         self.staleness.is_behind
             || self.is_stale(LinkId::STORE)
@@ -57,7 +61,8 @@ impl Classical {
         if missing > std::mem::replace(&mut own.missing, missing) {
             own.rose_at = cx.now.since_start;
         }
-        // Engines of an earlier release report nothing: for a while they are presumed better.
+        // Engines of an older release do not report missed writes. So after a miss here, assume for
+        // a while that the other replicas are more up to date.
         let since = cx.now.since_start.saturating_sub(own.rose_at);
         let has_replicas = cx.ring.topology().racks().len() > 1;
         own.is_behind = has_replicas && missing > 0 && since < BEHIND_MAX;

@@ -1,7 +1,10 @@
-//! The bytes of the channels to other datacenters.
+//! The framing of *channels*: the connections between this replica and replicas in other
+//! datacenters.
 //!
-//! The sidecar dials, encrypts and compresses them. It connects to the address at which the store is fed, and
-//! sends [`CHANNEL_MARK`] and the other datacenter's name in one line. Each message then follows its length.
+//! The sidecar opens these connections, and encrypts and compresses them. It then connects to the
+//! engine at the same address from which the store reads its replication stream. Its first line is
+//! [`CHANNEL_MARK`] and the other datacenter's name. After that, each message is prefixed with its
+//! length.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -15,10 +18,10 @@ use crate::buffer::{Outgoing, inbox};
 use crate::interface::{Conn, Output, SessionId};
 use crate::link::Notice;
 
-/// The mark, the longest name of a datacenter, and a line feed.
+/// The maximum length of the first line: the mark, the longest datacenter name, and a line feed.
 const LINE_BYTES: usize = 65;
 
-/// The letter of a [`Notice`]. Earlier releases skip such a message.
+/// The type letter of a [`Notice`] message. Older releases skip messages of this type.
 const NOTICE: u8 = b'n';
 
 const CUT_SHORT: &str = "a message is cut short";
@@ -33,7 +36,8 @@ struct Channel {
 #[derive(Debug, Default)]
 pub(super) struct Channels {
     by_session: BTreeMap<SessionId, Channel>,
-    /// The sessions at that address that began with another byte.
+    /// The sessions at the same address that did not begin with the mark. They are the store's
+    /// connections.
     of_store: BTreeSet<SessionId>,
 }
 
@@ -56,7 +60,8 @@ impl Channels {
         is_channel
     }
 
-    /// Gives the replica its whole messages, and returns the notices. After an error, the session must end.
+    /// Passes each complete message to the replica, and returns the notices. After an error, the
+    /// caller must close the session.
     pub(super) fn read(
         &mut self,
         id: SessionId,
@@ -95,7 +100,7 @@ impl Channels {
                 replica.receive(id.into(), message);
             }
         }
-        // It would keep the buffer of a large message.
+        // Otherwise the channel would keep the memory of a large message forever.
         inbox::release_if_empty(inbox);
         Ok(notices)
     }
@@ -148,7 +153,8 @@ mod tests {
     use super::*;
     use crate::store::{Fence, OwnStore};
 
-    /// Reads a new session byte by byte. Returns how many bytes wait for the rest of their message.
+    /// Feeds a new session byte by byte. Returns how many bytes of an incomplete message remain
+    /// buffered.
     fn read(bytes: &[u8]) -> Result<usize, &'static str> {
         let (mut channels, id) = (Channels::default(), SessionId::default());
         let store = OwnStore::new(StoreKind::Redis, Endpoint::default(), 1, Fence::default());

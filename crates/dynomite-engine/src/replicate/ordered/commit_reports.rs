@@ -1,5 +1,5 @@
-//! Tells coordinators when the writes that this replica has answered at `DC_ONE` are committed. Their
-//! copies for other datacenters wait for that.
+//! Tells coordinators when the writes that this replica has acknowledged at `DC_ONE` are committed.
+//! A coordinator sends a write to other datacenters only after its commit.
 
 use dynomite_order::Waiter;
 
@@ -16,7 +16,8 @@ pub(super) struct CommitReports {
 }
 
 impl CommitReports {
-    /// Must come before each reply, so that the coordinator knows which entries the reply may depend on.
+    /// Sends a progress report if one is needed. Call it before each reply, so that the coordinator
+    /// knows which log entries the reply may depend on.
     pub(super) fn precede_reply(
         &mut self,
         cx: &mut Context<'_>,

@@ -19,7 +19,7 @@ pub(super) fn membership(settings: &Settings, ring: &Ring) -> Membership {
             votes: counts(&rack.name),
         })
     });
-    // Each token prefers another rack, which spreads the leaders.
+    // Each token prefers a different rack for its leader, which spreads the leaders over the racks.
     let place = racks[own_rack]
         .nodes
         .iter()

@@ -1,23 +1,24 @@
-//! One order for the writes of a token: one replica, the leader, executes them, and the other
-//! replicas repeat what its store did.
+//! One order (leader-based replication) for the writes of a token: one replica, the leader,
+//! executes the writes, and the other replicas apply their effects.
 //!
 //! ```text
 //!  client ─▶ coordinator ─▶ replica in its rack ─▶ leader ─▶ its store executes
 //!  client ◀─ coordinator ◀─ its store repeats   ◀─ entry 42: effects and answers
 //! ```
 //!
-//! The consensus is in [`dynomite_order`], and its store is [`OwnStore`].
+//! The consensus algorithm is in [`dynomite_order`]. It reaches this node's store through
+//! [`OwnStore`].
 //!
 //! | files | contents |
 //! |---|---|
-//! | `mod` | between the engine's connections and this node's replica |
+//! | `mod` | passes events between the engine's connections and this node's replica |
 //! | `routes` | the coordinator: each token's requests reach one of its replicas |
-//! | `commit_reports` | when a write that was answered at `DC_ONE` is committed |
+//! | `commit_reports` | tells coordinators when a write that was acknowledged at `DC_ONE` is committed |
 //! | `holders/` | how many replicas have a connection's writes |
-//! | `switch` | how the engines of a datacenter begin and end the order |
-//! | `membership` | which replicas count |
+//! | `switch` | how the engines of a datacenter switch one order on and off |
+//! | `membership` | which replicas vote |
 //! | `channels` | the connections to replicas in other datacenters |
-//! | `view`, `replica_io`, `moves` | the three interfaces for the parts above the replication |
+//! | `view`, `replica_io`, `moves` | the three interfaces for the layers above replication |
 
 mod channels;
 mod commit_reports;
@@ -64,11 +65,11 @@ pub(super) use self::view::OrderView;
 /// This node's replica, on the local store.
 pub(super) type Replica = dynomite_order::Replica<OwnStore, dynomite_order::LocalWrites>;
 
-/// An output of the replica that concerns more than the order.
+/// An output of the replica that must be handled outside this module.
 pub(super) enum OrderEvent {
-    /// For this node as a coordinator.
+    /// A reply to requests that this node submitted as their coordinator.
     Reply(Reply),
-    /// `None` if the cut has failed.
+    /// The result of a cut for a warm-up; `None` if the cut has failed.
     Cut(CutId, Option<StoreCut>),
     Ended(Ending),
 }
@@ -81,13 +82,13 @@ pub(super) struct Ordered {
     holders: Holders,
     switch: Switch,
     channels: Channels,
-    /// Whether the replica has events to look at.
+    /// Whether the replica has events to process.
     is_due: bool,
-    /// The state that the coordinators were last told.
+    /// The replica's state as it was last announced to the coordinators.
     said_state: OrderState,
-    /// When the replica last entered the order.
+    /// When the replica last switched to one order.
     entered_at: Duration,
-    /// The racks that counted before a change that has not settled.
+    /// The racks that voted before a membership change that has not completed yet.
     former_racks: Vec<String>,
     outputs: VecDeque<Output>,
     protections: Protections,
@@ -121,8 +122,9 @@ impl Ordered {
         }
     }
 
-    /// Queues a part for its token's leader. It leaves with the next [`advance`](Self::advance), which
-    /// runs when the driver asks for outputs, so that all requests of one turn share a batch.
+    /// Queues a part for its token's leader. The part is sent by the next
+    /// [`advance`](Self::advance), which runs when the driver polls for outputs. So all requests of
+    /// one iteration of the event loop share a batch.
     pub(super) fn submit(
         &mut self,
         cx: &mut Context<'_>,
@@ -135,17 +137,19 @@ impl Ordered {
             .push(cx, self.replica.id(), token, part, handling);
     }
 
-    /// The id of the operation that the next [`submit`](Self::submit) makes.
+    /// The id of the operation that the next [`submit`](Self::submit) creates.
     pub(super) fn next_id(&self) -> u64 {
         self.routes.next_id()
     }
 
-    /// The own replica's news for this coordinator, which comes before the event that was just returned.
+    /// The local replica's commit report for this coordinator. Handle it before the event that
+    /// `next_event` has just returned.
     pub(super) fn take_own_progress(&mut self) -> Option<CommitProgress> {
         self.commit_reports.take_own()
     }
 
-    /// Something has happened that the order must look at before the next output.
+    /// Updates the replica's time, and schedules an [`advance`](Self::advance) before the next
+    /// output.
     pub(super) fn touch(&mut self, now: Now) {
         self.replica.set_time(now);
         self.is_due = true;
@@ -155,20 +159,22 @@ impl Ordered {
         (self.is_due || self.routes.is_due()).then(|| self.replica.now())
     }
 
-    /// Sends the queued parts, and lets the replica work. The caller must then use up
-    /// [`next_event`](Self::next_event).
+    /// Sends the queued parts, and advances the replica. The caller must then call
+    /// [`next_event`](Self::next_event) until it returns `None`.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
         self.is_due = false;
         self.routes.send(cx, &mut self.replica);
         self.renew_stamp();
-        // `WAIT` counts stores, so no entry may wait for a larger batch.
+        // `WAIT` counts the stores that have applied a write. So apply entries at once, instead of
+        // collecting a larger batch.
         if self.holders.is_asked() {
             self.replica.note_direct_read();
         }
         self.replica.advance();
     }
 
-    /// Tells the store which stamped writes it may execute.
+    /// Gives the store the current stamp: the ring map's epoch and the leader's term. The store
+    /// rejects a rescale's writes that carry a different stamp.
     fn renew_stamp(&mut self) {
         if let Some(epoch) = self.switch.map_status().map(|it| it.map.epoch) {
             let term = self.replica.elected_term();
@@ -179,7 +185,8 @@ impl Ordered {
         }
     }
 
-    /// Carries out the replica's outputs, up to the next one that concerns the caller.
+    /// Carries out the replica's outputs until one of them must be handled by the caller, and
+    /// returns that output.
     pub(super) fn next_event(&mut self, cx: &mut Context<'_>) -> Option<OrderEvent> {
         while let Some(action) = self.replica.poll_output() {
             if let Action::Reply(waiter, _) = action {
@@ -219,7 +226,8 @@ impl Ordered {
         self.outputs.pop_front()
     }
 
-    /// Takes a replica's answers. Returns the parts that it has given back because it has no order.
+    /// Handles a replica's reply. Returns the parts that the replica has handed back because it
+    /// does not run one order.
     pub(super) fn take_reply(
         &mut self,
         cx: &mut Context<'_>,
@@ -232,7 +240,8 @@ impl Ordered {
         let returned = self
             .routes
             .take_reply(cx, from, reply, patience, recorder)?;
-        // The other engines have not begun: agree again only when all are heard.
+        // The other engines have not started one order. Withdraw this engine's agreement until all
+        // of them have sent their hellos.
         self.switch.withdraw();
         Some(returned)
     }
@@ -254,7 +263,7 @@ impl Ordered {
         reached
     }
 
-    /// Takes the requests of another coordinator.
+    /// Submits the requests of another coordinator to the local replica.
     pub(super) fn take_operations(
         &mut self,
         cx: &Context<'_>,
@@ -270,8 +279,11 @@ impl Ordered {
         }
     }
 
-    /// Whether requests that were delayed since `sent` may have been executed through another replica, by a leader
-    /// whose request ids are gone. A copy guards against that only for the timeout, and a new order not at all.
+    /// Whether requests that were sent at `sent` are too old to execute safely. The coordinator may
+    /// have resent them through another replica, and the leader that executed them may be gone,
+    /// together with its record of request ids. A replica that was warmed up from a copy detects
+    /// such duplicates only within the request timeout. A newly started order does not detect them
+    /// at all.
     fn is_outdated(&self, sent: Duration) -> bool {
         let has_turned = self.replica.now().since_start >= sent + routes::PATIENCE;
         sent < self.replica.timed_out_before() || has_turned && sent < self.entered_at
@@ -281,7 +293,7 @@ impl Ordered {
         self.replica.note_classical_write(Waiter::Caller(id.into()));
     }
 
-    /// Takes a message of another replica.
+    /// Handles a message from another replica.
     pub(super) fn receive(&mut self, now: Now, id: SessionId, message: Message) {
         self.touch(now);
         self.replica.receive(id.into(), message);
@@ -294,7 +306,7 @@ impl Ordered {
         self.replica.note_bytes(id.into());
     }
 
-    /// Nothing more comes over this session.
+    /// Cleans up after a session has closed.
     pub(super) fn end_session(&mut self, cx: &Context<'_>, id: SessionId) {
         if self.switch.forget(cx.now.since_start, id) {
             self.touch(cx.now);
@@ -311,7 +323,7 @@ impl Ordered {
             .set_callers(|rack| self.switch.session_of(rack, settings.token).map(Into::into));
     }
 
-    /// A link to a peer has become usable, or has ended.
+    /// Called when a link to a peer has become usable, or has closed.
     pub(super) fn note_link(&mut self, cx: &mut Context<'_>, id: LinkId) {
         self.touch(cx.now);
         if self.replica.config().desired.is_some() && self.replica.has_peer(id.into()) {
@@ -329,7 +341,7 @@ impl Ordered {
         self.routes.review();
     }
 
-    /// Tells the coordinators whether this replica takes their requests.
+    /// Tells the coordinators whether this replica accepts their requests.
     fn announce_state(&mut self, cx: &mut Context<'_>) {
         let state = self.replica.state();
         if self.said_state == OrderState::Off && state != OrderState::Off {
@@ -343,7 +355,8 @@ impl Ordered {
         }
     }
 
-    /// Tells all coordinators that their requests here wait behind a slow request.
+    /// Tells all coordinators that this replica is alive, and that their requests are queued behind
+    /// a slow request.
     fn announce_slow_request(&mut self, cx: &mut Context<'_>) {
         self.touch(cx.now);
         cx.links.note_work(cx.now, LinkId::STORE);
@@ -375,20 +388,21 @@ impl Ordered {
         self.switch.set_desired(desired);
     }
 
-    /// Takes the next step towards the order. Returns whether this replica has begun its log now.
+    /// Takes the next step towards switching one order on. Returns whether this call has started
+    /// the replica's log.
     pub(super) fn review(&mut self, cx: &mut Context<'_>, store: StoreUse) -> bool {
         self.touch(cx.now);
         self.switch.review(cx, &mut self.replica, store)
     }
 
-    /// Gives the replica the other replicas of its token, after a change of the ring.
+    /// Updates the replica's list of peers after a change of the ring.
     pub(super) fn note_new_ring(&mut self, settings: &Settings, ring: &Ring) {
         self.replica.set_membership(membership(settings, ring));
         self.routes.review();
         self.find_sessions_of_replicas(settings);
     }
 
-    /// Other racks count than the `former` ones.
+    /// Called when the set of voting racks has changed. `former` is the previous set.
     pub(super) fn note_new_racks(&mut self, settings: &Settings, ring: &Ring, former: Vec<String>) {
         if self.replica.has_settled_racks() {
             self.former_racks = former;
@@ -409,7 +423,8 @@ impl Ordered {
         Ok(())
     }
 
-    /// Takes the position of a copy, which has none if its donor had no order.
+    /// Sets the replica's log position to that of the data that a warm-up has copied. `position` is
+    /// `None` if the donor did not run one order.
     pub(super) fn adopt(&mut self, now: Now, position: Option<&OrderPosition>) {
         self.touch(now);
         if let Some(position) = position {
@@ -482,7 +497,8 @@ impl Ordered {
         facts
     }
 
-    /// Whether this engine distributes no writes.
+    /// Whether this engine has agreed to one order, and so sends no more writes straight to the
+    /// stores.
     pub(super) fn is_agreed(&self) -> bool {
         self.switch.is_agreed()
     }
@@ -493,7 +509,8 @@ impl Ordered {
             return true;
         }
         let states = || replicas_of(ring, links, &self.replica, token).map(|(_, state)| state);
-        // A leader that returns after the order has ended cannot commit anything, so nobody waits for it.
+        // If a majority is classical again, ignore an old leader that comes back: it cannot commit
+        // anything.
         let has_ended = || {
             let classical = states().filter(|it| *it == OrderState::Off).count();
             !self.switch.is_wanted()
@@ -503,7 +520,7 @@ impl Ordered {
         states().any(|it| it != OrderState::Off) && !has_ended()
     }
 
-    /// The replica that has this coordinator's requests for a token.
+    /// The replica to which this coordinator currently sends a token's requests.
     pub(super) fn target_of(&self, token: Token) -> Option<LinkId> {
         self.routes.target_of(token)
     }
@@ -512,7 +529,7 @@ impl Ordered {
         self.replica.store_mut().take_changed_keys()
     }
 
-    /// Whether a session must outlast the clients of a draining engine.
+    /// Whether a session must stay open after the clients have gone, while the engine shuts down.
     pub(super) fn needs_session(&self, sessions: &Sessions, id: SessionId) -> bool {
         self.replica.holds_store() && (sessions.is_store(id) || self.switch.hello_of(id).is_some())
     }

@@ -1,4 +1,5 @@
-//! What the move of a range needs of the order: terms, effects, and a place in the hellos.
+//! What a rescale needs from one order to move a range of keys: the leader's term, the effects of
+//! writes, and a status field in the hello messages between engines.
 
 use bytes::Bytes;
 use dynomite_protocol::order::Term;
@@ -15,14 +16,15 @@ pub(crate) struct MoveSupport<'a> {
 }
 
 impl MoveSupport<'_> {
-    /// Whether the replica leads this term, or has joined its leader and keeps up.
+    /// Whether the replica is the leader of this term, or follows that leader and is in sync.
     pub(crate) fn is_in_sync_during(&self, term: Term) -> bool {
         self.replica
             .position()
             .is_some_and(|it| it.in_sync && it.term == term)
     }
 
-    /// Keeps the leader from handing back to the preferred rack, because an election ends a move.
+    /// Stops the leader from transferring leadership to the preferred rack, because an election
+    /// aborts a move.
     pub(crate) fn pin_leader(&mut self, is_pinned: bool) {
         self.replica.pin_leader(is_pinned);
     }
@@ -35,29 +37,31 @@ impl MoveSupport<'_> {
         self.replica.store_mut().moves_mut().tap(is_on);
     }
 
-    /// The effects of the leading store since the last call, while they are tapped.
+    /// The effects of the writes that the leader's store has executed since the last call. They are
+    /// collected only after `tap_effects(true)`.
     pub(crate) fn take_tapped_effects(&mut self) -> Vec<Bytes> {
         self.replica.store_mut().moves_mut().take_tapped()
     }
 
-    /// The status that the peers were last told.
+    /// The rescale status that was last sent to the peers.
     pub(crate) fn status(&self) -> Option<&MapStatus> {
         self.switch.map_status()
     }
 
-    /// On every connection, the status precedes all later requests.
+    /// Sends a new rescale status to the peers. On every connection it arrives before all later
+    /// requests.
     pub(crate) fn set_status(&mut self, cx: &mut Context<'_>, status: MapStatus) {
         self.switch.set_map_status(cx, status);
     }
 
-    /// The status of each connected engine.
+    /// The rescale status of each connected engine.
     pub(crate) fn heard_statuses(&self) -> impl Iterator<Item = (SessionId, Option<&MapStatus>)> {
         self.switch
             .coordinators()
             .map(|id| (id, self.status_of(id)))
     }
 
-    /// The status of each other engine in the seeds of this datacenter.
+    /// The rescale status of each other engine in the seeds of this datacenter.
     pub(crate) fn listed_statuses<'a>(
         &'a self,
         links: &'a Links,

@@ -11,7 +11,8 @@ use crate::store::SideEvent;
 pub(crate) struct ReplicaIo<'a>(pub(super) &'a mut Ordered);
 
 impl ReplicaIo<'_> {
-    /// Returns false while the replica serves, or is not asked for the order.
+    /// Lets the replica resume from the store's own files. Returns false, and does nothing, if the
+    /// replica is serving or one order is not configured.
     pub(crate) fn resume(self, now: Now) -> bool {
         let config = self.0.replica.config();
         let may_resume = config.desired.is_some() && !config.serves;
@@ -31,7 +32,8 @@ impl ReplicaIo<'_> {
         self.0.replica.handle_volume_event(event);
     }
 
-    /// An event on one of the order's links to the store. Returns whether it is still wanted.
+    /// Handles an event on one of the replica's connections to the store. Returns whether the
+    /// connection is still needed.
     pub(crate) fn handle_store_link(
         self,
         now: Now,
@@ -43,7 +45,9 @@ impl ReplicaIo<'_> {
         self.0.replica.store_mut().handle(now, id, attempt, event)
     }
 
-    /// Bytes at the address of the feed, from the store or over a channel. Returns a channel's notices.
+    /// Handles bytes that arrive at the address from which the store reads its replication stream.
+    /// They come from the store, or from a channel to another datacenter. Returns the notices that
+    /// a channel has delivered.
     pub(crate) fn feed_bytes(self, now: Now, id: SessionId, bytes: &[u8]) -> Vec<Notice> {
         self.0.touch(now);
         if !self.0.channels.recognises(id, bytes) {
@@ -58,13 +62,14 @@ impl ReplicaIo<'_> {
         })
     }
 
-    /// Sends a notice to a replica in another datacenter, unless its channel has ended.
+    /// Sends a notice to a replica in another datacenter, unless its channel has closed.
     pub(crate) fn notify(self, channel: SessionId, notice: Notice) {
         self.0.channels.notify(channel, notice);
         self.0.channels.flush(&mut self.0.outputs);
     }
 
-    /// Any bytes show that a replica lives: its status may wait behind a large entry.
+    /// Any received bytes show that the peer's replica is alive. Its status message may be stuck
+    /// behind a large entry.
     pub(crate) fn note_peer_bytes(self, id: SessionId) {
         self.0.replica.note_bytes(id.into());
     }
@@ -73,7 +78,8 @@ impl ReplicaIo<'_> {
         self.0.replica.note_direct_read();
     }
 
-    /// Gives the replica a turn, if the entries that it collects for its store have waited long enough.
+    /// Schedules the replica to run, if the entries that it is batching for its store have waited
+    /// long enough.
     pub(crate) fn feed_collected(self, now: Now) {
         if self
             .0
@@ -89,7 +95,8 @@ impl ReplicaIo<'_> {
         self.0.replica.set_processor_use(used);
     }
 
-    /// A store that takes large requests is not stuck.
+    /// Counts a large write to a socket as progress: a store that is still reading a large request
+    /// is not stuck.
     pub(crate) fn note_store_progress(self, to: Conn, bytes: usize) {
         if bytes >= 64 << 10 && !matches!(to, Conn::Session(id) if self.0.channels.contains(id)) {
             self.0.replica.store_mut().note_work();

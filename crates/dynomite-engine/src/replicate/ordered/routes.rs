@@ -1,8 +1,10 @@
-//! The coordinator's part: it sends a token's requests to one replica, the nearest that works.
+//! The coordinator's side of one order: it sends a token's requests to one replica, the nearest
+//! that works. That replica is the route's *target*.
 //!
-//! When it turns to another replica, it sends all unanswered requests again, in order. So the leader
-//! sees the ids of a coordinator only rise, and executes each of them once. A local write passes no leader,
-//! so it is sent again only if its replica says that it was not executed.
+//! When the coordinator fails over to another replica, it resends all unanswered requests, in
+//! order. So the leader sees a coordinator's request ids only increase, and executes each request
+//! once. A local write of a following datacenter does not go through a leader, so it is resent only
+//! if its replica reports that it was not executed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -25,10 +27,11 @@ use crate::store::{ask_for_effects, is_block};
 /// How long requests wait before their replica is probed.
 const PROBE_AFTER: Duration = Duration::from_millis(150);
 
-/// How long a replica may be silent before another is asked, plus a second for [`BUSY_BYTES`].
+/// How long a replica may be unresponsive before the coordinator fails over. One second is added
+/// for every [`BUSY_BYTES`] in flight.
 pub(super) const PATIENCE: Duration = Duration::from_millis(500);
 
-/// How long a replica is not asked after it has refused.
+/// How long a replica gets no requests after it has refused a request.
 const REFUSAL_HOLDS: Duration = Duration::from_millis(250);
 
 /// See [`Operation::repeatable`], [`Operation::local`] and [`Operation::in_rack`].
@@ -41,7 +44,8 @@ pub(crate) struct Handling {
 
 #[derive(Debug)]
 struct Submitted {
-    /// It is a local write that a replica may have executed.
+    /// Whether this is a local write that the target may have executed, so that it cannot be resent
+    /// to another replica.
     is_bound: bool,
     operation: Operation,
     part: PartId,
@@ -52,15 +56,17 @@ struct Route {
     requests: VecDeque<Submitted>,
     bytes: usize,
     target: Option<LinkId>,
-    /// The target gets nothing more, and may still answer its local writes.
+    /// Whether a failover is pending: the target gets no more requests, but may still answer its
+    /// local writes.
     is_leaving: bool,
-    /// The last id that the target was sent.
+    /// The id of the last request that was sent to the target.
     sent: u64,
-    /// The last id that an earlier target may still pass to a leader, or has passed on.
+    /// Requests up to this id were sent to an earlier target, which may have forwarded them to a
+    /// leader or may still do so.
     in_doubt: u64,
-    /// Since when the target has owed an answer.
+    /// Since when the coordinator has been waiting for an answer from the target.
     since: Duration,
-    /// Replicas that were silent or have refused, and when.
+    /// The replicas that were unresponsive or have refused a request, and when.
     silent: Vec<(LinkId, Duration)>,
     refused: Vec<(LinkId, Duration)>,
 }
@@ -69,14 +75,15 @@ struct Route {
 pub(crate) struct Routes {
     by_token: BTreeMap<Token, Route>,
     last_id: u64,
-    /// The ids up to here may have left this engine.
+    /// Requests up to this id may already have been sent, so their ids must not change.
     fixed_id: u64,
     /// Whether a route has requests to send, or needs another target.
     is_due: bool,
 }
 
 impl Routes {
-    /// Whether clients must wait: much is on its way, and it moves.
+    /// Whether to apply backpressure to clients: many bytes are in flight on routes that still make
+    /// progress.
     pub(crate) fn is_busy(&self, now: Duration, share: usize) -> bool {
         let moves = |route: &&Route| now.saturating_sub(route.since) < 3 * STUCK_AFTER;
         let bytes: usize = self
@@ -92,7 +99,8 @@ impl Routes {
         self.by_token.get(&token)?.target
     }
 
-    /// The requests on this link may be lost.
+    /// Called when a link has failed, so that its requests may be lost. Routes that used the link
+    /// need a new target.
     pub(super) fn note_broken(&mut self, link: LinkId) {
         for route in self.by_token.values_mut().filter(|_| link != LinkId::STORE) {
             self.is_due |= route.target.take_if(|target| *target == link).is_some();
@@ -103,7 +111,7 @@ impl Routes {
         self.is_due
     }
 
-    /// A replica has changed, so a route may have a better target.
+    /// Schedules a new choice of targets, because the state of a replica has changed.
     pub(super) fn review(&mut self) {
         self.is_due = true;
     }
@@ -118,7 +126,7 @@ impl Routes {
         self.last_id + 1
     }
 
-    /// Queues a part for [`send`](Self::send). `origin` names this coordinator in the log.
+    /// Queues a part for [`send`](Self::send). `origin` identifies this coordinator in the log.
     pub(super) fn push(
         &mut self,
         cx: &mut Context<'_>,
@@ -131,7 +139,8 @@ impl Routes {
             return;
         };
         self.last_id += 1;
-        // A watch has a state at its store.
+        // A block of commands, such as a transaction, is not repeatable: its `WATCH` keeps state in
+        // one store.
         let repeatable = handling.is_repeatable && !is_block(split_database(&found.payload).1);
         let operation = Operation {
             origin,
@@ -171,7 +180,8 @@ impl Routes {
         }
     }
 
-    /// Gives each token's unsent requests to its best replica, which may be the `own` one.
+    /// Sends each token's unsent requests to its best replica, which may be the local replica
+    /// `own`.
     pub(super) fn send(&mut self, cx: &mut Context<'_>, own: &mut Replica) {
         if !std::mem::take(&mut self.is_due) {
             return;
@@ -230,8 +240,9 @@ impl Routes {
         }
     }
 
-    /// Takes what a replica says about the requests that it was sent. Returns the parts that it has
-    /// given back because it has no order, once they have waited for `patience`.
+    /// Handles a replica's reply to the requests that it was sent. A replica that does not run one
+    /// order hands requests back. Once they have waited for `patience`, this returns their parts,
+    /// to be sent without a leader.
     pub(super) fn take_reply(
         &mut self,
         cx: &mut Context<'_>,
@@ -268,8 +279,9 @@ impl Routes {
                 route.note_refusal(from, now);
                 self.is_due = true;
             }
-            // The replica has not yet heard all that this engine has. Other replicas may have begun,
-            // and they would never execute a distributed write. So the next tick sends these again.
+            // The replica may not yet have received all the hellos that this engine has. Other
+            // replicas may already have started one order, and they would never execute a classical
+            // write. So resend these requests at the next tick.
             Reply::Returned(_) if now.saturating_sub(route.since) < patience(cx.view()) => {
                 route.give_up_local_writes(cx);
                 route.sent = 0;
@@ -284,7 +296,8 @@ impl Routes {
                     .iter()
                     .map(|it| it.operation.payload.len())
                     .sum::<usize>();
-                // This replica may have left the order without the entries of those requests.
+                // An earlier target may have passed some of these requests to a leader, and this
+                // replica may have left the order without their entries. Their outcome is unknown.
                 let is_doubtful =
                     |it: &&Submitted| it.operation.id <= route.in_doubt && !it.operation.repeatable;
                 let (doubtful, unexecuted): (Vec<_>, Vec<_>) =
@@ -298,7 +311,8 @@ impl Routes {
         None
     }
 
-    /// Drops requests that have timed out, and turns away from silent replicas.
+    /// Drops requests that have timed out, and marks unresponsive replicas so that their routes
+    /// fail over.
     pub(super) fn watch(&mut self, cx: &mut Context<'_>) {
         for route in self.by_token.values_mut() {
             let has_ended = |it: &mut Submitted| cx.jobs.get(it.part.job).is_none();
@@ -324,8 +338,9 @@ impl Routes {
 }
 
 impl Route {
-    /// A write waits at the leader's store for each change of the database. The requests of different
-    /// clients have no order yet, so those after `fixed_id` can exchange their places and their ids.
+    /// Sorts the unsent requests by database, because each switch of database makes a write wait at
+    /// the leader's store. Requests of different clients have no defined order yet, so those after
+    /// `fixed_id` may swap places and ids.
     fn group_by_database(
         &mut self,
         fixed_id: u64,
@@ -369,8 +384,9 @@ impl Route {
         })
     }
 
-    /// Whether a write at `DC_ONE` has since gone to another replica. The two may be on different sides of a
-    /// partition, and their merge keeps the result of the later execution. So only that result may reach the client.
+    /// Whether a write at `DC_ONE` has been resent to another replica since it was sent to `from`.
+    /// The two replicas may be on different sides of a partition. When they merge, the result of
+    /// the later execution is kept, so only that result may reach the client.
     fn is_superseded(&self, id: u64, from: LinkId) -> bool {
         let may_differ = |it: &Operation| it.write && !it.quorum && !it.local;
         let find = || {
@@ -399,7 +415,8 @@ impl Route {
         }
     }
 
-    /// Whether the turn to another replica waits, so that an orderly stop fails no local write.
+    /// Whether the failover must wait for the target to answer its local writes. That way a
+    /// graceful shutdown fails no local write.
     fn awaits_local_writes(&mut self, now: Duration) -> bool {
         self.is_leaving = self.target.is_some()
             && now < self.since + PATIENCE
@@ -417,15 +434,17 @@ impl Route {
         });
     }
 
-    /// Whether the target is heard and has no order. It has then answered all requests that a leader may have.
+    /// Whether the target is reachable and has left the order. It has then answered every request
+    /// that a leader may have executed.
     fn has_left_order(&self, cx: &Context<'_>, own: &Replica, token: Token) -> bool {
         let is_heard = |id| cx.links.get(id).is_some_and(|link| !self.doubts(id, link));
         replicas_of(cx.ring, cx.links, own, token)
             .any(|(id, state)| Some(id) == self.target && state == OrderState::Off && is_heard(id))
     }
 
-    /// A new copy guards against duplicates only for as long as the timeout. So a request that has
-    /// waited longer, behind a slow request, goes to no other replica.
+    /// Fails over to `target`. A replica that was just warmed up from a copy detects duplicates
+    /// only within the request timeout. So a request that has waited longer than that, behind a
+    /// slow request, fails instead of being resent.
     fn turn_to(&mut self, cx: &mut Context<'_>, target: Option<LinkId>) {
         let (now, timeout) = (cx.now.since_start, cx.timeout);
         let is_old = |job: &Job| now > job.started() + timeout;
@@ -444,7 +463,7 @@ impl Route {
         (self.target, self.sent, self.since) = (target, 0, now);
     }
 
-    /// Whether another engine's replica has been silent.
+    /// Whether a replica on another node seems unresponsive.
     fn doubts(&self, replica: LinkId, link: &Link) -> bool {
         let is_silent =
             |(who, at): &(LinkId, Duration)| *who == replica && link.last_received() <= *at;
@@ -476,7 +495,8 @@ impl Route {
     }
 }
 
-/// The replicas of a token that know the order, each with its state, the own rack's first.
+/// The replicas of a token whose engines support one order, each with its state. The local rack's
+/// replica comes first.
 pub(super) fn replicas_of(
     ring: &Ring,
     links: &Links,

@@ -1,4 +1,8 @@
-//! How the engines of a datacenter begin and end the order, without a restart or a lost write.
+//! How the engines of a datacenter switch between classical replication and one order, without a
+//! restart or a lost write.
+//!
+//! Each engine announces its step to the other engines in a *hello* message. To *distribute* a
+//! write is to send it the classical way, straight to the stores.
 //!
 //! ```text
 //!   its sidecar wants the order          ─▶ an engine says "wants", and still distributes
@@ -6,8 +10,9 @@
 //!   all have said "agreed", store idle   ─▶ as a replica it begins its log
 //! ```
 //!
-//! Each hello follows the sender's distributed writes on the same connection, so no such write can
-//! arrive after the log has begun. The way back is a last entry in the log.
+//! A hello travels on the same connection as the sender's classical writes, and behind them. So no
+//! classical write can arrive after the log has started. To switch back, the leader appends a final
+//! entry to the log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,21 +32,25 @@ use crate::link::{Hello, Link, Links, MapStatus, OrderMessage};
 use crate::replicate::context::{Context, View};
 use crate::session::{PeerSpeaks, Sessions, WatchEnd};
 
-/// How long an engine that has agreed waits for one that still distributes.
+/// How long an engine that has agreed to one order waits for an engine that still sends classical
+/// writes.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// How long newly missed writes keep the order from beginning. The operator sees them in that time, and puts the order
-/// off until it has repaired them. Older gaps are those that all replicas have.
+/// How long newly missed writes block the start of one order. Within that time the operator notices
+/// them, and postpones the switch until it has repaired them. A gap that lasts longer is one that
+/// all replicas have, so no copy can fill it.
 const REPAIR_TIME: Duration = Duration::from_secs(30);
 
-/// How the classical way uses the store. The order must know that before it takes the store over.
+/// How classical replication is using the store. The replica must know this before it takes over
+/// the store.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StoreUse {
     /// Whether the run state lets writes reach the store.
     pub takes_writes: bool,
     pub held_writes: usize,
     pub missing_writes: u64,
-    /// Distributed writes have reached the store, or left this engine, since the last order began.
+    /// Whether classical writes have reached the store, or been sent by this engine, since one
+    /// order last started.
     pub has_distributed: bool,
 }
 
@@ -65,23 +74,25 @@ impl Gaps {
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Switch {
     desired: Option<DesiredOrder>,
-    /// This engine distributes no writes.
+    /// Whether this engine has agreed to one order, and so sends no more classical writes.
     agreed: bool,
-    /// It has distributed writes after it had agreed, so a replica may have begun without them.
+    /// Whether this engine has sent classical writes after it had agreed. A replica may have
+    /// started its log without them.
     has_withdrawn: bool,
-    /// When its hello last changed.
+    /// When this engine's hello last changed.
     said_at: Duration,
     gaps: Gaps,
     awaits_repair: bool,
-    /// Since when only the watches of its clients keep it from agreeing.
+    /// Since when this engine has been ready to agree, except that its clients have open `WATCH`es.
     awaits_watches_since: Option<Duration>,
-    /// The store was copied from a classical node while the order was wanted. The node may have been
-    /// in that order before, and have forgotten it.
+    /// Whether the store was copied from a classical node while one order was wanted. This node may
+    /// have been a member of that order before, and have forgotten its state.
     is_late_copy: bool,
-    /// The last hello of each connected engine, with a number that grows.
+    /// The last hello of each connected engine, with a sequence number that shows which hello is
+    /// the newest.
     hellos: BTreeMap<SessionId, (Hello, u64)>,
     heard: u64,
-    /// When the last session with a hello has ended.
+    /// When a session that had sent a hello last closed.
     lost_at: Duration,
     /// This engine's last hello: whether it wants the order, and whether it has agreed.
     said: (bool, bool),
@@ -115,7 +126,7 @@ impl Switch {
         self.hellos.insert(id, (hello, self.heard));
     }
 
-    /// Returns whether the session had sent a hello.
+    /// Forgets the hello of a closed session. Returns whether the session had sent a hello.
     pub(super) fn forget(&mut self, now: Duration, id: SessionId) -> bool {
         let hello = self.hellos.remove(&id);
         hello.inspect(|_| self.lost_at = now).is_some()
@@ -129,7 +140,7 @@ impl Switch {
         self.hellos.keys().copied()
     }
 
-    /// The newest session of the engine at this place in the ring.
+    /// The newest session from the engine with this rack and token.
     pub(super) fn session_of(&self, rack: &str, token: Token) -> Option<SessionId> {
         let its = self
             .hellos
@@ -166,7 +177,8 @@ impl Switch {
             .send_order(cx.now, link, &OrderMessage::Hello(hello));
     }
 
-    /// Takes the next step towards the order, if there is one. Returns whether the replica has begun.
+    /// Takes the next step towards one order, if there is one. Returns whether this call has
+    /// started the replica's log.
     pub(super) fn review(
         &mut self,
         cx: &mut Context<'_>,
@@ -186,7 +198,9 @@ impl Switch {
             writes_at_quorum: cx.settings.write_consistency != Consistency::DcOne,
             leaves: cx.is_leaving(),
         });
-        // The first leader's values win. If every replica has missed writes, those of a quorum would be lost.
+        // Wait for the repair of missed writes, because the first leader's data overwrites the
+        // other replicas. If every replica has missed some writes, writes that a quorum
+        // acknowledged would be lost.
         self.awaits_repair = self.gaps.are_new(cx.now.since_start, store.missing_writes)
             && !replica.holds_store()
             && !has_begun_elsewhere(cx.links);
@@ -194,7 +208,8 @@ impl Switch {
         if !serves || replica.holds_store() {
             return false;
         }
-        // A silent engine would keep the order from beginning, or let it begin with an outdated hello.
+        // Disconnect unresponsive engines. They would block the start of one order, or let it start
+        // on the basis of an outdated hello.
         if desired.is_some() {
             cx.sessions
                 .abort_silent_peers(cx.now, PROBE_INTERVAL + SILENCE_MIN);
@@ -208,7 +223,8 @@ impl Switch {
         begins
     }
 
-    /// Agrees once no other engine may distribute writes, and tells the others of any change.
+    /// Updates this engine's hello, and sends it to the other engines if it has changed. The engine
+    /// agrees to one order once no other engine may still send classical writes.
     fn review_words(&mut self, cx: &mut Context<'_>, wants: bool, store: StoreUse) {
         let is_free = || {
             self.peer_obstacle(cx.view(), store.has_distributed)
@@ -223,7 +239,8 @@ impl Switch {
         }
     }
 
-    /// A watch at a classical store ends when a replica takes that store over. Returns whether the wait goes on.
+    /// Briefly delays the agreement while clients have open `WATCH`es, because a `WATCH` is lost
+    /// when the replica takes over the store. Returns whether to keep waiting.
     fn await_watches(&mut self, cx: &mut Context<'_>, has_cause: bool) -> bool {
         let since = self.awaits_watches_since.unwrap_or(cx.now.since_start);
         let waits = has_cause
@@ -236,19 +253,21 @@ impl Switch {
 
     fn do_peers_allow(&self, cx: &Context<'_>, store: StoreUse) -> bool {
         let has_begun = has_begun_elsewhere(cx.links);
-        // An engine that is cut off from the first replica agrees only when it sees this one begin.
+        // An engine that cannot reach the first replica that started agrees only once it sees this
+        // replica start. So after a delay, do not wait for its agreement.
         let follows_first = has_begun && cx.now.since_start >= self.said_at + 2 * PATIENCE;
-        // The replicas that it does not hear may still distribute writes, and a first leader would undo those.
+        // Replicas that this engine cannot reach may still accept classical writes, and a first
+        // leader would overwrite those writes. So at least half of the replicas must be connected.
         let may_lead = !store.has_distributed || has_begun || self.hears_half(cx);
         may_lead && self.have_all_said(cx.sessions, |it| it.agreed || it.wants && follows_first)
     }
 
-    /// How the store may differ from its replicas as its log begins.
+    /// The ways in which the store's data may differ from the other replicas when its log starts.
     fn take_beginning(&mut self, cx: &Context<'_>, store: StoreUse) -> Beginning {
         let has_late_writes = std::mem::take(&mut self.has_withdrawn)
             && cx.settings.write_consistency == Consistency::DcOne
             && cx.links.local_peers().any(has_open_write);
-        // Only a hello that agrees shows that all writes of its engine have arrived.
+        // Only a hello with `agreed` proves that all classical writes of its sender have arrived.
         let has_agreed = |it: &Link| self.last_hello(it).is_some_and(|it| it.agreed);
         Beginning {
             may_differ: store.has_distributed,
@@ -270,12 +289,13 @@ impl Switch {
         } else if is_any_classical() {
             PATIENCE
         } else {
-            // An engine whose hello is only missing may have begun its log already.
+            // Wait indefinitely: an engine whose hello has merely not arrived may already have
+            // started its log.
             Duration::MAX
         }
     }
 
-    /// Whether every connected engine of the datacenter has sent such a hello.
+    /// Whether every connected engine of the datacenter has sent a hello that passes `test`.
     fn have_all_said(&self, sessions: &Sessions, test: impl Fn(&Hello) -> bool) -> bool {
         let mut of_datacenter = sessions
             .peers()
@@ -283,7 +303,8 @@ impl Switch {
         of_datacenter.all(|(id, _)| self.hello_of(id).is_some_and(&test))
     }
 
-    /// Why the other engines may still distribute writes.
+    /// Why this engine cannot agree to one order yet, which is mostly that other engines may still
+    /// send classical writes.
     pub(super) fn peer_obstacle(&self, view: View<'_>, has_distributed: bool) -> Option<String> {
         if self.awaits_repair {
             return Some("it has missed writes, which a copy must repair first".to_owned());
@@ -301,13 +322,14 @@ impl Switch {
                     .to_owned(),
             );
         }
-        // Without the hello of every engine, a ring that distributes could be split into two kinds.
+        // A ring that has had classical writes needs the hello of every engine. Otherwise one side
+        // of a partition could start one order while the other side stays classical.
         let needs_all = has_distributed && !has_begun_elsewhere(view.links);
         let missing = self.absent_peer(view.links).filter(|_| needs_all);
         missing.map(|name| format!("{name} is not connected"))
     }
 
-    /// Names an engine of the datacenter that has no connection to this one.
+    /// Describes an engine of the datacenter that is not connected to this engine, if there is any.
     pub(super) fn absent_peer(&self, links: &Links) -> Option<String> {
         links
             .local_peers()
@@ -328,7 +350,8 @@ impl Switch {
     fn hears_half(&self, cx: &Context<'_>) -> bool {
         let is_replica = |it: &&Link| it.peer().is_some_and(|it| it.token == cx.settings.token);
         let replicas = || cx.links.local_peers().filter(is_replica);
-        // After a cut, the silent sessions end one after the other, and their hellos are outdated until then.
+        // After a network partition, the unresponsive sessions time out one after the other. Until
+        // all have, their hellos are outdated.
         let is_current = self.absent_peer(cx.links).is_none()
             || cx.now.since_start >= self.lost_at + PROBE_INTERVAL + PATIENCE;
         let heard = replicas().filter(|it| self.has_spoken(it)).count();
@@ -340,7 +363,7 @@ fn has_open_write(link: &Link) -> bool {
     link.in_flight().iter().any(|it| it.write)
 }
 
-/// Whether no distributed write is on its way to the own store.
+/// Whether no classical write is on its way to the local store.
 fn is_idle(links: &Links, store: StoreUse) -> bool {
     let link = links.get(LinkId::STORE);
     store.held_writes == 0 && link.is_some_and(|it| it.is_up() && !has_open_write(it))
@@ -357,7 +380,7 @@ fn name(link: &Link) -> String {
     })
 }
 
-/// Why this engine stays classical although the ring asks for one order.
+/// Why this engine stays classical although the ring is configured for one order.
 pub(super) fn own_obstacle(view: View<'_>, replica: &Replica) -> Option<&'static str> {
     if !replica.store().can_follow() {
         Some("the engine cannot listen for its store: see its log")
@@ -366,7 +389,8 @@ pub(super) fn own_obstacle(view: View<'_>, replica: &Replica) -> Option<&'static
     } else if !view.ring.is_known() {
         Some("the engine does not know its peers yet")
     } else {
-        // A rack that leaves loses its nodes one by one; that does not end the order.
+        // A rack that is being removed loses its nodes one by one. That must not switch off an
+        // order that is already running.
         let differ = !replica.holds_store() && !view.ring.topology().has_equal_racks();
         differ.then_some("the racks have different tokens")
     }

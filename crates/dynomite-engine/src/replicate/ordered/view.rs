@@ -1,4 +1,4 @@
-//! What the features and the reports may ask the order.
+//! A read-only view of one order, for the engine's features and reports.
 
 use std::time::Duration;
 
@@ -20,12 +20,12 @@ impl<'a> OrderView<'a> {
         self.0.replica.store()
     }
 
-    /// Names an engine of the datacenter that has no connection to this one.
+    /// Describes an engine of the datacenter that is not connected to this engine, if there is any.
     pub(crate) fn absent_peer(self, links: &Links) -> Option<String> {
         self.0.switch.absent_peer(links)
     }
 
-    /// Whether the store belongs to the order, so that distributed writes must not reach it.
+    /// Whether one order controls the store, so that classical writes must not reach it.
     pub(crate) fn holds_store(self) -> bool {
         self.0.replica.holds_store()
     }
@@ -62,7 +62,8 @@ impl<'a> OrderView<'a> {
         self.0.replica.expects_heartbeat()
     }
 
-    /// Whether the order is in force, and other datacenters may share its log.
+    /// Whether one order is active and a home datacenter is configured, so that other datacenters
+    /// may share the log.
     pub(crate) fn has_home(self) -> bool {
         self.0.is_agreed()
             && self
@@ -77,7 +78,8 @@ impl<'a> OrderView<'a> {
         self.0.is_agreed() || self.holds_store()
     }
 
-    /// Whether the leaders are in another datacenter. The own replica stands for all tokens.
+    /// Whether the leaders are in another datacenter. The local replica's state is assumed to hold
+    /// for all tokens.
     pub(crate) fn follows_home(self) -> bool {
         self.0.replica.is_reader()
     }
@@ -86,12 +88,13 @@ impl<'a> OrderView<'a> {
         self.0.replica.config().is_durable()
     }
 
-    /// The channels to the own token's replicas in other datacenters.
+    /// The channels to the replicas of this node's token in other datacenters.
     pub(crate) fn channels(self) -> Vec<SessionId> {
         self.0.channels.ids()
     }
 
-    /// Whether this datacenter answers such plain requests without its home. The own replica stands for all tokens.
+    /// Whether this datacenter answers simple reads or writes itself, without the home datacenter.
+    /// The local replica's state is assumed to hold for all tokens.
     pub(crate) fn is_local(self, access: Access) -> bool {
         match access {
             Access::Read => self.0.replica.reads_locally(),
@@ -99,7 +102,7 @@ impl<'a> OrderView<'a> {
         }
     }
 
-    /// Whether the own store executes requests as the leader's.
+    /// Whether the local store executes requests because this replica is the leader.
     pub(crate) fn store_leads(self) -> bool {
         matches!(
             self.store().phase(),
@@ -107,7 +110,7 @@ impl<'a> OrderView<'a> {
         )
     }
 
-    /// Whether the engine of this session has said that it is in this rack.
+    /// Whether the engine at the other end of this session has reported that it is in this rack.
     pub(crate) fn is_of_rack(self, id: SessionId, rack: &str) -> bool {
         self.0
             .switch
@@ -115,17 +118,19 @@ impl<'a> OrderView<'a> {
             .is_some_and(|hello| hello.rack == rack)
     }
 
-    /// Whether another replica of the own token sends over this session.
+    /// Whether this session comes from another replica of this node's token.
     pub(crate) fn is_replica(self, id: SessionId) -> bool {
         self.0.replica.peer_of(id.into()).is_some()
     }
 
-    /// Whether clients that wait for the leaders must go on waiting.
+    /// Whether backpressure on clients must continue, because many bytes are still in flight to the
+    /// leaders.
     pub(crate) fn stays_busy(self, now: Now) -> bool {
         self.0.routes.is_busy(now.since_start, 2)
     }
 
-    /// The racks that count, as far as the replicas have settled them.
+    /// The voting racks. During a membership change, these are the previous racks until the
+    /// replicas have completed the change.
     pub(crate) fn settled_racks(self, ring: &'a Ring) -> &'a [String] {
         if self.0.replica.has_settled_racks() {
             ring.quorum_racks()
@@ -134,7 +139,8 @@ impl<'a> OrderView<'a> {
         }
     }
 
-    /// The elected term in which the own store leads.
+    /// The term in which this replica was elected, if its store currently acts as the leader's
+    /// store.
     pub(crate) fn leading_term(self) -> Option<Term> {
         self.0
             .replica

@@ -1,7 +1,8 @@
 //! The commands that repeat a write in another datacenter.
 //!
-//! Most writes cross as they are, so that increments of both sides add up. A write whose arguments do not
-//! determine its result crosses as the effects that the leader's store has reported.
+//! Most writes are sent unchanged, so that increments made in both datacenters add up. If the
+//! arguments of a write do not determine its result, as with `SPOP`, the effects that the leader's
+//! store has reported are sent instead.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, reply};
@@ -18,15 +19,17 @@ use crate::replicate::context::Context;
 use crate::ring::Ring;
 use crate::store::{commands, take_effects};
 
-/// Executes the commands in `ARGV`, each after the number of its words. A script is the only way to
-/// send several commands as one atomic write that every engine accepts, whatever those commands are.
+/// A script that executes the commands in `ARGV`. Each command is preceded by its number of
+/// arguments. A script is the only way to send arbitrary commands as one atomic write that every
+/// engine accepts.
 const REPLAY: &str = include_lua!("replay.lua");
 
 /// A client's write, with absolute expiry times.
 #[derive(Debug)]
 pub(super) struct Original {
     request: Request,
-    /// The token of its first key. Segments change with the seeds.
+    /// The token of the write's first key. The segment is not stored, because segments change when
+    /// the seeds change.
     place: Token,
     needs_effects: bool,
 }
@@ -36,7 +39,8 @@ impl Original {
         let request = commands(&part.payload).next()?;
         let keys = command::all_keys_of(command::lookup(request.arg(0))?, &request)?;
         let place = cx.settings.placement.token(request.arg(*keys.first()?));
-        // During an upgrade, an engine that cannot report effects may lead.
+        // During an upgrade, the leader may be an engine of an older release that cannot report
+        // effects.
         let is_earlier =
             |link: &Link| link.takes_order_messages() && !link.is_able(Ability::Effects);
         let needs_effects = has_undetermined_result(&request)
@@ -66,13 +70,14 @@ impl Original {
         self.needs_effects
     }
 
-    /// The requests for another datacenter; `None` if the write cannot be repeated there. Only the
-    /// client's part of `answer` remains.
+    /// The requests to send to another datacenter; `None` if the write cannot be repeated there.
+    /// Removes the effects from `answer`, which leaves the client's part.
     pub(super) fn copies(&self, settings: &Settings, answer: &mut Bytes) -> Option<Vec<Request>> {
         let request = &self.request;
         if self.needs_effects {
             let copies = from_effects(request, &take_effects(answer)?);
-            // A peer would close the connection, with all other copies on it.
+            // A peer closes the connection on an oversized request, and all other copies on that
+            // connection would be lost.
             let limits = settings.peer_limits();
             let is_accepted = |it: &Request| {
                 it.raw().len() <= limits.max_bytes
@@ -99,10 +104,11 @@ fn has_failed(request: &Request, answer: &[u8]) -> bool {
     let is = |name| request.arg_is(0, name);
     match answer {
         error_text::ANSWER_LOST | error_text::ANSWER_TOO_LARGE => false,
-        // A lock that was taken here may have expired by the time that its copy arrives.
+        // Do not copy a failed `SET NX` or `SETNX`. The key that blocked it, such as a lock, may
+        // have expired when the copy arrives, and the copy would then succeed.
         b"$-1\r\n" => is("set") && !(3..request.len()).any(|at| request.arg_is(at, "get")),
         b":0\r\n" => is("setnx") || is("msetnx"),
-        // A script keeps the writes before its error.
+        // A script that fails keeps the writes that it made before the error.
         _ => reply::is_error(answer) && !is("eval"),
     }
 }
@@ -112,7 +118,8 @@ fn from_effects(request: &Request, effects: &[u8]) -> Vec<Request> {
     if request.arg_is(0, "eval") {
         return Vec::from_iter(replay(request.arg(3), effects));
     }
-    // Other keys may have been evicted meanwhile. Netflix's engine has no `UNLINK`.
+    // Keep only the effects on the request's own key: the store may also have evicted other keys.
+    // Netflix's engine has no `UNLINK`, so send `DEL`.
     effects
         .filter(|it| it.arg(1) == request.arg(1))
         .map(|it| {
@@ -125,7 +132,7 @@ fn from_effects(request: &Request, effects: &[u8]) -> Vec<Request> {
         .collect()
 }
 
-/// One script for the owner of `key`; `None` without effects.
+/// One `EVAL` that replays the effects on the node that owns `key`; `None` if there are no effects.
 fn replay(key: &[u8], effects: impl Iterator<Item = Request>) -> Option<Request> {
     let effects: Vec<_> = effects.map(|it| (it.len().to_string(), it)).collect();
     let mut words = vec![&b"EVAL"[..], REPLAY.as_bytes(), b"1", key];

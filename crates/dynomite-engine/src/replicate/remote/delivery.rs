@@ -10,7 +10,8 @@ use crate::interface::LinkId;
 use crate::link::{InFlight, Link, Message, Purpose};
 use crate::replicate::context::Context;
 
-/// Sends one copy to each other datacenter, to the owner in one rack. That node distributes it.
+/// Sends one copy of a write to each other datacenter, to the key's owner in one rack. That node
+/// replicates it to the other racks.
 pub(super) fn send_everywhere(
     cx: &mut Context<'_>,
     segment: usize,
@@ -38,7 +39,8 @@ fn send(cx: &mut Context<'_>, owners: &[LinkId], message: Message<'_>) {
             .iter()
             .position(|id| cx.links.get(*id).is_some_and(is_usable))
     };
-    // On another link, this copy could overtake the copies that are in flight.
+    // Prefer the link that already has writes in flight. On another link, this copy could overtake
+    // them.
     let in_use = first(|link| link.is_trusted() && link.in_flight().iter().any(|it| it.write));
     let Some(rack) = in_use
         .or_else(|| first(Link::is_trusted))
@@ -49,11 +51,12 @@ fn send(cx: &mut Context<'_>, owners: &[LinkId], message: Message<'_>) {
         return count_missed(cx, owners[0]);
     };
     cx.counters.remote_peer_failover_requests += u64::from(rack > 0);
-    // The link was just found usable, and no client waits for the copy.
+    // Ignore the result: the link was just found usable, and no client waits for the copy.
     let _ = cx.links.send(cx.now, owners[rack], message, cx.counters);
 }
 
-/// Whether a remote owner of this segment answers, but has no room for another copy.
+/// Whether an owner of this segment in another datacenter is responsive, but its link's queue is
+/// too full for another copy.
 pub(super) fn is_congested(cx: &Context<'_>, segment: usize) -> bool {
     let owners = cx.ring.topology().segment(segment).remote.iter().flatten();
     owners
@@ -61,7 +64,7 @@ pub(super) fn is_congested(cx: &Context<'_>, segment: usize) -> bool {
         .any(|link| link.is_congested() && link.is_trusted())
 }
 
-/// Counts a copy that has failed. `answer` is `None` if no answer will come.
+/// Counts a copy as missed if it has failed. `answer` is `None` if no answer will come.
 pub(crate) fn note_outcome(
     cx: &mut Context<'_>,
     link: LinkId,

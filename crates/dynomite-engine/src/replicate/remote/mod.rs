@@ -1,8 +1,8 @@
-//! Writes for other datacenters, in a ring without a home.
+//! Sends writes to other datacenters, in a ring that has no home datacenter.
 //!
-//! A write's coordinator sends one copy to each other datacenter, and never sends it again. With one
-//! order, the copy waits until the write is committed, behind the coordinator's earlier writes for that
-//! token. A write that another datacenter may lack is counted.
+//! A write's coordinator sends one copy to each other datacenter, and never retries. Under one
+//! order, the copy waits until the write is committed, and stays behind the coordinator's earlier
+//! writes to that token. A counter records each write that another datacenter may have missed.
 //!
 //! | files | contents |
 //! |---|---|
@@ -32,12 +32,13 @@ pub(super) use self::delivery::note_outcome;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// The part that waits for the write's answer.
+    /// The write has been submitted, and this part waits for its answer.
     Submitted(PartId),
-    /// This replica has answered at `DC_ONE`. The write is in this entry or an earlier entry.
+    /// This replica has acknowledged the write at `DC_ONE`, possibly before its commit. The write
+    /// is in the log entry with this index, or in an earlier entry.
     Tentative(LinkId, u64),
     Committed,
-    /// The order has ended, so the write went straight to the stores.
+    /// One order was switched off, so the write went straight to the stores.
     Distributed,
     /// The write may or may not have taken effect in this datacenter.
     Unknown,
@@ -45,7 +46,7 @@ enum Stage {
 
 #[derive(Debug)]
 struct Waiting {
-    /// The id of its operation.
+    /// The id of the write's operation.
     id: u64,
     stage: Stage,
     original: Original,
@@ -56,7 +57,8 @@ struct Waiting {
 #[derive(Debug)]
 pub(super) struct Remote {
     by_token: BTreeMap<Token, VecDeque<Waiting>>,
-    /// The last report of each replica. The answers of a replica without a report are committed.
+    /// The last commit report of each replica. If a replica has sent no report, the writes that it
+    /// has answered are committed.
     progress: BTreeMap<LinkId, CommitProgress>,
     bytes: Budget,
 }
@@ -72,7 +74,8 @@ impl Default for Remote {
 }
 
 impl Remote {
-    /// Holds the copy of a write for the token's leader, before the write becomes the operation `id`.
+    /// Queues the copy of a write that goes through the token's leader. Call it before the write is
+    /// submitted as the operation `id`.
     pub(super) fn hold(&mut self, cx: &mut Context<'_>, token: Token, id: u64, part: PartId) {
         let original = self.original_of(cx, part);
         if original.as_ref().is_some_and(Original::needs_effects) {
@@ -119,7 +122,8 @@ impl Remote {
         });
     }
 
-    /// Reads a replica's answers, and takes the effects out of them.
+    /// Updates the queued writes from a replica's answers, and removes the effects from those
+    /// answers.
     pub(super) fn take_answers(
         &mut self,
         cx: &Context<'_>,
@@ -169,7 +173,8 @@ impl Remote {
         self.progress.insert(replica, progress);
     }
 
-    /// The replica will not report the commit of the writes that it has answered so far.
+    /// Called when a replica will never report the commit of the writes that it has answered so
+    /// far.
     pub(super) fn forget_replica(&mut self, replica: LinkId) {
         let Some(last) = self.progress.remove(&replica) else {
             return;
@@ -188,7 +193,7 @@ impl Remote {
         }
     }
 
-    /// A replica has given these parts back, because it has no order any more.
+    /// Records that a replica has handed these parts back, because it has left the order.
     pub(super) fn note_returned(&mut self, parts: &[PartId]) {
         let parts: BTreeSet<_> = parts.iter().collect();
         for write in self.by_token.values_mut().flatten() {
@@ -216,7 +221,8 @@ impl Remote {
                     {
                         break;
                     }
-                    // After a long wait for a majority, there may be more copies than a link takes at once.
+                    // After a long wait for a majority, more copies may be ready than fit into a
+                    // link's queue.
                     _ if is_congested(cx, segment) => break,
                     Stage::Distributed => {
                         send_everywhere(cx, segment, write.original.payload(), false);

@@ -1,4 +1,4 @@
-//! What a coordinator has heard from the replicas of one token.
+//! The progress reports that a coordinator has received from the replicas of one token.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,7 +8,8 @@ use dynomite_order::{Ancestry, Cursor, Holding};
 use crate::interface::{LinkId, Now, SessionId};
 use crate::limits::{HOLDING_KEPT, HOLDING_REPORTED, TICK};
 
-/// The replicas that have some writes. The leader stands for Redis' primary.
+/// How many replicas have a given set of writes, as `WAIT` and `WAITAOF` report it. The leader
+/// counts as Redis' primary.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Reached {
     pub followers: usize,
@@ -33,7 +34,7 @@ pub(super) struct Group {
     /// When the replicas were last asked, and the epoch of the ring map at that time.
     asked: Option<(Duration, u64)>,
     reports: Vec<(LinkId, Duration, Holding)>,
-    /// The clients that the next report wakes.
+    /// The clients to wake when the next report arrives.
     listeners: BTreeSet<SessionId>,
 }
 
@@ -58,7 +59,7 @@ impl Group {
     pub(super) fn renew(&mut self, now: Now, epoch: u64, listener: Option<SessionId>) -> bool {
         let now = now.since_start;
         let asked = self.asked.filter(|it| it.1 == epoch).map(|it| it.0);
-        // A new wait must not count a replica that has failed since the last wait.
+        // A new `WAIT` must not count a replica that has failed since the previous `WAIT`.
         if asked.is_none_or(|at| listener.is_some() && now >= at + HOLDING_REPORTED) {
             self.reports.clear();
         }
@@ -71,7 +72,7 @@ impl Group {
         is_due
     }
 
-    /// Returns the clients to wake.
+    /// Stores a replica's report. Returns the clients to wake.
     pub(super) fn take_report(
         &mut self,
         now: Now,
@@ -107,8 +108,9 @@ impl Group {
         self.leader().is_none() && self.holdings().any(|it| it.is_reader)
     }
 
-    /// An entry at or after all that was committed when the ring map last changed. A majority has reported
-    /// the leader's term since then, so no later leader had committed anything.
+    /// A log entry at or after everything that was committed when the ring map last changed. This
+    /// is the leader's last executed entry, provided that a majority has reported the leader's term
+    /// since that change. No later leader can then have committed anything before the change.
     pub(super) fn end(&self, majority: usize) -> Option<Cursor> {
         let end = self.leader()?.executed;
         let agrees = |it: &&Holding| it.counts && it.executed.entry.term == end.entry.term;
@@ -116,7 +118,8 @@ impl Group {
         (agreeing >= majority).then_some(end)
     }
 
-    /// The first entry that the present log is not known to have. A deposed leader's followers may still have it.
+    /// The first of `entries` that the current leader's log is not known to contain. The followers
+    /// of a deposed leader may still have that entry.
     pub(super) fn first_lacking(&self, entries: &[Cursor]) -> Option<Cursor> {
         let readers = self.holdings().filter(|it| it.is_reader);
         let newest = self
@@ -134,7 +137,7 @@ impl Group {
                 .all(|entry| self.ancestry.includes(it.executed, *entry))
         };
         let holders = || self.holdings().filter(has_all);
-        // While no leader is heard, one of the holders takes its place.
+        // One replica with the entries counts as the primary, even while no leader is reachable.
         let followers = holders().count().saturating_sub(1);
         let synced = holders().filter(|it| it.is_synced && !it.is_elected_leader);
         Reached {

@@ -6,13 +6,14 @@
 //!               ◀─ Holding: "entry 50 of term 4, which began after 45 of 3"
 //! ```
 //!
-//! A replica counts only by its own report, and only if the terms prove that its log has the write's entry.
-//! Earlier engines ignore the question, so they never count.
+//! A replica counts only if it has reported its own progress, and only if the terms in the report
+//! prove that its log contains the write's entry. Engines of older releases ignore `AskHolding`, so
+//! they never count.
 //!
 //! | files | contents |
 //! |---|---|
-//! | `writes`, `group` | the coordinator: each connection's entries, and each token's reports |
-//! | `reports` | the replica |
+//! | `writes`, `group` | the coordinator's side: each connection's log entries, and each token's reports |
+//! | `reports` | the replica's side |
 
 mod group;
 mod reports;
@@ -55,7 +56,8 @@ impl Holders {
         }
     }
 
-    /// Returns the function that notes each operation which a reply with this `holding` answers.
+    /// Returns a function that records the log entry of each write that a reply answers. `holding`
+    /// is the log position that came with the reply.
     pub(super) fn recorder(
         &mut self,
         token: Token,
@@ -80,7 +82,8 @@ impl Holders {
         }
     }
 
-    /// A part goes straight to the stores.
+    /// Called when a part goes straight to the stores. A write without a leader has no log entry,
+    /// so its replicas cannot be counted.
     pub(crate) fn note_distributed(&mut self, cx: &Context<'_>, id: PartId) {
         if let Some(job) = cx.jobs.get(id.job)
             && let Some(part) = job.parts().get(id.index)
@@ -92,14 +95,15 @@ impl Holders {
         }
     }
 
-    /// The client has had the error of its last count.
+    /// Records that the client has got the error that its writes cannot be counted.
     pub(crate) fn note_told(&mut self, client: SessionId) {
         if let Some(writes) = self.by_client.get_mut(client) {
             writes.note_told();
         }
     }
 
-    /// Counts by the present reports, and asks for further reports. The next report wakes a client that `listens`.
+    /// Counts the replicas from the reports received so far, and asks for new reports. If `listens`
+    /// is true, the next report wakes the client.
     pub(super) fn count(
         &mut self,
         cx: &mut Context<'_>,
@@ -113,7 +117,8 @@ impl Holders {
                 .is_some_and(|it| it.has_committed(entry))
         });
         let mut tokens = writes.tokens();
-        // Without writes, Redis counts the replicas that are connected.
+        // If the connection has not written anything, Redis' `WAIT` counts the connected replicas.
+        // Do the same for this node's token.
         if tokens.is_empty() {
             tokens.push(cx.settings.token);
         }
@@ -135,7 +140,8 @@ impl Holders {
         epoch: u64,
         holding: Option<Holding>,
     ) {
-        // A report from before a move may lack the moved keys.
+        // Ignore a report from before the last change of the ring map: the replica may not have had
+        // the moved keys yet.
         let token = cx
             .links
             .token_of(from)
@@ -158,7 +164,8 @@ impl Holders {
             .take_question(now, Waiter::Caller(from.into()), epoch);
     }
 
-    /// Whether a client has waited for the own store lately.
+    /// Whether a coordinator has recently asked for this replica's progress, because a client is in
+    /// `WAIT`.
     pub(super) fn is_asked(&self) -> bool {
         self.reports.is_asked()
     }

@@ -1,4 +1,5 @@
-//! The replica's side: it reports its progress to the coordinators that have asked lately.
+//! The replica's side of `WAIT`: it reports its progress to the coordinators that have recently
+//! asked for it.
 
 use std::time::Duration;
 

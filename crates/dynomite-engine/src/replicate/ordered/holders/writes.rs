@@ -1,4 +1,5 @@
-//! The entries that stand for the acknowledged writes of one connection.
+//! The log entries that a replica must have in order to have all acknowledged writes of one
+//! connection.
 
 use std::time::Duration;
 
@@ -14,21 +15,24 @@ use crate::ring::Ring;
 /// Why the replicas of a connection's writes cannot be counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Uncounted {
-    /// A following datacenter has answered a write before that write had an entry.
+    /// A following datacenter acknowledged a write locally, before the write had a log entry.
     Local,
-    /// A write has passed no leader, or an earlier engine has answered it.
+    /// A write did not go through a leader, or an engine of an older release answered it.
     Untraced,
-    /// The present log is not known to have a write.
+    /// The current leader's log is not known to contain one of the writes.
     Missing,
 }
 
 #[derive(Debug, Default)]
 struct OfToken {
-    /// Mostly one entry, because an entry stands for all entries before it in its log.
+    /// Usually a single entry, because a replica that has an entry also has all earlier entries of
+    /// that log.
     entries: SmallVec<Cursor, 1>,
-    /// A move may have brought writes into this token's log, at unknown entries.
+    /// Whether a rescale may have moved written keys to this token. Their log entries are unknown,
+    /// so the end of the log must be added to `entries`.
     needs_end: bool,
-    /// The entry that the log has seemed to lack, if it is known, and since when.
+    /// Set while the log seems to be missing a write: the missing entry, if it is known, and since
+    /// when.
     missing: Option<(Option<Cursor>, Duration)>,
 }
 
@@ -36,10 +40,11 @@ struct OfToken {
 pub(super) struct Writes {
     /// Sorted by token.
     by_token: Vec<(Token, OfToken)>,
-    /// The epoch of the ring map by which these tokens own the written keys.
+    /// The epoch of the ring map in which these tokens own the written keys.
     epoch: u64,
     uncounted: Option<Uncounted>,
-    /// The client has had the error, so its next write begins a new count. A mere retry of `WAIT` must not succeed.
+    /// Whether the client has got the error, so that its next write starts a new count. Until then
+    /// the error stays, because a mere retry of `WAIT` must not succeed.
     is_told: bool,
 }
 
@@ -86,8 +91,10 @@ impl Writes {
         self.is_told = true;
     }
 
-    /// Nothing says which keys a move has taken, so all that each owner had after the move counts as written.
-    /// A group without a range has handed over all that it had committed.
+    /// Adjusts to a change of the ring map. It is not known which written keys have moved, so
+    /// everything in each owner's log after the move counts as written by this connection. A group
+    /// that owns no keys any more is dropped if its entries were committed, because it has handed
+    /// over all committed writes.
     pub(super) fn follow_moves(
         &mut self,
         ring: &Ring,
@@ -129,7 +136,8 @@ impl Writes {
                 group.count(&of.entries)
             };
         }
-        // A report may be older than the write. The timer outlasts a wait, so that short waits add up.
+        // A report may be older than the write, so wait before declaring the write missing. The
+        // timer keeps running between calls of `WAIT`, so that short waits add up.
         of.missing.take_if(|(entry, _)| *entry != lacking);
         let (_, since) = *of.missing.get_or_insert((lacking, now.since_start));
         if now.since_start >= since + WRITE_MISSING {
