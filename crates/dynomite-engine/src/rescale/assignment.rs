@@ -1,4 +1,5 @@
-//! A move as the operator has ordered it, with all that follows from the order.
+//! A move of a key range as the operator has requested it, together with the values derived from
+//! that request.
 
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::order::Term;
@@ -18,14 +19,15 @@ pub(super) struct Assignment {
     pub source_term: Term,
     pub target: Token,
     pub target_term: Term,
-    /// A group without a range has missed the changes of function libraries.
+    /// Whether the target group owns no range yet. Such a group has missed all changes of function
+    /// libraries, so they must be copied too.
     pub is_target_new: bool,
     pub is_source_alone: bool,
     pub owners_after: Owners,
 }
 
 impl Assignment {
-    /// `None` unless the order has one source and one target.
+    /// Returns `None` unless the requested move has exactly one source group and one target group.
     pub(super) fn new(placement: Placement, map: &RingMap, order: Move) -> Option<Self> {
         let (source, target) = map.owners.move_to(&order.owners)?;
         Some(Self {

@@ -1,4 +1,4 @@
-//! The lower parts of the engine, as a move may use them.
+//! The lower layers of the engine that a rescale may use.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::replicate::Replication;
 pub(crate) struct Context<'a> {
     pub replication: &'a mut Replication,
     pub lower: replicate::Context<'a>,
-    /// Numbers the requests of all internal clients.
+    /// The counter that numbers the requests of all internal clients.
     pub last_own_request: &'a mut u64,
     pub protections: Protections,
 }
@@ -21,7 +21,8 @@ impl Context<'_> {
         self.lower.now.since_start
     }
 
-    /// The elected term in which the own store leads.
+    /// The term in which this node is the elected leader, if its store currently acts as the
+    /// leader's store.
     pub(super) fn term(&self) -> Option<Term> {
         self.replication.order().leading_term()
     }

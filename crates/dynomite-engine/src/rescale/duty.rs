@@ -1,4 +1,5 @@
-//! What a leader does for the operator's task: one sweep in each epoch and term, and one copy in each epoch.
+//! The leader's share of the operator's rescale task. It runs at most one *sweep* (the deletion of
+//! keys that its group does not own) per epoch and term, and at most one copy of a range per epoch.
 
 use std::time::Duration;
 
@@ -32,13 +33,15 @@ enum Activity {
 pub(super) struct Duty {
     activity: Activity,
     store: SideConnection,
-    /// The epoch and the term of the last finished sweep. A second sweep would delete a move's copy.
+    /// The epoch and the term of the last finished sweep. A second sweep would delete the keys that
+    /// a move has since copied here.
     swept: Option<(u64, Term)>,
     sweep_at: Duration,
-    /// The last epoch in which it has begun a copy. A second copy would not know of deleted keys.
+    /// The last epoch in which this leader started a copy. A second copy in that epoch would leave
+    /// keys at the target that clients have deleted since the first.
     copied: Option<u64>,
     failure: Option<MoveFailure>,
-    /// The key or the store's answer at which the last failed move has stopped.
+    /// The key, or the store's answer, that made the last move fail.
     obstacle: Option<Hidden<Bytes>>,
 }
 
@@ -91,7 +94,8 @@ impl Duty {
         self.stop(cx);
     }
 
-    /// Begins the copy, if this engine is the one that the order names.
+    /// Starts to copy the range, if this node leads the source group in the term that the operator
+    /// has specified.
     pub(super) fn begin_move(&mut self, cx: &mut Context<'_>, of: &Assignment) {
         let is_named =
             |term: &Term| *term == of.source_term || !cx.protections.has(Protection::SourceTerm);
@@ -151,7 +155,7 @@ impl Duty {
         self.swept == Some((epoch, term))
     }
 
-    /// `None` unless it leads a move.
+    /// The stage of the move that this node is sending; `None` if it is not sending one.
     pub(super) fn stage(&self) -> Option<Stage> {
         match &self.activity {
             Activity::Move(source) => Some(source.stage()),

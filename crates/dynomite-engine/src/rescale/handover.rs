@@ -1,4 +1,6 @@
-//! The part of every engine in a handover: it holds its requests for the range until it knows the outcome.
+//! What every engine does in a handover, the last phase of a move in which a range changes its
+//! owner. The engine holds back its requests for the range until it knows whether the move was
+//! completed or abandoned.
 
 use std::time::Duration;
 
@@ -13,7 +15,8 @@ use crate::limits::SHORT_TRANSACTION;
 use crate::link::Step;
 use crate::replicate::EarlierJobs;
 
-/// How long an engine waits for the call. The operator gives the task to one node after the other.
+/// How long an engine waits for the source's leader to call on all engines to hold the range. This
+/// is long because the operator sends the task to the nodes one after the other.
 const CALL_PATIENCE: Duration = Duration::from_secs(15);
 /// How long an engine holds requests before it tries to abandon the move.
 const HOLD_PATIENCE: Duration = Duration::from_secs(2);
@@ -24,7 +27,8 @@ pub(super) struct Handover {
     earlier: Option<EarlierJobs>,
     gives_up_at: Duration,
     inquiry: Inquiry,
-    /// Since when all engines are prepared. New watches wait from then on.
+    /// Since when all engines have been at the step `Prepared`. From then on, new `WATCH` commands
+    /// are delayed.
     all_prepared_at: Option<Duration>,
     has_awaited_watches: bool,
 }
@@ -41,7 +45,8 @@ impl Handover {
         }
     }
 
-    /// For an engine whose predecessor may have held the range, so that the move may be completed.
+    /// The handover of an engine that has restarted in the middle of it. The previous process may
+    /// already have held the range, so the move may even be complete.
     pub(super) fn inherited(now: Duration, is_source: bool) -> Self {
         Self {
             step: inherited_step(is_source),
@@ -54,12 +59,15 @@ impl Handover {
         self.step
     }
 
-    /// Whether the source must not call yet.
+    /// Whether this engine is still waiting for its clients' open `WATCH`es. Until then, the source
+    /// must not call on the engines to hold the range.
     pub(super) fn awaits_watches(&self) -> bool {
         self.step == Step::Prepared && !self.has_awaited_watches
     }
 
-    /// They go on once the range is held. They also do if no call comes, because the move is about to be abandoned.
+    /// Whether new `WATCH` commands are delayed. They continue once the range is held. They also
+    /// continue if the source's call does not come in time, because the move is then about to be
+    /// abandoned.
     pub(super) fn holds_new_watches(&self, now: Duration) -> bool {
         self.step == Step::Prepared
             && (self.all_prepared_at).is_some_and(|it| now < it + SHORT_TRANSACTION + HOLD_PATIENCE)
@@ -73,7 +81,8 @@ impl Handover {
         self.inquiry.take_answer(number, answer);
     }
 
-    /// `others` is the lowest step of the other engines.
+    /// Takes all steps that are possible now, and returns the outcome once it is known. `others` is
+    /// the lowest step of the other engines.
     pub(super) fn advance(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,4 +1,5 @@
-//! The engine as its own client: it sends requests to the leader of a group, and keeps their answers.
+//! Lets the engine act as its own client: it sends requests to the leader of a group, and queues
+//! their answers.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,14 +15,15 @@ use crate::interface::SessionId;
 use crate::job::{JobPart, JobPlan, Question, Rule};
 use crate::store::{Stamp, WRITES};
 
-/// A group, and the time in which its leader may execute a request.
+/// The destination of a request: a group, and the stamp (epoch and term) during which its leader
+/// may execute the request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Address {
     pub group: Token,
     pub stamp: Option<Stamp>,
 }
 
-/// The open requests of one sender, each with its purpose `P`.
+/// The unanswered requests of one sender, each with its purpose `P`.
 #[derive(Debug)]
 pub(super) struct InternalClient<P> {
     open: BTreeMap<u64, P>,
@@ -60,7 +62,8 @@ impl<P> InternalClient<P> {
         let payload = to
             .stamp
             .map_or_else(|| payload.clone(), |it| it.put_on(payload));
-        // Without targets it cannot be distributed if the order ends.
+        // The part has no targets, so it cannot be sent the classical way if one order is switched
+        // off.
         let mut part = JobPart::new(payload, question, smallvec::SmallVec::new());
         (part.group, part.needs_decider) = (Some(to.group), true);
         *cx.last_own_request += 1;
@@ -74,7 +77,8 @@ impl<P> InternalClient<P> {
         );
     }
 
-    /// Ignores the answers for other senders.
+    /// Queues the answer to request `number`. Ignores answers to the requests of other internal
+    /// clients.
     pub(super) fn take_answer(&mut self, number: u64, answer: &Bytes) {
         if let Some(purpose) = self.open.remove(&number) {
             self.answers.push_back((purpose, answer.clone()));

@@ -1,13 +1,14 @@
-//! Moves a range of keys from one group to another while both serve. `docs/internals/rescale.md` has
-//! the steps, and the argument for their safety.
+//! Rescaling (resharding): moves a range of keys from one group to another while both serve. A
+//! *group* is the replicas of one token, and the *ring map* says which group owns which range.
+//! `docs/internals/rescale.md` describes the steps, and why they are safe.
 //!
 //! | files | contents |
 //! |---|---|
-//! | `mod`, `assignment` | the latest map, and the operator's task in its epoch |
-//! | `handover`, `rules`, `ticket` | every engine: holding the range, and learning the outcome |
-//! | `duty`, `source` | a leader: when it sweeps, copies and completes a move |
-//! | `transfer/`, `sweep` | copying keys, and deleting foreign keys |
-//! | `work`, `worker`, `internal_client`, `context` | how their requests reach the stores |
+//! | `mod`, `assignment` | the latest ring map, and the operator's task for that map's epoch |
+//! | `handover`, `rules`, `ticket` | on every engine: holding back requests for the range, and learning the move's outcome |
+//! | `duty`, `source` | on a leader: when it deletes foreign keys, copies a range and completes a move |
+//! | `transfer/`, `sweep` | copying keys, and deleting keys that belong to other groups |
+//! | `work`, `worker`, `internal_client`, `context` | how the requests of a transfer or a sweep reach the stores |
 
 mod assignment;
 mod context;
@@ -60,20 +61,22 @@ pub(crate) struct Rescale {
     map: Option<RingMap>,
     task: Task,
     rate: Option<u64>,
-    /// Whether the sidecar has answered since this engine's start.
+    /// Whether the sidecar has sent the desired state since this engine started.
     has_heard_sidecar: bool,
-    /// The epoch of the sidecar's map, unless the sidecar names a task.
+    /// The epoch of the sidecar's ring map, if the sidecar has no rescale task for this engine.
     wanted_pause: Option<u64>,
     duty: Duty,
-    /// The range whose requests wait, and since when.
+    /// The range whose requests are held back, and since when.
     held: Option<(Range, Duration)>,
-    /// After a completed move, the range stays held until the nearest replica of the target has answered.
-    /// That replica then has all keys, so a client at `DC_ONE` still reads its own writes.
+    /// Sends a `PING` to the target after a completed move. The range stays held until the target's
+    /// nearest replica has answered. That replica then has all moved keys, so a client at `DC_ONE`
+    /// still reads its own writes.
     arrival: InternalClient<()>,
     last_hold: Duration,
-    /// The range of the last map's move, if no other keys have got another owner with that map.
+    /// The range that the latest ring map has moved, if no other keys have changed their owner
+    /// since the previous map.
     moved: Option<Range>,
-    /// The time of the last event while there was a task.
+    /// The time of the last event that occurred during a task.
     now: Now,
     is_due: bool,
 }
@@ -130,7 +133,8 @@ impl Rescale {
         self.announce(cx);
     }
 
-    /// Takes what a peer says before its requests. Hangs up if those may be for the wrong group.
+    /// Handles the rescale status that a peer sends ahead of its requests. Closes the connection if
+    /// the peer's ring map is so old that its requests may go to the wrong group.
     pub(crate) fn handle_map_status(&mut self, cx: &mut Context<'_>, peer: SessionId) {
         let status = cx.replication.moves().status_of(peer).cloned();
         if let Some(status) = &status {
@@ -141,7 +145,7 @@ impl Rescale {
         }
     }
 
-    /// Takes a map if it is later than the present map. That ends the task.
+    /// Adopts `map` if it is newer than the current ring map. That ends the current task.
     fn learn(&mut self, cx: &mut Context<'_>, map: &RingMap) {
         if self
             .map
@@ -182,7 +186,7 @@ impl Rescale {
         !matches!(self.task, Task::None) || self.held.is_some()
     }
 
-    /// Something has happened that the task must look at before the next output.
+    /// Schedules an [`advance`](Self::advance) before the next output, if a rescale is in progress.
     pub(crate) fn touch(&mut self, now: Now) {
         if self.has_work() {
             (self.now, self.is_due) = (now, true);
@@ -193,7 +197,8 @@ impl Rescale {
         std::mem::take(&mut self.is_due).then_some(self.now)
     }
 
-    /// Does all that the last events have made possible. The replica must have nothing to send.
+    /// Does all the work that the latest events have made possible. Call it only when the replica
+    /// has no pending outputs.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
         let Some(map) = &self.map else { return };
         while self.arrival.next_answer().is_some() {}
@@ -218,7 +223,8 @@ impl Rescale {
         self.announce(cx);
     }
 
-    /// Does what the present map and step promise, and tells the peers if they are new.
+    /// Holds or releases the range as the current ring map and handover step require. Sends the map
+    /// and the step to the peers if they have changed.
     fn announce(&mut self, cx: &mut Context<'_>) {
         cx.replication
             .moves()
@@ -259,7 +265,7 @@ impl Rescale {
             awaits_watches,
         };
         cx.replication.moves().set_status(&mut cx.lower, status);
-        // A new step may allow the next one.
+        // Run again, because this step may already allow the next step.
         self.touch(cx.lower.now);
     }
 
@@ -285,7 +291,8 @@ impl Rescale {
         }
     }
 
-    /// Returns whether the connection of the event is still wanted.
+    /// Handles an event on the rescale's own connection to the store. Returns whether that
+    /// connection is still needed.
     pub(crate) fn handle_store(&mut self, attempt: Attempt, event: SideEvent) -> bool {
         self.duty.handle_store(attempt, event)
     }
@@ -294,13 +301,14 @@ impl Rescale {
         self.map.as_ref()
     }
 
-    /// The map's epoch, unless keys may be moving. A map that the sidecar does not know yet is followed by a sweep.
+    /// The ring map's epoch, or `None` if keys may be moving. That includes the time in which the
+    /// engine has a newer map than its sidecar, because a sweep will follow.
     pub(crate) fn resting_epoch(&self) -> Option<u64> {
         self.wanted_pause
             .filter(|it| *it == self.standing().epoch && matches!(self.task, Task::None))
     }
 
-    /// The range whose requests must wait, and since when.
+    /// The range whose requests are held back, and since when.
     pub(crate) fn held(&self) -> Option<&(Range, Duration)> {
         self.held.as_ref()
     }
@@ -313,7 +321,7 @@ impl Rescale {
         self.moved.take()
     }
 
-    /// The key or the store's answer at which the last failed move has stopped.
+    /// The key, or the store's answer, that made the last move fail.
     pub(crate) fn obstacle(&self) -> Option<&Hidden<Bytes>> {
         self.duty.obstacle()
     }
@@ -368,7 +376,7 @@ fn hand_over(
     handover.advance(cx, of, others, is_called)
 }
 
-/// A peer without a map is at the first epoch.
+/// A peer that has sent no ring map counts as being in the first epoch.
 fn standing_of(status: Option<&MapStatus>) -> Standing {
     status.map_or_else(Standing::default, |it| Standing {
         epoch: it.map.epoch,

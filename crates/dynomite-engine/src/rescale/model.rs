@@ -1,7 +1,9 @@
-//! Visits every state of two attempts to move one key, and checks that each request sees the last write.
+//! A model checker for moves. It visits every state of two attempts to move one key, and checks
+//! that each request sees the last write.
 //!
-//! A group is a single linearizable store here, which is what the consensus provides. Any message may
-//! be late, and any engine may give up. There is one restart or election, and one open request at a time.
+//! The model treats a group as a single linearizable store, which is what the consensus provides.
+//! Any message may be delayed, and any engine may time out. There is at most one restart or
+//! election, and one request in flight at a time.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -10,7 +12,8 @@ use super::source::Stage;
 use crate::interface::Protection;
 use crate::link::Step;
 
-/// The engines of the two leaders, and an engine that is in nobody's seeds.
+/// The nodes: the leaders of the source and the target, and a stray engine that no node has in its
+/// seeds.
 const SOURCE: usize = 0;
 const TARGET: usize = 1;
 const STRAY: usize = 2;
@@ -30,12 +33,12 @@ enum Task {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Node {
-    /// The map and the task that its sidecar has saved.
+    /// The ring map and the task that the node's sidecar has saved.
     saved: (Standing, Task),
     own: Standing,
-    /// The step of the other leader in its own epoch, as last heard.
+    /// The last handover step that the other leader has reported for this node's epoch.
     heard: Step,
-    /// The group to which its open request goes.
+    /// The group to which the node's request in flight goes.
     request: Option<usize>,
 }
 
@@ -48,7 +51,7 @@ enum Write {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Copier {
-    /// `None` before the copy, and after its failure.
+    /// `None` before the copy starts, and after it has failed.
     stage: Option<Stage>,
     has_begun: bool,
     is_dirty: bool,
@@ -64,9 +67,10 @@ struct World {
     writes: u8,
     faults: u8,
     copier: Copier,
-    /// A write of a failed copy that is still on its way, with its epoch.
+    /// A write of a failed copy that is still in flight, with its epoch.
     late: Option<(u64, Write)>,
-    /// Whether the ticket is renamed; `None` without a ticket.
+    /// Whether the ticket key has been renamed, which completes the move; `None` if there is no
+    /// ticket.
     ticket: Option<bool>,
     is_wrong: bool,
 }
@@ -88,7 +92,7 @@ fn outcome(of: Standing, is_completed: bool) -> Standing {
 }
 
 type Without = Option<Protection>;
-/// Changes the world by a step of this node, or leaves it as it is.
+/// One possible step of the given node. It leaves the world unchanged if the step is not enabled.
 type Action = fn(&mut World, usize, Without);
 
 const ACTIONS: [(Action, &[usize]); 14] = [
@@ -128,7 +132,7 @@ impl World {
         let Some(group) = self.nodes[at].request.take() else {
             return;
         };
-        // The sender's hello precedes its request.
+        // The sender's hello message, with its ring map, arrives before its request.
         self.learn(group, self.nodes[at].own, without);
         if !self.nodes[group].own.admits(self.nodes[at].own)
             && without != Some(Protection::StalePeers)
@@ -321,7 +325,7 @@ impl World {
     }
 }
 
-/// All states, or the first in which a request has seen a wrong value.
+/// Returns all reachable states, or the first state in which a request has seen a wrong value.
 fn explore(without: Without) -> Result<BTreeSet<World>, Box<World>> {
     let first = World {
         faults: 1,

@@ -1,6 +1,7 @@
-//! When an engine takes its next step in a handover, and whose requests it takes.
+//! The rules of a handover: when an engine takes its next step, and from which peers it accepts
+//! requests.
 //!
-//! The engine and the model in `model` both decide by these functions.
+//! The engine and the model checker in `model` both use these functions.
 
 use crate::link::Step;
 
@@ -8,11 +9,12 @@ use crate::link::Step;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sight {
     pub is_called: bool,
-    /// Whether the requests from before its hold have ended.
+    /// Whether all requests that started before this engine began to hold the range have finished.
     pub is_drained: bool,
     /// The lowest step of the other engines.
     pub others: Step,
-    /// At a replica of the source: whether the move's leader has all requests and writes of this replica.
+    /// On a replica of the source group: whether the leader that runs the move has all requests and
+    /// writes of this replica. Always true on other nodes.
     pub is_in_sync: bool,
 }
 
@@ -25,8 +27,9 @@ pub(super) fn next_step(step: Step, sight: Sight) -> Option<Step> {
     }
 }
 
-/// The step of an engine that starts during a handover. Only the source's replicas are closed, because
-/// the target needs its peers to decide the outcome.
+/// The step of an engine that restarts during a handover. Only the source's replicas start as
+/// `Closed`. A closed engine rejects peers that are not yet drained, and the target needs its peers
+/// to commit the outcome.
 pub(super) fn inherited_step(is_source: bool) -> Step {
     if is_source {
         Step::Closed
@@ -35,7 +38,8 @@ pub(super) fn inherited_step(is_source: bool) -> Step {
     }
 }
 
-/// An engine's place in the history of the ring: the rank of its map, and its step.
+/// How far an engine has got in the sequence of moves: the version of its ring map, and its
+/// handover step.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Standing {
     pub epoch: u64,
@@ -44,7 +48,8 @@ pub(super) struct Standing {
 }
 
 impl Standing {
-    /// Whether all its requests go to the right groups, after a move that has led to this epoch.
+    /// Whether all requests of this engine go to the right groups after the move that led to
+    /// `epoch`.
     pub(super) fn is_ready_for(self, epoch: u64) -> bool {
         self.changed_at >= epoch || self.epoch == epoch - 1 && self.step >= Step::Drained
     }

@@ -1,4 +1,5 @@
-//! The source's leader in one move, from the first copied key to the renamed ticket.
+//! What the source group's leader does in one move, from copying the first key to completing the
+//! move. It completes the move by renaming the *ticket*, a marker key in the target's store.
 
 use bytes::Bytes;
 use dynomite_protocol::hidden::Gist;
@@ -20,13 +21,15 @@ use crate::store::{SideConnection, carrier};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
     Copying,
-    /// The target has the ticket, and all keys but the latest changes.
+    /// The target has the ticket key, and all data except the latest changes.
     Copied,
-    /// All engines are called on to hold the range.
+    /// The source has asked all engines to hold back their requests for the range.
     Calling,
-    /// A source that has owned all keys gives its function libraries their guards.
+    /// The source adds key guards to its function libraries. This happens only if it has owned all
+    /// keys so far, and so has not needed guards.
     Guarding,
-    /// The last request for the range is committed, and the last changes are on their way.
+    /// The last client request for the range is committed, and the last changes are being sent to
+    /// the target.
     Finishing,
     Completed,
 }
@@ -35,7 +38,8 @@ pub(super) enum Stage {
 pub(super) struct Source {
     worker: Worker<Transfer>,
     stage: Stage,
-    /// The request whose success leads to the next stage.
+    /// Sends the request that ends a stage. Each request is tagged with the stage that follows if
+    /// it succeeds.
     client: InternalClient<Stage>,
 }
 
@@ -66,7 +70,8 @@ impl Source {
         self.client.take_answer(number, answer);
     }
 
-    /// All engines of the ring, this one included, have reached the step `reached`.
+    /// Advances the move. `reached` is the handover step that all engines of the ring have reached,
+    /// including this engine.
     pub(super) fn advance(
         &mut self,
         cx: &mut Context<'_>,
@@ -92,7 +97,8 @@ impl Source {
                 self.worker.work_mut().finish();
             }
         }
-        // Clients may write at the target as soon as the ticket is renamed, so no value may follow it.
+        // Clients may write to the target as soon as the ticket is renamed, so no copied value may
+        // be sent after the `RENAME`.
         let is_last = self.stage == Stage::Finishing && !self.client.is_idle();
         if is_last || self.stage == Stage::Completed {
             return Ok(());
@@ -104,7 +110,9 @@ impl Source {
         Ok(())
     }
 
-    /// Changes of libraries are held, so none is overwritten. The transfer sends the result to the target.
+    /// Replaces the function libraries with guarded versions. Clients' changes of libraries are
+    /// held back at this stage, so this overwrites no such change. The transfer then copies the
+    /// guarded libraries to the target.
     fn guard_libraries(&mut self, cx: &mut Context<'_>, answer: &Bytes) -> Result<(), Failure> {
         if answer.starts_with(b"-ERR unknown command") {
             return Ok(());
@@ -143,7 +151,8 @@ impl Source {
                     Stage::Guarding,
                 );
             }
-            // Its answer shows that this replica still leads, and follows the effects of all requests.
+            // Send a `PING` through the log. Its answer proves that this replica is still the
+            // leader, and arrives after the effects of all earlier requests.
             Stage::Calling | Stage::Guarding if reached == Step::Closed => {
                 self.client
                     .ask(cx, self.worker.own_address(), &[b"PING"], Stage::Finishing);

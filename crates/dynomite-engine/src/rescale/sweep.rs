@@ -1,4 +1,5 @@
-//! Deletes the keys that a group does not own, through its log.
+//! The *sweep*: deletes the keys that a group does not own. The deletions go through the group's
+//! log, so they reach all replicas.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use super::transfer::{KeyScan, Throttle, unexpected};
 use super::work::{Failure, OwnRequest, Range, Work};
 use crate::interface::{Now, millis};
 
-/// Leaves most of a store's time to its clients.
+/// A rate limit that leaves most of a store's time to its clients.
 const KEYS_PER_SECOND: u64 = 100_000;
 
 #[derive(Debug)]

@@ -1,8 +1,10 @@
-//! The outcome of a handover, which the target's log decides.
+//! Decides whether a handover is completed or abandoned. The order of two writes in the target's
+//! log decides that.
 //!
-//! The source puts a key, the *ticket*, into the target's store. To complete the move it renames the
-//! ticket, and to abandon the move any engine deletes it. A full store refuses neither, and the outcome
-//! is on the target's disks before any write that follows from it.
+//! The source puts a key, the *ticket*, into the target's store. To complete the move, the source
+//! renames the ticket. To abandon the move, any engine deletes it. Both commands work even if the
+//! store is out of memory. The outcome is on the target's disks before any write that depends on
+//! it.
 
 use std::time::Duration;
 
@@ -22,7 +24,8 @@ pub(super) enum Outcome {
     Abandoned,
 }
 
-/// The ticket's name before and after the move is completed. Old files may have those of other epochs.
+/// The ticket's key name before and after the move is completed. The names include the epoch,
+/// because a store that loads old files may have the tickets of other epochs.
 pub(super) fn names(epoch: u64) -> [Vec<u8>; 2] {
     ["ticket", "given"].map(|it| [MOVE_KEY_PREFIX, format!("{it}:{epoch}").as_bytes()].concat())
 }
@@ -33,7 +36,8 @@ enum Asked {
     Outcome,
 }
 
-/// Abandons a move unless it is completed, and finds out which it is.
+/// Abandons a move by deleting its ticket, unless the move is already completed. Then checks for
+/// the renamed ticket to learn the outcome.
 #[derive(Debug, Default)]
 pub(super) struct Inquiry {
     client: InternalClient<Asked>,

@@ -1,4 +1,5 @@
-//! The seam between the work on a store's keys and the connections that carry it out.
+//! The interface between a sweep or a transfer, which decides what to read and write, and the
+//! worker that sends those requests.
 
 use bytes::Bytes;
 use dynomite_protocol::hidden::Hidden;
@@ -7,10 +8,11 @@ use dynomite_protocol::rescale::{FailureCause, Progress};
 use crate::interface::Now;
 pub(super) use crate::interface::Range;
 
-/// A write is one command, or one [`Block`](crate::store::Block).
+/// A request that a sweep or a transfer sends. A write is one command, or one transaction as a
+/// [`Block`](crate::store::Block).
 #[derive(Debug)]
 pub(super) enum OwnRequest {
-    /// A command for the own store, outside the log.
+    /// A command for the local store that does not go through the log.
     Read(Bytes),
     WriteOwn(Bytes),
     WriteTarget(Bytes),
@@ -19,9 +21,10 @@ pub(super) enum OwnRequest {
 #[derive(Debug)]
 pub(super) struct Failure {
     pub cause: FailureCause,
-    /// It reaches logs and the status.
+    /// Shown in logs and in the status, so it must contain no user data.
     pub message: String,
-    /// The key or the store's answer, for those who may read the data.
+    /// The key or the store's answer that caused the failure. Shown only to users who may read the
+    /// data.
     pub quote: Option<Hidden<Bytes>>,
 }
 
@@ -40,9 +43,11 @@ impl Failure {
     }
 }
 
-/// Requests of one kind are executed once, and answered in their order. A failure ends the work.
+/// A sweep or a transfer. Each request is executed once, and requests of the same kind are answered
+/// in order. A failure ends the work.
 pub(super) trait Work {
-    /// Called after every event and tick, until it returns `None`.
+    /// Returns the next request to send. Called repeatedly after every event and tick, until it
+    /// returns `None`.
     fn poll(&mut self, now: Now) -> Option<OwnRequest>;
     fn take_reply(&mut self, now: Now, reply: Bytes) -> Result<(), Failure>;
     fn take_own_answer(&mut self, now: Now, answer: Bytes) -> Result<(), Failure>;

@@ -1,4 +1,4 @@
-//! Runs a sweep or a transfer at a leader, for as long as its term lasts.
+//! Runs a sweep or a transfer on a leader. The work fails if the leader's term ends.
 
 use bytes::Bytes;
 use dynomite_protocol::order::Term;
@@ -24,7 +24,7 @@ pub(super) struct Worker<W> {
 }
 
 impl<W: Work> Worker<W> {
-    /// Work without a target has only its own group.
+    /// `target` is `None` for work that writes only to its own group, such as a sweep.
     pub(super) fn new(
         cx: &Context<'_>,
         work: W,

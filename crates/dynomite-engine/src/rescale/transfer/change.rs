@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 
 use crate::command;
 
-/// The types that can move in pieces.
+/// The data types whose large values can be moved in pieces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Type {
     String,
@@ -61,7 +61,7 @@ impl Change {
     }
 }
 
-/// The keys that an effect may have written. A key that it has only read is left out.
+/// The keys that an effect may have written. Keys that it has only read are left out.
 pub(super) fn written_keys(effect: &Request, change: Change) -> SmallVec<&[u8], 4> {
     let known = command::lookup(effect.arg(0));
     let name = known.map_or("", |it| it.name);
@@ -69,7 +69,7 @@ pub(super) fn written_keys(effect: &Request, change: Change) -> SmallVec<&[u8], 
     let places: SmallVec<usize, 4> = match found {
         _ if command::KEYLESS_EFFECTS.contains(&name) => SmallVec::new(),
         Some(all) => command::without_sources(name, &all).into(),
-        // Any word of an unknown command may be a key. Sending a key needlessly does no harm.
+        // Any argument of an unknown command may be a key. Sending a key needlessly does no harm.
         None if change == Change::Replacement => (1..effect.len()).collect(),
         None => SmallVec::from([1]),
     };

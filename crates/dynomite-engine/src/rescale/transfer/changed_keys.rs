@@ -6,7 +6,8 @@ use bytes::Bytes;
 
 use crate::limits::BOOKKEEPING_BYTES;
 
-/// Why a key is sent. The later the reason in this list, the larger a key that still moves whole.
+/// Why a key is sent. The reason sets the size above which the key is sent in pieces: that
+/// threshold is lowest for `Edited` and highest for `Replaced`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reason {
     Edited,

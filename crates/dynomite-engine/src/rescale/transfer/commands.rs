@@ -22,7 +22,8 @@ impl Commands {
         self.push_list(&[], words);
     }
 
-    /// Adds a command that ends with a list, unless the list is empty.
+    /// Adds a command that consists of `head` followed by the arguments in `list`. Adds nothing if
+    /// `list` is empty.
     pub(super) fn push_list(&mut self, head: &[&[u8]], list: &[impl AsRef<[u8]>]) {
         if list.is_empty() {
             return;
@@ -56,7 +57,8 @@ impl Commands {
         self.lengths.into_iter().map(move |it| rest.split_to(it))
     }
 
-    /// The only command, or a transaction of several.
+    /// Encodes the commands as one write: the command itself if there is only one, and otherwise a
+    /// transaction.
     pub(super) fn into_write(self) -> Bytes {
         if self.count() == 1 {
             return self.bytes.freeze();

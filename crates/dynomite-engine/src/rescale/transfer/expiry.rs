@@ -1,4 +1,5 @@
-//! Reads when keys expire, in the way that the store allows.
+//! Reads the expiry times of keys, with `PEXPIRETIME` if the store has that command and otherwise
+//! with `PTTL`.
 
 use bytes::Bytes;
 use dynomite_protocol::rescale::MOVE_KEY_PREFIX;

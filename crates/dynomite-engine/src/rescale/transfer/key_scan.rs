@@ -38,7 +38,7 @@ impl KeyScan {
         Some(write::strings_reply(words))
     }
 
-    /// Returns the keys in the reply. A key may come twice.
+    /// Returns the keys in the reply. `SCAN` may return a key more than once.
     pub(in crate::rescale) fn take_reply(&mut self, reply: &Bytes) -> Result<Vec<Bytes>, Failure> {
         self.awaits_reply = false;
         if matches!(self.step, Step::Count) {

@@ -53,7 +53,7 @@ use crate::rescale::work::interrupted;
 use crate::store;
 use crate::store::{carrier, is_any};
 
-/// The parts that both whole values and large keys use.
+/// The state that the senders of small keys and of large keys share.
 #[derive(Debug)]
 struct Context {
     own_requests: OwnRequests,
@@ -79,16 +79,17 @@ pub(super) struct Transfer {
     whole: WholeValues,
     large: LargeKeys,
     cx: Context,
-    /// When the next changes are sent, and how many changed keys need not wait until then.
+    /// When the next changed keys are sent, and how many changed keys are already due.
     changes_at: Duration,
     due_changes: usize,
-    /// Batches of changed keys since the scan's last turn.
+    /// Batches of changed keys that were sent since the last batch of scanned keys.
     urgent_batches: u32,
 }
 
 impl Transfer {
     pub(super) fn new(now: Now, range: Range, with_libraries: bool) -> Self {
-        // This is the first read, so its replies come before any key's size, and before any expiry.
+        // The probe is the first read. So it is known which expiry commands the store has before
+        // any key is read.
         let mut own_requests = OwnRequests::default();
         own_requests.read(Purpose::Probe, ExpiryReader::probe(), 0);
         Self {
@@ -120,7 +121,8 @@ impl Transfer {
         self.cx.own_requests.set_rate(rate);
     }
 
-    /// Takes each batch of effects of the leader's store, before the answers of that batch.
+    /// Records the changes in one batch of effects of the leader's store. Call it before the
+    /// answers of that batch are handled.
     pub(super) fn take_effects(&mut self, now: Now, effects: &Bytes) -> Result<(), Failure> {
         let mut in_other_database = false;
         for effect in store::commands(effects) {
@@ -134,7 +136,8 @@ impl Transfer {
             } else if effect.arg_is(0, "function") && self.libraries == Libraries::Sent {
                 self.libraries = Libraries::Changed;
             } else if in_other_database {
-                // The other databases stay where they are, but `MOVE` and `COPY` reach database 0.
+                // Only database 0 is moved. But `MOVE` and `COPY` in another database can write to
+                // database 0.
                 if is_any(&effect, &["move", "copy"]) {
                     self.note_change(&effect, Change::Replacement)?;
                 }
@@ -151,7 +154,8 @@ impl Transfer {
     }
 
     fn note_change(&mut self, effect: &Request, change: Change) -> Result<(), Failure> {
-        // Only expiries and evictions are left, and the target makes its own.
+        // Clients' writes have stopped, so only expiries and evictions remain. The target expires
+        // and evicts keys itself.
         if self.is_finishing {
             return Ok(());
         }
@@ -169,13 +173,13 @@ impl Transfer {
         Ok(())
     }
 
-    /// Whether the rest would take some tens of milliseconds.
+    /// Whether the remaining data could be sent within some tens of milliseconds.
     pub(super) fn is_caught_up(&self) -> bool {
         self.activity() == Activity::OnlyChanges && self.backlog() <= CAUGHT_UP_BYTES
     }
 
-    /// Sends the rest at full speed. Clients' writes to the range have stopped, and
-    /// [`Self::take_effects`] has had all their effects.
+    /// Sends the remaining data at full speed. Call it when clients' writes to the range have
+    /// stopped, and all their effects have been passed to [`Self::take_effects`].
     pub(super) fn finish(&mut self) {
         self.is_finishing = true;
         self.set_rate(None);
@@ -203,7 +207,8 @@ impl Transfer {
         if self.is_finishing || now.since_start >= self.changes_at {
             self.changes_at = now.since_start + CHANGES_INTERVAL;
             self.large.wake();
-            // A key that waits for the end of the scan is sent once for many changes.
+            // Changed keys wait for the end of the scan, so that a key with many changes is sent
+            // only once.
             let waits =
                 activity == Activity::Scan && self.cx.changed.memory() < URGENT_CHANGES_BYTES;
             self.due_changes = if waits { 0 } else { self.cx.changed.len() };
@@ -217,7 +222,7 @@ impl Transfer {
             self.cx.own_requests.read(Purpose::Libraries, reads, 0);
         }
         while self.cx.own_requests.has_room(now) {
-            // Each part has a turn, so that none starves.
+            // Give each kind of work one turn, so that no kind starves.
             let turns = [
                 self.large.advance(&mut self.cx),
                 self.whole.advance(&mut self.cx),

@@ -1,4 +1,4 @@
-//! The reads and writes that wait for an answer, each with its purpose.
+//! The transfer's reads and writes that wait for an answer, each with its purpose.
 
 use std::collections::VecDeque;
 
@@ -34,10 +34,10 @@ struct OpenRead {
 pub(super) struct OwnRequests {
     unsent: VecDeque<OwnRequest>,
     reads: VecDeque<OpenRead>,
-    /// A write names the large key that waits for its answer.
+    /// For each write in flight, the large key that waits for its answer, if any.
     own_writes: VecDeque<Option<KeyId>>,
     target_writes: VecDeque<(Option<KeyId>, usize)>,
-    /// The used part of the window.
+    /// How many bytes of the flow-control window are in use.
     cost: usize,
     window: Window,
     throttle: Throttle,
@@ -58,15 +58,16 @@ impl OwnRequests {
         self.window.bytes() / 3
     }
 
-    /// Whether the window and the rate allow another read. A write never waits, so that writes keep
-    /// the order of their reads.
+    /// Whether the window and the rate limit allow another read. Writes are never throttled, so
+    /// that they keep the order of their reads.
     pub(super) fn has_room(&mut self, now: Now) -> bool {
         self.cost < self.window.bytes() && self.throttle.is_open(now)
     }
 
     pub(super) fn read(&mut self, purpose: Purpose, reads: Commands, expected_bytes: usize) {
         let cost = expected_bytes + reads.bytes() + KEY_COST;
-        // Without this deposit, a whole window would leave at once whenever the rate allows a read.
+        // Charge the rate limit now, and refund it with the reply. Otherwise a full window of reads
+        // would be sent at once whenever the rate limit allows one read.
         self.throttle.spend(cost);
         self.cost += cost;
         self.reads.push_back(OpenRead {
@@ -102,7 +103,7 @@ impl OwnRequests {
         Some(own_request)
     }
 
-    /// Returns the oldest read when it has a reply for each of its commands.
+    /// Stores a reply. Returns the oldest read once it has a reply for each of its commands.
     pub(super) fn take_reply(&mut self, reply: Bytes) -> Option<(Purpose, Vec<Bytes>)> {
         let read = self.reads.front_mut()?;
         read.replies.push(reply);

@@ -1,4 +1,4 @@
-//! Decides when clients have outrun the copy.
+//! Detects that clients write faster than the move can copy, so that the move would never finish.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::limits::{CAUGHT_UP_BYTES, LARGE_KEY, MAX_LATE_KEYS, OUTRUN_AFTER};
 use crate::interface::{Now, millis};
 use crate::rescale::work::Failure;
 
-/// What a copy is busy with, apart from changes.
+/// What a copy is working on, besides sending changed keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Activity {
     Scan,
@@ -25,7 +25,8 @@ pub(super) struct Pace {
     keys: u64,
     lowest_backlog: usize,
     last_progress: Duration,
-    /// The large keys that clients have written since the backlog was small, and the last of them.
+    /// How many large keys clients have written since the backlog was last small, and the latest of
+    /// those keys.
     late_keys: u32,
     last_late_key: Option<Bytes>,
 }
@@ -97,7 +98,8 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// The second in which the copy is outrun, while clients write a large key in each second.
+    /// The second in which the copy is declared too slow, while clients write one large key per
+    /// second.
     fn outrun_at(activity: Activity, mebibytes: impl Fn(u64) -> u64) -> Option<u64> {
         let mut pace = Pace::new(Now::default());
         (0..200).find(|&second| {

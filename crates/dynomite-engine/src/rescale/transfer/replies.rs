@@ -1,4 +1,4 @@
-//! Reads the replies of stores. A reply of another form fails the move.
+//! Parses the replies of stores. A reply of an unexpected form fails the move.
 
 use bytes::Bytes;
 use dynomite_protocol::hidden::Gist;
@@ -8,7 +8,7 @@ use dynomite_protocol::resp::reply;
 use crate::rescale::work::{Failure, interrupted};
 use crate::store::carrier::Unfit;
 
-/// How the errors begin that another attempt is unlikely to meet.
+/// The prefixes of transient errors, which another attempt is unlikely to hit.
 const PASSING: [&str; 9] = [
     "-ERR Dynomite:",
     "-ERR Peer:",
@@ -109,7 +109,8 @@ pub(super) fn check_target(answer: &[u8]) -> Result<(), Failure> {
     }
 }
 
-/// Whether the store has executed a command that earlier stores lack.
+/// Whether the store supports the command that got this reply. Older store releases answer "unknown
+/// command".
 pub(super) fn knows_command(reply: &[u8]) -> Result<bool, Failure> {
     if reply.starts_with(b"-ERR unknown command") {
         Ok(false)
@@ -124,7 +125,8 @@ pub(super) fn count(reply: &[u8]) -> Result<usize, Failure> {
     usize::try_from(integer(reply)?).map_err(|_| unexpected(reply))
 }
 
-/// A value in a list of names and values, as `XINFO` gives it. Empty if the name is missing.
+/// Looks up a value in a flat list of names and values, as `XINFO` returns it. Empty if the name is
+/// missing.
 pub(super) fn field(pairs: &[Bytes], name: &str) -> Bytes {
     let is_name = |it: &Bytes| reply::string(it).is_some_and(|it| it == name);
     let pair = pairs.as_chunks().0.iter().find(|[it, _]| is_name(it));

@@ -8,7 +8,7 @@ use crate::limits::TICK;
 #[derive(Debug, Default)]
 pub(in crate::rescale) struct Throttle {
     per_second: Option<u64>,
-    /// When the rate has made up for all that was spent.
+    /// The time from which the rate limit allows more work, given all that has been spent.
     opens_at: Duration,
 }
 
@@ -27,7 +27,8 @@ impl Throttle {
     }
 
     pub(in crate::rescale) fn is_open(&mut self, now: Now) -> bool {
-        // An idle engine asks only at each tick, so the time since the last tick still counts.
+        // Allow up to one tick of unused time as credit, because an idle engine calls this only
+        // once per tick.
         self.opens_at = self.opens_at.max(now.since_start.saturating_sub(TICK));
         self.opens_at <= now.since_start
     }

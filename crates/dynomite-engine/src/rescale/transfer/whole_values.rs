@@ -1,7 +1,7 @@
 //! Sends keys that are small enough for one command.
 //!
-//! A batch asks for the sizes of its keys, then for their strings, and then for dumps of the other
-//! types. Strings take their own way because a dump is compressed and has a checksum.
+//! A batch first reads the sizes of its keys, then the values of the strings, and then dumps of the
+//! other types. Strings are not dumped, because a dump costs compression and a checksum.
 
 use std::collections::VecDeque;
 
@@ -19,7 +19,7 @@ use crate::interface::Now;
 use crate::rescale::work::Failure;
 use crate::store::carrier;
 
-/// Elements from which the store estimates the size of a key.
+/// How many elements `MEMORY USAGE` samples to estimate the size of a key.
 const SAMPLES: &[u8] = b"64";
 
 #[derive(Debug)]
@@ -32,22 +32,23 @@ pub(super) enum Batch {
 
 #[derive(Debug, Default)]
 pub(super) struct WholeValues {
-    /// Keys whose size the store has not told yet: all, and those from the scan.
+    /// How many keys still wait for their size: in total, and among the keys from the scan.
     unmeasured: usize,
     unmeasured_scanned: usize,
     measured: VecDeque<(Bytes, usize)>,
     measured_bytes: usize,
-    /// A moving average.
+    /// A moving average of the key sizes.
     usual_size: usize,
 }
 
 impl WholeValues {
-    /// Only few keys wait here, because a key may grow after its size was read.
+    /// Whether more keys may be added. The queue is kept short, because a key may grow after its
+    /// size was read.
     pub(super) fn takes_keys(&self) -> bool {
         self.unmeasured + self.measured.len() < 2 * BATCH_KEYS
     }
 
-    /// Whether a key of the scan may still turn out to be large.
+    /// Whether a scanned key still waits for its size, and so may turn out to be large.
     pub(super) fn measures_scanned_keys(&self) -> bool {
         self.unmeasured_scanned > 0
     }
@@ -134,7 +135,8 @@ impl WholeValues {
         Ok(())
     }
 
-    /// The work that is left, in bytes, with so many further keys of unknown size.
+    /// The work that is left, in bytes, including an estimate for `further_keys` more keys of
+    /// unknown size.
     pub(super) fn backlog(&self, further_keys: usize) -> usize {
         (self.unmeasured + further_keys) * (self.usual_size + KEY_COST)
             + self.measured.len() * KEY_COST
@@ -154,7 +156,7 @@ fn take_strings(
     let (mut reads, mut others, mut bytes) = (Commands::default(), Vec::new(), 0);
     for (((key, size), value), expiry) in keys.into_iter().zip(&values).zip(&found[1..]) {
         match (replies::string_or_nil(value)?, cx.expiry.read(now, expiry)?) {
-            // The key has grown meanwhile, and this write would overwrite its pieces.
+            // The key has since grown and is moving in pieces, which this write would overwrite.
             _ if large.contains(&key) => {}
             (_, Expiry::Gone) => gone.push(key),
             (Some(value), Expiry::Never) => pairs.extend([key, value]),
@@ -187,7 +189,7 @@ fn take_dumps(
 ) -> Result<Commands, Failure> {
     let mut writes = Commands::default();
     for (key, [dump, expiry]) in keys.iter().zip(found.as_chunks().0) {
-        // The store's samples have missed the large elements.
+        // `MEMORY USAGE` has underestimated the key, because its samples missed the large elements.
         if dump == reply::TOO_LARGE || dump.len() > MAX_WHOLE_KEY {
             large.add(key, dump.len().max(MAX_WHOLE_KEY + 1));
         }

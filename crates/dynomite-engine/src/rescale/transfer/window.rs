@@ -1,8 +1,9 @@
 //! Sliding-window flow control for a copy, with the bandwidth-delay product as the window.
 //!
-//! A client's request may wait behind the unanswered bytes, so a scan sends only as many as its speed
-//! needs: 96 kB at a round trip of 1 ms. The shortest round trip counts, as in BBR, because longer
-//! samples include the queue that the copy itself has built.
+//! A client's request may be queued behind the copy's unanswered bytes. So a scan keeps only as
+//! many bytes in flight as its target speed needs: 96 kB at a round trip of 1 ms. The shortest
+//! round trip is used, as in BBR, because longer samples include the queue that the copy itself has
+//! built.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,25 +11,28 @@ use std::time::Duration;
 use super::limits::PIECE_BYTES;
 use crate::interface::Now;
 
-/// The product at a round trip of 0.5 ms. Each of the three batches in the window then has 16 KiB;
-/// smaller batches would need more commits for the same data.
+/// The smallest window: the bandwidth-delay product at a round trip of 0.5 ms. Each of the three
+/// batches in the window then has 16 KiB. Smaller batches would need more commits for the same
+/// data.
 const NARROWEST: usize = 48 << 10;
-/// Two pieces of a large key, so the source reads a piece while the target writes the other piece.
-/// A client waits about 2 ms behind them on a link of 1 Gbit/s.
+/// The largest window: two pieces of a large key, so that the source reads one piece while the
+/// target writes the other. A client waits about 2 ms behind them on a link of 1 Gbit/s.
 const WIDEST: usize = 2 * PIECE_BYTES;
-/// The speed that a scan aims at. It is a chosen value: 96 MB/s are three quarters of 1 Gbit/s.
+/// The target speed of a scan. The value is a choice, not a measurement: 96 MB/s is three quarters
+/// of 1 Gbit/s.
 const BYTES_PER_MICROSECOND: u128 = 96;
 
 #[derive(Debug, Default)]
 pub(super) struct Window {
-    /// When the target's unanswered writes were sent.
+    /// When each unanswered write to the target was sent.
     sent_at: VecDeque<Duration>,
     shortest_round_trip: Option<Duration>,
     is_urgent: bool,
 }
 
 impl Window {
-    /// Changes are urgent, because clients could outrun them. A scan is not.
+    /// An urgent transfer uses the largest window. Changed keys are urgent, because clients could
+    /// otherwise write faster than the copy. A scan is not urgent.
     pub(super) fn set_urgent(&mut self, is_urgent: bool) {
         self.is_urgent = is_urgent;
     }

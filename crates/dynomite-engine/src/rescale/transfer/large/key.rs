@@ -1,4 +1,5 @@
-//! One large key, which moves in rounds: some reads at the source, and one transaction at the target.
+//! One large key, which moves in rounds. A round is some reads at the source, followed by this
+//! transaction at the target:
 //!
 //! ```text
 //!   PERSIST key    so that the key cannot expire within the transaction
@@ -8,8 +9,8 @@
 //!   PEXPIREAT key  once the key is complete
 //! ```
 //!
-//! The target may expire or evict the key between two rounds, and the next piece would then build half
-//! a value. The two `EXISTS` show that, and the key begins again.
+//! The target may expire or evict the key between two rounds, and the next piece would then create
+//! an incomplete value. The two `EXISTS` detect that, and the copy of the key restarts.
 
 use bytes::Bytes;
 use dynomite_protocol::hidden::Gist;
@@ -27,7 +28,7 @@ use crate::rescale::transfer::own_requests::Purpose;
 use crate::rescale::transfer::{Context, replies};
 use crate::rescale::work::Failure;
 
-/// A round without content takes about as long as this many bytes.
+/// The fixed cost of a round: an empty round takes about as long as sending this many bytes.
 const ROUND_COST: usize = 4 * KEY_COST;
 
 /// One attempt to move a key.
@@ -37,18 +38,20 @@ pub(in crate::rescale::transfer) struct KeyId {
     pub(super) serial: u64,
 }
 
-/// Why an attempt ends. A text follows the word "because" in a message.
+/// Why an attempt to move a key has failed. Each text completes the message "a key … cannot move,
+/// because …".
 #[derive(Debug)]
 pub(super) enum Setback {
-    /// The next attempt may work.
+    /// The key was replaced or changed during the copy. The next attempt may succeed.
     Replaced(String),
     Evicted,
-    /// The key can only move whole.
+    /// The key cannot be copied in pieces, only as one value.
     NoPieces(String),
     Failed(Failure),
 }
 
-/// The name of a command or a type. The store has chosen it, so it is no data of a user.
+/// Formats the name of a command or a type for a message. The name comes from the store, so it
+/// reveals no user data.
 fn store_word(name: &[u8]) -> String {
     shown(name.trim_ascii_end())
 }
@@ -71,7 +74,8 @@ impl Setback {
         Self::Replaced("clients keep replacing it: pause those clients, or split the key".into())
     }
 
-    /// An error mostly means that the key has changed, and that the effect is still on its way.
+    /// Fails if any reply is an error. That mostly means that the key has changed, and that the
+    /// change's effect has not arrived yet.
     pub(super) fn check(found: &[Bytes]) -> Result<(), Self> {
         match found.iter().find(|it| reply::is_error(it)) {
             None => Ok(()),
@@ -89,7 +93,7 @@ impl Setback {
 #[derive(Debug)]
 enum Content {
     NotBegun,
-    /// The store has been asked for the type.
+    /// The store has been asked for the key's type, and has not answered yet.
     Unknown,
     Members(Type, Box<Members>),
     Sequence(Type, Box<Sequence>),
@@ -100,13 +104,14 @@ pub(super) struct LargeKey {
     id: KeyId,
     size: usize,
     content: Content,
-    /// Whether the key is in a queue, or has a request open.
+    /// Whether the key is in a queue, or has a request in flight.
     is_active: bool,
     /// Whether the key has changed since the last round began.
     needs_round: bool,
     /// Whether the target has the key after the last round; `None` before the first round.
     is_at_target: Option<bool>,
-    /// The commands of the open round, without the one for its expiry.
+    /// The number of commands in the current round's transaction, not counting the final
+    /// `PEXPIREAT`.
     round_commands: usize,
 }
 
@@ -131,7 +136,7 @@ impl LargeKey {
         self.size
     }
 
-    /// Whether all pieces were sent, so that only edits are left.
+    /// Whether all pieces have been sent, so that only later edits remain to be sent.
     pub(super) fn is_complete(&self) -> bool {
         match &self.content {
             Content::NotBegun | Content::Unknown => false,
@@ -164,12 +169,13 @@ impl LargeKey {
         self.unsent_bytes() + if self.is_active { ROUND_COST } else { 0 }
     }
 
-    /// Whether the next round should not wait for more edits.
+    /// Whether the next round should start at once, instead of collecting more edits.
     pub(super) fn is_behind(&self) -> bool {
         !self.is_complete() || self.unsent_bytes() >= PIECE_BYTES
     }
 
-    /// Returns whether the caller must put the key into a queue.
+    /// Marks the key as active if it has work to do. Returns whether the caller must put the key
+    /// into a queue.
     pub(super) fn enqueue(&mut self) -> bool {
         let has_work = self.needs_round || self.unsent_bytes() > 0;
         has_work && !std::mem::replace(&mut self.is_active, true)
@@ -215,7 +221,8 @@ impl LargeKey {
                 sequence.ask(&mut reads);
             }
         }
-        // As the last read, it also shows that the key had not expired during the others.
+        // Read the expiry last, so that it also proves that the key did not expire during the other
+        // reads.
         cx.expiry.ask(&self.id.name, &mut reads);
         self.needs_round = false;
         cx.own_requests
@@ -290,7 +297,8 @@ impl LargeKey {
         if (replies::integer(before)? == 1) != self.is_at_target.unwrap_or(false) {
             return Err(Setback::Evicted);
         }
-        // Only a replayed edit can fail because the key has changed.
+        // Hashes and sets replay no edits that a change of the key could break, so an error from
+        // the target fails the whole move. For the other types, an error only restarts this key.
         if matches!(self.content, Content::Members(..)) {
             replies::check_target(answer)?;
         }
@@ -302,7 +310,8 @@ impl LargeKey {
         Ok(())
     }
 
-    /// Frees what the attempt has written. Overwriting a large value would block the target.
+    /// Deletes what this attempt has written, with `UNLINK`. Simply overwriting a large value would
+    /// block the target.
     pub(super) fn clean_up(&self, cx: &mut Context) {
         cx.own_requests
             .write_target(None, Commands::of(&[b"UNLINK", &self.id.name]));

@@ -1,7 +1,9 @@
-//! Replays `LMOVE` between two lists, whose effect does not contain the element.
+//! Replays an `LMOVE` between two lists. This is hard because the effect of `LMOVE` does not
+//! contain the moved element.
 //!
-//! The giving list replays a pop. The taking list replays the push of a placeholder. Then the ends of
-//! that list are read through the log, at a known place among its edits, and overwrite the placeholders.
+//! For the source list, the target replays a pop. For the destination list, it replays the push of
+//! a placeholder. The real elements at the ends of that list are then read through the log, which
+//! gives the read a known position among the list's edits. These elements replace the placeholders.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, write};
@@ -16,19 +18,22 @@ const RIGHT: usize = 1;
 const PUSH: [&[u8]; 2] = [b"LPUSH", b"RPUSH"];
 const POP: [&[u8]; 2] = [b"LPOP", b"RPOP"];
 
-/// Elements at one end that may be placeholders; beyond, the list begins again.
+/// The most elements at the ends of a list that may be placeholders. Above this limit, the copy of
+/// the list restarts.
 const MAX_UNKNOWN: usize = 16_384;
 
 #[derive(Debug, Default)]
 pub(super) struct ListEnds {
     key: Bytes,
-    /// A write of this key shows the place of a read among the effects.
+    /// A helper key that is written together with each read. The effect of that write marks the
+    /// read's position among the effects.
     marker: Bytes,
     /// How far from each end a placeholder may be.
     depths: [usize; 2],
-    /// How many elements the open read takes from each end.
+    /// How many elements the read in flight fetches from each end.
     asked: [usize; 2],
-    /// The number of unsent edits before that read, and the depths at that moment.
+    /// Set once the marker's effect has arrived: the number of unsent edits that precede the read,
+    /// and `depths` at that moment.
     cut: Option<(usize, [usize; 2])>,
 }
 
@@ -45,7 +50,7 @@ impl ListEnds {
         self.depths[LEFT] + self.depths[RIGHT]
     }
 
-    /// An edit in the form that the target gets.
+    /// Converts an edit into the command that the target replays.
     pub(super) fn replayable(&mut self, effect: &Request) -> Result<Bytes, Setback> {
         let is_move = is_any(effect, &["lmove", "rpoplpush"]);
         let is_rotation = is_move && effect.arg(1) == effect.arg(2);
@@ -55,7 +60,7 @@ impl ListEnds {
             return Err(Setback::rewritten_by(effect));
         }
         if is_move && !is_rotation {
-            // `RPOPLPUSH` has neither word.
+            // `RPOPLPUSH` has no `LEFT` or `RIGHT` arguments, so the defaults are its directions.
             let from = if effect.arg_is(3, "left") {
                 LEFT
             } else {
@@ -82,7 +87,8 @@ impl ListEnds {
     }
 
     pub(super) fn ask(&mut self) -> Commands {
-        // More elements may be pushed before the read is executed.
+        // Read more than needed, because clients may push more elements before the read is
+        // executed.
         self.asked = self.depths.map(|depth| 2 * depth + 4);
         let last = decimal(self.asked[LEFT] - 1);
         let first = format!("-{}", self.asked[RIGHT]);
@@ -100,7 +106,8 @@ impl ListEnds {
         }
     }
 
-    /// The commands that overwrite the placeholders, and their place among the unsent edits.
+    /// The commands that replace the placeholders, and the index at which to insert them among the
+    /// unsent edits.
     pub(super) fn repairs(&mut self, answer: &Bytes) -> Result<(usize, Commands), Setback> {
         let (place, depths) = self.cut.take().unwrap_or_default();
         let [_, _, ends @ ..] = replies::tuple::<4>(answer)?;

@@ -1,5 +1,6 @@
-//! A large hash, set or sorted set. Its members move as small keys do: a scan finds their names, each
-//! edit names some again, and every named member is read and then written or removed.
+//! Copies a large hash, set or sorted set. Its members move in the same way as small keys: a scan
+//! finds their names, and each edit marks the members that it changes. Every found or marked member
+//! is read at the source, and then written or removed at the target.
 
 use std::collections::BTreeSet;
 
@@ -52,14 +53,17 @@ pub(super) struct Members {
     is_complete: bool,
     piece: PieceSize,
     changed: BTreeSet<Bytes>,
-    /// Each `ZREMRANGEBYSCORE` is replayed. If that removes a member which was added later, the
-    /// effect of that addition comes later too, and names the member again.
+    /// The `ZREMRANGEBYSCORE` commands to replay at the target. A replay may wrongly remove a
+    /// member that was added later. But the effect of that addition also arrives later, and causes
+    /// the member to be sent again.
     removals: Vec<Bytes>,
     memory: usize,
-    /// The members of the open round. Between rounds, the members that the scan has found.
+    /// The members that the current round reads. Between rounds, the members that the scan has
+    /// found.
     round: Vec<Bytes>,
     round_removals: usize,
-    /// Whether the open round compares the lengths of a sorted set.
+    /// Whether the current round compares the length of a sorted set at the source and at the
+    /// target.
     compares: bool,
     surplus: Surplus,
 }
@@ -216,12 +220,13 @@ impl Members {
     }
 }
 
-/// The members that an edit names, and perhaps some of its options, which are then read in vain.
+/// The members in the arguments of an edit. The result may include some option keywords, which only
+/// causes needless reads.
 fn named_members(effect: &Request) -> impl Iterator<Item = &[u8]> {
     let (first, step) = if is_any(effect, &["hincrby", "hmset", "hset", "hsetnx"]) {
         (2, 2)
     } else if is_any(effect, &["smove", "zadd", "zincrby"]) {
-        // The last word is a member, however many options come first.
+        // Count from the end: the last argument is a member, however many options come first.
         (3 + effect.len() % 2, 2)
     } else if effect.arg_is(0, "hsetex") {
         let fields = (2..effect.len()).find(|&at| effect.arg_is(at, "fields"));

@@ -1,7 +1,8 @@
-//! Keys that move in pieces, and whose later edits move without the rest of the value.
+//! Moves large keys in pieces. Later edits of such a key are sent alone, without the rest of the
+//! value.
 //!
-//! The pieces are written under the key's own name. No client sees half a value, because the target
-//! does not own the key yet.
+//! The pieces are written under the key's real name. No client sees an incomplete value, because
+//! the target does not own the key yet.
 //!
 //! | type | first copy | later edits |
 //! |---|---|---|
@@ -62,14 +63,15 @@ impl Totals {
     }
 }
 
-/// A key with work has one request open, or is in one of the three queues.
+/// All large keys of a transfer. A key that has work left either has one request in flight, or is
+/// in one of the three queues.
 #[derive(Debug, Default)]
 pub(super) struct LargeKeys {
     keys: BTreeMap<Bytes, LargeKey>,
-    /// Keys that have not begun.
+    /// Keys whose copy has not started.
     waiting: VecDeque<KeyId>,
     ready: VecDeque<KeyId>,
-    /// Complete keys that collect edits until [`Self::wake`].
+    /// Fully copied keys that collect edits until the next [`Self::wake`].
     edited: VecDeque<KeyId>,
     totals: Totals,
     last_serial: u64,
@@ -77,7 +79,7 @@ pub(super) struct LargeKeys {
 }
 
 impl LargeKeys {
-    /// The size above which a key belongs here.
+    /// The size above which a key is moved in pieces.
     pub(super) fn threshold(&self, reason: Reason) -> usize {
         match reason {
             Reason::Edited if self.keys.len() < MAX_EDITED_KEYS => EDITED_KEY,
@@ -109,7 +111,7 @@ impl LargeKeys {
         self.ready.append(&mut self.edited);
     }
 
-    /// Starts the next request of one key. Returns whether a key was in line.
+    /// Starts the next request of one key. Returns whether any key was queued.
     pub(super) fn advance(&mut self, cx: &mut Context) -> bool {
         let may_begin = self.totals.copying_bytes < COPYING_BYTES;
         let next = may_begin.then(|| self.waiting.pop_front()).flatten();
@@ -120,7 +122,8 @@ impl LargeKeys {
         true
     }
 
-    /// Looks for the effect by which one of the move's own writes shows its place among the edits.
+    /// Checks whether an effect is one of the move's own writes to a helper key. Such an effect
+    /// marks the position of a snapshot or a read among the key's edits.
     pub(super) fn note_cut(&mut self, effect: &Request) {
         let (name, helper) = if effect.arg_is(0, "copy") {
             (effect.arg(1), effect.arg(2))
@@ -178,7 +181,8 @@ impl LargeKeys {
         answer: &Bytes,
         cx: &mut Context,
     ) -> Result<(), Failure> {
-        // A write with an unknown outcome fails the move even if its key was given up meanwhile.
+        // A write with an unknown outcome fails the move, even if the attempt to copy its key has
+        // been abandoned since.
         if reply::is_error(answer) {
             return replies::check_target(answer);
         }
@@ -190,8 +194,9 @@ impl LargeKeys {
         Some(self.keys.get(name)?.id().clone())
     }
 
-    /// Every change of a key passes here, which keeps totals and queues right. `None` for an attempt
-    /// that was given up.
+    /// Applies `step` to a key, and keeps the totals and the queues up to date. Every change of a
+    /// key must go through this method. Returns `None` if this attempt to copy the key has been
+    /// abandoned.
     fn update<T>(&mut self, id: &KeyId, step: impl FnOnce(&mut LargeKey) -> T) -> Option<T> {
         let key = self.keys.get_mut(&id.name).filter(|it| it.id() == id)?;
         self.totals.subtract(key);
@@ -207,7 +212,8 @@ impl LargeKeys {
         Some(outcome)
     }
 
-    /// After a setback the key begins again as a changed key, which moves whole if it can.
+    /// Handles the outcome of a step. After a failed attempt, the key is queued again as a changed
+    /// key, and is sent as one value if it is small enough.
     fn settle(
         &mut self,
         id: &KeyId,
@@ -254,7 +260,7 @@ impl LargeKeys {
         self.totals.memory
     }
 
-    /// The key with the most unsent edits, if they are many.
+    /// The key with the most unsent edits, if those edits use more memory than `LARGE_KEY`.
     pub(super) fn busiest(&self) -> Option<&Bytes> {
         let (name, key) = self.keys.iter().max_by_key(|(_, key)| key.memory())?;
         (key.memory() > LARGE_KEY).then_some(name)

@@ -1,4 +1,5 @@
-//! How many elements to read at a time. Their size is unknown until the store has given them.
+//! How many elements to read at a time. The count adapts, because the size of the elements is
+//! unknown until the store has returned some.
 
 use crate::rescale::transfer::limits::{PIECE_BYTES, PIECE_ELEMENTS};
 

@@ -1,8 +1,10 @@
-//! A large string, list or stream. Its edits depend on positions, so each must be replayed exactly once.
+//! Copies a large string, list or stream. Edits of these types depend on positions, so each edit
+//! must be replayed exactly once.
 //!
-//! That needs a first copy with a known place among the effects. The key itself gives one if no edit
-//! arrives while it is read. Otherwise a `COPY` through the log makes a *snapshot*: the edits before
-//! the effect of that `COPY` are in the snapshot, and the edits after it are replayed.
+//! That requires knowing exactly which edits the first copy contains. Reading the key itself is
+//! enough if no edit arrives during the read. Otherwise a `COPY` through the log creates a
+//! *snapshot* of the key. Edits before the effect of that `COPY` are in the snapshot, and edits
+//! after it are replayed.
 
 use std::collections::VecDeque;
 
@@ -24,7 +26,7 @@ use crate::store::is_any;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     ReadingKey,
-    /// An edit has spoiled the pieces of the key.
+    /// An edit arrived while the key was being read, so the pieces sent so far are invalid.
     NeedsSnapshot,
     /// The effect of the `COPY` has not arrived.
     AwaitsSnapshot,
@@ -36,7 +38,8 @@ enum Phase {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum OwnWrite {
     Snapshot,
-    /// Follows the last piece. Its answer comes after the effect of every edit that a piece has seen.
+    /// A write that follows the last piece. Its answer arrives after the effect of every edit that
+    /// any piece may contain.
     Barrier,
     ListEnds,
 }
@@ -48,7 +51,8 @@ pub(super) struct Sequence {
     snapshot: Bytes,
     phase: Phase,
     ranges: Ranges,
-    /// The last request, unless it was a round.
+    /// The purpose of the last request, if that was a write at the source and not a round of
+    /// copying.
     own_write: Option<OwnWrite>,
     edits: VecDeque<Bytes>,
     memory: usize,
@@ -124,7 +128,8 @@ impl Sequence {
         Commands::of(&[b"UNLINK", &self.snapshot])
     }
 
-    /// The next request, unless it is a round.
+    /// The next write at the source, if one is needed. `None` means that the next request is a
+    /// round of copying.
     pub(super) fn next_own_write(&mut self) -> Option<Commands> {
         let last = self.own_write.take();
         let (purpose, writes) = if self.phase == Phase::NeedsSnapshot {
@@ -206,8 +211,9 @@ impl Sequence {
     }
 }
 
-/// A store makes an approximate trim exact for its replicas, but may leave the option `LIMIT` in the
-/// effect. A primary refuses that combination.
+/// Removes the option `LIMIT` from the effect of `XADD` or `XTRIM`. A store turns an approximate
+/// trim into an exact trim for its replicas, but may leave `LIMIT` in the effect. The target is a
+/// primary, and rejects `LIMIT` with an exact trim.
 fn without_trim_limit(effect: &Request) -> Bytes {
     let mut at = 2;
     while is_any(effect, &["xadd", "xtrim"]) {

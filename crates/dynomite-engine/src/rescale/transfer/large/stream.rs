@@ -1,6 +1,7 @@
-//! Rebuilds a stream: its groups, their consumers, the entries with their deliveries, and its counters.
+//! Rebuilds a large stream at the target: its consumer groups, their consumers, the entries with
+//! their pending deliveries, and the stream's counters.
 //!
-//! No command sets the idle time of a consumer, so that time begins again.
+//! No command can set the idle time of a consumer, so that time restarts from zero.
 
 use std::collections::BTreeMap;
 
@@ -51,7 +52,7 @@ struct Entry {
 
 #[derive(Debug)]
 pub(super) struct StreamCopy {
-    /// The commands that follow the last entry; `None` until the stream is described.
+    /// The commands to send after the last entry; `None` until the stream's `XINFO` has been read.
     closing: Option<Commands>,
     /// The groups whose consumers were not read yet.
     new_groups: Vec<Bytes>,
@@ -73,7 +74,7 @@ impl StreamCopy {
         }
     }
 
-    /// The rows of each read of a piece.
+    /// How many rows each `XRANGE` and `XPENDING` of one piece asks for.
     fn rows(&self) -> usize {
         self.piece
             .elements()
@@ -135,7 +136,7 @@ impl StreamCopy {
         if reply::integer(&field(&stream, "pids-tracked")).is_some_and(|it| it > 0) {
             return Err(unreadable("idempotent producers"));
         }
-        // Only a group creates a stream without adding an entry.
+        // `XGROUP CREATE … MKSTREAM` is the only way to create a stream without adding an entry.
         writes.push(&[b"XGROUP", b"CREATE", key, b"new", b"0", b"MKSTREAM"]);
         writes.push(&[b"XGROUP", b"DESTROY", key, b"new"]);
         let number = |name| reply::integer(&field(&stream, name)).map(decimal);
@@ -214,7 +215,8 @@ impl StreamCopy {
     fn write_entry(&mut self, key: &[u8], id: EntryId, entry: &Entry, writes: &mut Commands) {
         let (id, is_deleted) = (id.word(), entry.fields.is_empty());
         if is_deleted {
-            // Only an existing entry can be claimed.
+            // `XCLAIM` needs an existing entry, so add a dummy for an entry that was deleted while
+            // it was pending.
             writes.push(&[b"XADD", key, &id, b"", b""]);
         } else {
             writes.push_list(&[b"XADD", key, &id], &entry.fields);
@@ -226,7 +228,8 @@ impl StreamCopy {
             let options: [&[u8]; 6] = [b"TIME", &time, b"RETRYCOUNT", &count, b"FORCE", b"JUSTID"];
             writes.push_list(&claim, &options);
         }
-        // The closing `XTRIM` takes those before the first entry. Unlike `XDEL`, it leaves no trace.
+        // Dummies before the first real entry are removed by the final `XTRIM` instead. Unlike
+        // `XDEL`, that does not change the stream's highest deleted id.
         if is_deleted && self.has_sent_entry {
             writes.push(&[b"XDEL", key, &id]);
         }

@@ -1,8 +1,10 @@
-//! Finds the members that a sorted set has lost by an edit which does not name them, as `ZPOPMIN` does.
+//! Finds the members that were removed from a sorted set by a command that does not list them, such
+//! as `ZPOPMIN`.
 //!
-//! Once all named members are sent, the target has every member of the source. So the two sets are
-//! equal exactly if their lengths are. While the target's set is longer, its members are read again at
-//! the source. The search goes inwards from both ends, where such edits mostly remove.
+//! Once all listed members are sent, the target has every member of the source. So the two sets are
+//! equal if and only if their lengths are equal. While the target's set is longer, its members are
+//! looked up at the source again. The search goes inwards from both ends, because such commands
+//! mostly remove members there.
 
 use bytes::Bytes;
 
@@ -12,14 +14,14 @@ use crate::rescale::transfer::limits::PIECE_ELEMENTS;
 use crate::rescale::transfer::replies;
 use crate::rescale::work::Failure;
 
-/// The members at each end that a round looks at, at least.
+/// The minimum number of members that a round checks at each end.
 const MIN_WIDTH: usize = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct Surplus {
     source_length: usize,
     count: usize,
-    /// The members at each end that were looked at.
+    /// How many members at each end have been checked.
     depth: usize,
 }
 
@@ -29,7 +31,8 @@ impl Surplus {
     }
 
     pub(super) fn note_unnamed_removal(&mut self) {
-        // The search for a large surplus goes on, or steady pops would keep it at the ends.
+        // Restart the search at the ends, unless the surplus is large. Otherwise constant pops
+        // would keep the search from ever reaching the middle.
         if self.count < PIECE_ELEMENTS {
             self.depth = 0;
         }
@@ -39,7 +42,8 @@ impl Surplus {
         self.depth = self.depth.saturating_sub(members);
     }
 
-    /// Adds three questions to the end of a round's transaction.
+    /// Appends three reads to a round's transaction at the target: the set's length, and some
+    /// members from each end.
     pub(super) fn ask(&mut self, key: &[u8], length: usize, piece: PieceSize, out: &mut Commands) {
         let width = (MIN_WIDTH + 2 * self.count + self.depth).min(piece.elements().div_ceil(2));
         let (first, last) = (decimal(self.depth), decimal(self.depth + width - 1));
@@ -50,7 +54,8 @@ impl Surplus {
         self.depth += width;
     }
 
-    /// The members to read again.
+    /// The target's members that may have been removed at the source, and must be looked up there
+    /// again.
     pub(super) fn suspects(&mut self, results: &[Bytes]) -> Result<Vec<Bytes>, Failure> {
         let [.., length, lowest, highest] = results else {
             return Err(replies::unexpected(&[]));
