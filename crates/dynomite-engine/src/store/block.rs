@@ -1,11 +1,11 @@
-//! A transaction or a watch as one request, which has one answer:
+//! A *block* wraps a whole transaction, or a `WATCH`, in one request that has one answer:
 //!
 //! ```text
 //!   dyno_block <verb> <name of the watch> <count of its WATCH commands> <requests>
 //! ```
 //!
-//! So it is numbered, held, retried and logged like any other request. No store knows this command:
-//! a block that is not unpacked on its way fails as a whole.
+//! So a block is numbered, held back, retried and logged like any other request. No store knows
+//! this command: if no engine unpacks the block before it reaches the store, it fails as a whole.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::limits::Limits;
@@ -20,8 +20,9 @@ const NAME: &str = "dyno_block";
 
 const HEAD: &[u8] = b"*5\r\n$10\r\ndyno_block\r\n";
 
-/// Ends the name of a watch whose coordinator understands [`WATCH_LATER`](crate::error_text::WATCH_LATER). Release
-/// 0.5 would pass that reply to its client.
+/// The suffix of a watch's name if its coordinator understands
+/// [`WATCH_LATER`](crate::error_text::WATCH_LATER). Release 0.5 does not, and would pass that reply
+/// to its client.
 pub(crate) const MAY_WAIT: &str = "+";
 
 /// A block is routed as one of these commands. No client can send them.
@@ -33,7 +34,7 @@ pub(crate) static WRITES: Command = command::row(NAME, 5, Access::Write, Class::
 pub(crate) enum Verb {
     /// Executes the requests between `MULTI` and `EXEC`.
     Exec,
-    /// The one request is a `WATCH`.
+    /// The block's only request is a `WATCH`.
     Watch,
     Unwatch,
 }
@@ -51,13 +52,13 @@ impl Verb {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Block {
     pub verb: Verb,
-    /// Empty for a transaction without a watch.
+    /// The name that identifies the client's watch. Empty for a transaction without `WATCH`.
     pub watch: Bytes,
     pub count: u64,
     pub requests: Bytes,
 }
 
-/// The requests of a block, as far as they concern the reader of their answers.
+/// What the code that reads the store's answers must know about a block's requests.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct BlockContent {
     pub(super) requests: u64,
@@ -69,7 +70,7 @@ pub(crate) fn is_block(payload: &[u8]) -> bool {
     payload.starts_with(HEAD)
 }
 
-/// Whether a request begins a watch that may be deferred.
+/// Whether a request is the first `WATCH` of a watch, and its coordinator can retry it later.
 pub(super) fn is_deferrable(payload: &[u8]) -> bool {
     let mut words = first_words(payload).skip(1);
     is_block(payload)
@@ -78,12 +79,13 @@ pub(super) fn is_deferrable(payload: &[u8]) -> bool {
         && words.next() == Some(b"1")
 }
 
-/// The requests in a block, unchecked; `None` for any other request.
+/// The encoded requests in a block, not validated; `None` if the payload is not a block.
 pub(super) fn requests_in(payload: &[u8]) -> Option<&[u8]> {
     is_block(payload).then(|| first_words(payload).nth(4))?
 }
 
-/// The command for a peer's block. The store's pipe checks the content.
+/// The command as which a peer's block is routed. The block's content is validated later, by the
+/// pipe to the store.
 pub(crate) fn command_of_block(request: &Request) -> &'static Command {
     if request.arg(1) == Verb::Exec.word() {
         &WRITES
@@ -108,7 +110,8 @@ impl Block {
         out.freeze()
     }
 
-    /// A block, and its content. `None` if it could disturb a store's connection.
+    /// Parses and validates a block. Returns `None` if its requests could put a store's connection
+    /// out of sync or change its state.
     pub(super) fn read(payload: &Bytes) -> Option<(Self, BlockContent)> {
         let parse = |bytes: &mut BytesMut| {
             RequestParser::default()
@@ -122,7 +125,7 @@ impl Block {
         while !rest.is_empty() {
             let before = rest.len();
             let request = parse(&mut rest)?;
-            // Only plain RESP is certain to have exactly one answer.
+            // Accept only canonical RESP, because other forms may not get exactly one answer.
             if request.raw().len() != before - rest.len() || !may_contain(verb, &request) {
                 return None;
             }
@@ -141,7 +144,8 @@ impl Block {
 
 fn may_contain(verb: Verb, request: &Request) -> bool {
     let Some(command) = command::lookup(request.arg(0)).map(|it| it.for_request(request)) else {
-        // The coordinator has learned it from its store. A store that lacks it executes nothing.
+        // An unknown command is allowed in a transaction: the coordinator knows it from its own
+        // store's command list. A store without that command aborts the whole transaction.
         return verb == Verb::Exec;
     };
     match (verb, command.class) {
@@ -152,7 +156,8 @@ fn may_contain(verb: Verb, request: &Request) -> bool {
     }
 }
 
-/// The answer to a transaction. `EXECABORT` gives no reason, so the first error stands for it.
+/// The answer to a transaction. `EXECABORT` gives no reason, so it is replaced by the first error
+/// of the queued commands.
 pub(super) fn outcome(last: Bytes, first_error: Option<Bytes>) -> Bytes {
     first_error
         .filter(|_| last.starts_with(b"-EXECABORT"))

@@ -1,11 +1,13 @@
-//! How a key travels between stores of Redis and Valkey: in repairs, in moves and for local writes.
+//! Transfers a key between Redis or Valkey stores, possibly of different releases. Repairs,
+//! rescales and local writes use this.
 //!
 //! ```text
 //!   DUMP ─▶ restore() ─▶ a message, the log or a journal ─▶ Recipient ─▶ RESTORE
 //! ```
 //!
-//! Only the last engine knows which release gets the value, so that engine converts it. One command stays
-//! one command, so transactions keep their answers, and a value replaces the old value in one step.
+//! Only the receiving engine knows its store's release, so that engine converts the value. Each
+//! command is converted to exactly one command. So a transaction keeps its number of answers, and a
+//! value replaces the old value atomically.
 
 use std::fmt;
 use std::sync::LazyLock;
@@ -23,7 +25,8 @@ use crate::error_text::shown;
 
 const REMEDY: &str = "give all stores the same release";
 
-/// The command that gives a key its dumped value. `expiry` is in milliseconds since 1970, or 0 for none.
+/// The `RESTORE` command that sets a key to a dumped value. `expiry` is in milliseconds since 1970,
+/// or 0 for no TTL.
 pub(crate) fn restore(key: &[u8], dump: &[u8], expiry: u64) -> Bytes {
     let expiry = expiry.to_string();
     write::strings_reply([
@@ -40,7 +43,7 @@ pub(crate) fn restore_libraries(dump: &[u8]) -> Bytes {
     write::strings_reply([b"FUNCTION", &b"RESTORE"[..], dump, b"FLUSH"])
 }
 
-/// A value that a store cannot take.
+/// A value that the receiving store's release cannot represent.
 #[derive(Debug)]
 pub(crate) struct Unfit {
     release: Release,
@@ -59,14 +62,16 @@ impl fmt::Display for Unfit {
 }
 
 impl Unfit {
-    /// The key is a quotation, which a gist leaves out.
+    /// The error reply. The key is in quotes, so that a `Gist`, the redacted form for logs,
+    /// leaves it out.
     pub(super) fn reply(&self) -> Bytes {
         // Executed: no. If the error says that a release of the store "cannot take" a value, the
         // value comes from a newer release. Follow the advice in the error.
         write::error_reply(&format!("ERR Dynomite: {self} '{}'", self.key.reveal()))
     }
 
-    /// The error without its key, and the key; `None` for any other answer.
+    /// Splits an error from [`Self::reply`] into its message and its key; `None` for any other
+    /// answer.
     pub(crate) fn split_reply(answer: &[u8]) -> Option<(&[u8], &[u8])> {
         let (error, rest) =
             answer.split_at(memmem::find(answer, REMEDY.as_bytes())? + REMEDY.len());
@@ -74,7 +79,7 @@ impl Unfit {
     }
 }
 
-/// The store that gets values. The default takes all commands as they are.
+/// The release of the store that receives values. The default converts nothing.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Recipient {
     release: Option<Release>,
@@ -85,7 +90,8 @@ impl Recipient {
         Self { release }
     }
 
-    /// An unfit value stays as it is. So the store rejects it, and does not count as having it.
+    /// Converts the values in replicated effects. A value that cannot be converted is left
+    /// unchanged, so the store rejects it and does not count as having it.
     pub(super) fn adapt_effects(self, effects: &mut Bytes) {
         if may_restore(effects)
             && let (_, Some(unfit)) = self.adapt(effects)
@@ -94,7 +100,7 @@ impl Recipient {
         }
     }
 
-    /// Takes one command of a local write.
+    /// Converts one command of a local write.
     pub(super) fn adapt_command(self, command: &mut Bytes) -> Result<(), Unfit> {
         if !may_restore(command) {
             return Ok(());
@@ -102,7 +108,7 @@ impl Recipient {
         self.adapt(command).1.map_or(Ok(()), Err)
     }
 
-    /// Takes a write of a move, which may also have pieces of a large key.
+    /// Converts a write of a rescale, which may also contain pieces of a large key.
     pub(super) fn adapt_move(self, mut write: Bytes) -> Result<Bytes, Unfit> {
         let Some((mut block, _)) = is_block(&write).then(|| Block::read(&write)).flatten() else {
             return self.adapt_command(&mut write).map(|()| write);
@@ -114,7 +120,8 @@ impl Recipient {
         }
     }
 
-    /// Returns whether a command has changed, and the first unfit value.
+    /// Converts the commands in place. Returns whether any command has changed, and the first value
+    /// that could not be converted.
     fn adapt(self, all: &mut Bytes) -> (bool, Option<Unfit>) {
         let Some(release) = self.release else {
             return (false, None);
@@ -147,7 +154,8 @@ impl Recipient {
     }
 }
 
-/// Whether the word `RESTORE` occurs. Every effect passes here, so nothing is parsed or copied.
+/// Whether the commands contain the string `RESTORE`. This runs on every effect, so it parses and
+/// copies nothing.
 fn may_restore(commands: &[u8]) -> bool {
     const LENGTH: &[u8] = b"$7\r\n";
     static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(LENGTH));
@@ -164,14 +172,15 @@ fn may_restore(commands: &[u8]) -> bool {
     false
 }
 
-/// The command that this release needs instead.
+/// The command to send to this release instead of `command`; `None` if it needs no change.
 fn substitute(
     command: &Request,
     release: Release,
     conversion: &mut Conversion,
 ) -> Result<Option<Request>, Obstacle> {
     let (format, is) = (release.format(), |name| command.arg_is(0, name));
-    // An unknown format may be the own format of an unknown release.
+    // If both the store's release and the dump's format are unknown, assume that the format is the
+    // store's own.
     let is_readable = |it: &Dump<'_>| {
         format.covers(it.format()) || release.is_unknown() && !it.format().is_known()
     };

@@ -1,11 +1,13 @@
-//! A write whose coordinator needs its effects, for other datacenters:
+//! Wraps a write whose coordinator needs the write's effects, in order to send them to other
+//! datacenters:
 //!
 //! ```text
 //!   request   dyno_effects, the write
 //!   answer    dyno_effects, the length of the effects, the effects, the store's answer
 //! ```
 //!
-//! To the order these are a request and an answer like any other, so they survive a change of leader.
+//! The consensus treats these like any other request and answer, so they survive a change of
+//! leader.
 
 use bytes::{Buf as _, Bytes};
 use dynomite_protocol::resp::write;
@@ -20,7 +22,7 @@ pub(crate) fn ask_for_effects(payload: &[u8]) -> Bytes {
     [REQUEST_HEAD, &write::bulk_reply(payload)].concat().into()
 }
 
-/// The write in a request for effects; `None` for any other request.
+/// The write inside a request for effects; `None` for any other request.
 pub(super) fn write_in(payload: &[u8]) -> Option<&[u8]> {
     let string = payload.strip_prefix(REQUEST_HEAD)?.strip_suffix(b"\r\n")?;
     string.splitn(2, |&byte| byte == b'\n').nth(1)
@@ -31,7 +33,8 @@ pub(super) fn with_effects(answer: &[u8], effects: &[u8]) -> Bytes {
     [ANSWER_HEAD, &length, effects, answer].concat().into()
 }
 
-/// Leaves only the store's answer. `None` for an answer without effects, such as an error of the order.
+/// Removes the effects from `answer` and returns them, which leaves only the store's answer.
+/// Returns `None` for an answer without effects, such as an error from the consensus.
 pub(crate) fn take_effects(answer: &mut Bytes) -> Option<Bytes> {
     let mut rest = answer.strip_prefix(ANSWER_HEAD)?;
     let length = usize::try_from(rest.try_get_u64_le().ok()?).ok()?;

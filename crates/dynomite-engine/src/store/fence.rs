@@ -1,8 +1,9 @@
 //! Finds the end of an answer that may not be valid RESP.
 //!
-//! A store repeats some texts in its errors with their line ends, such as the text of Lua's `error()`.
-//! The second line would count as the answer to the next request, which may be another client's. So a
-//! *fence* follows each request that can get such an error:
+//! A store copies some texts into its errors without escaping their line breaks, such as the text
+//! of Lua's `error()`. The second line would be taken for the answer to the next request, which may
+//! be another client's. So the engine sends a marker request, the *fence*, after each request that
+//! can get such an error:
 //!
 //! ```text
 //!   EVAL "error(ARGV[1])" 0 "a\r\n+b"    -ERR user_script:1: a                       ┐ one answer
@@ -10,8 +11,9 @@
 //!   dynomite_fence_<secret>              -ERR unknown command 'dynomite_fence_<secret>'
 //! ```
 //!
-//! The fence is an unknown command, because a store repeats that name in every state. `ECHO` gets
-//! `-BUSY` while a script runs, and clients could read its secret in `SLOWLOG`.
+//! The fence is an unknown command, because a store repeats the name of an unknown command in its
+//! error, whatever state it is in. `ECHO` would not do: it gets `-BUSY` while a script runs, and
+//! clients could read its secret in `SLOWLOG`.
 
 use std::fmt::Write as _;
 
@@ -38,13 +40,14 @@ const FENCED_COMMANDS: &[&str] = &[
     "script",
 ];
 
-/// Begins the replacement of an array, such as the answer to `EXEC`.
+/// The start of the error that replaces an array with stray line breaks, such as the answer to
+/// `EXEC`.
 ///
 /// Executed: yes. Do not repeat a write. The rest of the error is the store's answer.
 const EXECUTED: &[u8] =
     b"-ERR Dynomite: The request was executed, but an error in its answer has line ends: ";
 
-/// Whether the store's answer to a request in RESP may have stray line ends.
+/// Whether the store's answer to this RESP-encoded request may contain stray line breaks.
 pub(super) fn needs_fence(request: &[u8]) -> bool {
     is_named(request, FENCED_COMMANDS)
 }
@@ -56,7 +59,8 @@ pub(crate) struct Fence {
 }
 
 impl Fence {
-    /// The incarnation is random, and neither clients nor scripts see it.
+    /// Derives the secret name from the engine's incarnation id, which is random and which neither
+    /// clients nor scripts can see.
     pub(crate) fn new(incarnation: &str) -> Self {
         let mut name = FENCE_PREFIX.to_owned();
         for byte in &Sha1::digest(incarnation)[..8] {
@@ -68,7 +72,8 @@ impl Fence {
         }
     }
 
-    /// The default fence has no name, for connections that send no client's request.
+    /// Whether the fence has a secret name. The default fence has no name, and is for connections
+    /// that carry no client requests.
     pub(super) fn is_secret(&self) -> bool {
         !self.name.is_empty()
     }
@@ -77,7 +82,8 @@ impl Fence {
         reply::is_error(frame) && memmem::find(frame, &self.name).is_some()
     }
 
-    /// A client may read one text in `SLOWLOG`, but cannot compute the next text from it.
+    /// The text for the `ECHO` with this number, which checks that requests and answers are still
+    /// paired. A client may read one text in `SLOWLOG`, but cannot compute the next text from it.
     pub(super) fn echo_text(&self, number: u64) -> Vec<u8> {
         let digest = Sha1::new_with_prefix(&self.name).chain_update(number.to_be_bytes());
         let digest = digest.finalize();
@@ -86,11 +92,12 @@ impl Fence {
     }
 }
 
-/// Takes the answers of one connection to a store, with or without a fence.
+/// Reads the answers on one connection to a store, with or without a fence.
 #[derive(Debug, Default)]
 pub(super) struct AnswerReader {
     parser: ReplyParser,
-    /// Neither the fence's name nor an echo begins before this position of the inbox.
+    /// The inbox has been searched up to this offset, without finding the fence's name or an echo
+    /// text.
     searched: usize,
     /// Bytes of a fenced answer that were dropped, because the answer is too large.
     dropped: usize,
@@ -103,7 +110,8 @@ impl AnswerReader {
         parsed.map_err(|_| OutOfStep::Unreadable)
     }
 
-    /// The same for a request with a fence. `echo` is the answer to the next echo behind that fence.
+    /// Like [`Self::read`], for a request that is followed by a fence. `echo` is the expected
+    /// answer to the next `ECHO` after that fence.
     pub(super) fn read_fenced(
         &mut self,
         inbox: &mut BytesMut,
@@ -126,7 +134,8 @@ impl AnswerReader {
     ) -> Result<Option<Bytes>, OutOfStep> {
         let fresh = &inbox[self.searched..];
         let found = memmem::find(fresh, name);
-        // If the fence's answer is lost, the answers to later requests would become part of this answer.
+        // An echo before the fence means that the fence's answer was lost. The answers to later
+        // requests would then become part of this answer.
         let before = &fresh[..found.unwrap_or(fresh.len())];
         if echo.is_some_and(|echo| memmem::find(before, echo).is_some()) {
             return Err(OutOfStep::Marker);
@@ -156,13 +165,16 @@ impl AnswerReader {
     }
 }
 
-/// The answer itself if it is one frame, else an error with blanks for the line ends.
+/// Returns the answer unchanged if it is one RESP frame. Otherwise returns an error that has the
+/// answer's text, with spaces in place of the line breaks.
 fn as_one_frame(mut answer: BytesMut) -> Result<Bytes, OutOfStep> {
     let first = match ReplyParser::default().parse(&mut answer, usize::MAX) {
         Ok(Some(frame)) if answer.is_empty() => return Ok(frame),
         parsed => parsed.ok().flatten().unwrap_or_default(),
     };
-    // A client can forge any frame in a line of text, and must not close the connection of all clients.
+    // Treat the connection as out of sync only if the first frame has no free text. A client can
+    // forge any frame inside a line of text, and must not be able to close the connection that all
+    // clients share.
     let has_text = reply::pieces(&first).any(|it| matches!(it, [b'+' | b'-' | b'(', ..]));
     if !has_text && (first == answer || memmem::find(&first, ECHO_PREFIX.as_bytes()) == Some(5)) {
         return Err(OutOfStep::Marker);
@@ -180,7 +192,8 @@ fn as_one_frame(mut answer: BytesMut) -> Result<Bytes, OutOfStep> {
 mod tests {
     use super::*;
 
-    /// Reads a fenced answer that arrives in pieces of each size, and checks that the next answer stays.
+    /// Feeds a fenced answer in chunks of every size, and checks that the next answer is not
+    /// consumed.
     fn check(sent: &str, limit: usize, expected: &[u8]) {
         let name = Fence::new("run").name;
         let fence = [b"-ERR unknown command '", &name[..], b"', with args\r\n"].concat();

@@ -1,4 +1,4 @@
-//! Whether a store is of the kind that `data_store` names.
+//! Checks that a store is of the kind that the setting `data_store` specifies.
 
 use bytes::Bytes;
 use dynomite_protocol::hidden::Gist;
@@ -8,7 +8,7 @@ use dynomite_protocol::store::StoreKind;
 use super::kind::StoreProfile;
 use crate::command::{Class, name_of};
 
-/// Checks the answer to `COMMAND`. Fails with the reason not to use the store.
+/// Checks the store's answer to `COMMAND`. The error says why the store must not be used.
 pub(crate) fn check_greeting(kind: StoreKind, answer: &[u8]) -> Result<(), String> {
     let listed = reply::elements(&Bytes::copy_from_slice(answer));
     let names: Vec<String> = listed.iter().flatten().filter_map(name_of).collect();

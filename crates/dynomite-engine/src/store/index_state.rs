@@ -1,6 +1,8 @@
-//! Whether an index has all its documents. A store answers a query from whatever it has, without a sign.
+//! Whether a search index contains all its documents. A store answers a query from an incomplete
+//! index without any warning.
 //!
-//! Each store scans its keys by itself after a change of an index, and any store may lead next.
+//! After an index is created or changed, each replica's store scans its keys on its own, and any
+//! replica may become the next leader.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, reply};
@@ -11,9 +13,9 @@ pub(super) enum IndexState {
     #[default]
     Complete,
     Building,
-    /// The scan has met the memory limit. The index stays incomplete until it is built anew.
+    /// The scan has hit the memory limit. The index stays incomplete until it is rebuilt.
     Stopped,
-    /// The store has given an error, mostly because it has no such index.
+    /// The store has returned an error, mostly because it has no such index.
     Unknown,
 }
 
@@ -22,7 +24,8 @@ impl IndexState {
         Request::from_args(&[b"FT.INFO", index]).raw().clone()
     }
 
-    /// Reads the answer in either protocol. Without a sign of completeness, an index is not complete.
+    /// Parses the answer to `FT.INFO`, in RESP2 or RESP3. An index counts as complete only if the
+    /// answer says so explicitly.
     pub(super) fn of(answer: &[u8]) -> Self {
         let has = |text: &str| memmem::rfind(answer, text.as_bytes()).is_some();
         if reply::is_error(answer) {

@@ -1,19 +1,19 @@
-//! What the engine knows about the local store's side of a connection.
+//! Everything that the engine knows about talking to its local store.
 //!
 //! | files | contents |
 //! |---|---|
 //! | `kind`, `redis/`, `kvrocks/`, `memcached/` | what differs between the kinds of store |
 //! | `greeting` | whether the store is of the expected kind |
 //! | `pipe`, `block`, `watches`, `selection`, `protocol` | transactions, databases and RESP3 over a connection that all clients share |
-//! | `side_reads`, `index_state` | searches, which would hold up that connection, and must wait for a complete index |
+//! | `side_reads`, `index_state` | search queries, which would block that connection, and must wait for a complete index |
 //! | `effect_request` | a write that is answered together with its effects |
-//! | `carrier` | a key on its way to another store, which may have another release |
-//! | `stamp` | a write that is valid only in one epoch of the ring map |
-//! | `request_keys` | the keys inside those three wrappings |
-//! | `fence` | the end of an answer that may not be valid RESP |
-//! | `pairing`, `out_of_step` | whether each answer belongs to the request at its position |
-//! | `side_connection` | further connections, each for one purpose |
-//! | `own/` | the store under one order, as far as all kinds are alike |
+//! | `carrier` | transferring a key to another store, which may run another release |
+//! | `stamp` | a write of a rescale, which is valid only in one epoch of the ring map |
+//! | `request_keys` | finding the keys inside wrapped requests |
+//! | `fence` | finding the end of an answer that may not be valid RESP |
+//! | `pairing`, `out_of_step` | checking that requests and answers are still in sync |
+//! | `side_connection` | extra connections, each for one purpose |
+//! | `own/` | the store under one order: the code that all kinds of store share |
 
 mod block;
 pub(crate) mod carrier;

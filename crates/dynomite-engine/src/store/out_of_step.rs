@@ -1,6 +1,8 @@
-//! The finding that a store's answers no longer belong to the requests at their positions.
+//! The error for a connection that is out of sync: the store's answers cannot be matched to their
+//! requests by position any more.
 
-/// The connection must be closed. No variant holds a part of an answer, because it reaches the log.
+/// How a connection was found to be out of sync. The connection must then be closed. No variant
+/// holds any part of an answer, because this error is logged and answers may contain user data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum OutOfStep {
     #[error("the store has sent an answer without a request")]
@@ -14,7 +16,7 @@ pub(crate) enum OutOfStep {
 }
 
 impl OutOfStep {
-    /// Logs the finding, and adds it to the count of its connection.
+    /// Logs the error, and increments the connection's count of such errors.
     #[cold]
     pub(super) fn record(self, count: &mut u64) -> Self {
         *count += 1;

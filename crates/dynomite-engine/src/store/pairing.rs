@@ -1,7 +1,9 @@
-//! Pairs the answers of one RESP connection with its requests, and notices when that fails.
+//! Pairs the answers on one RESP connection with their requests, and detects when they get out of
+//! sync.
 //!
-//! An answer names no request, so it belongs to the request at its position. One answer too many or too
-//! few would give every later answer to the wrong request. An *echo* is a marker that checks the position:
+//! An answer carries no request id, so it is matched to a request by position. One extra or missing
+//! answer would give every later answer to the wrong request. An *echo* is an `ECHO` command that
+//! serves as a marker to check the position:
 //!
 //! ```text
 //!   requests   GET a   GET b   ECHO 7f
@@ -10,8 +12,8 @@
 //!              a       a       b  7f     the answer to `GET a` came twice
 //! ```
 //!
-//! Only a reader that holds answers back until the echo arrives is sure of them. For other readers,
-//! an echo limits how long a fault lasts.
+//! Only a caller that holds answers back until the echo arrives can be sure of them. For other
+//! callers, an echo limits how long the connection stays out of sync unnoticed.
 
 use std::collections::VecDeque;
 
@@ -24,7 +26,7 @@ use crate::buffer::Outgoing;
 
 #[derive(Debug)]
 struct Echo {
-    /// The number of the answer before it.
+    /// The number of the answer that precedes this echo.
     after: u64,
     answer: Bytes,
 }
@@ -33,18 +35,20 @@ struct Echo {
 pub(super) struct Pairing {
     fence: Fence,
     reader: AnswerReader,
-    /// Answers that were asked for, and that have arrived. Fences and echoes have no number.
+    /// How many answers are expected in total, and how many have arrived. Fences and echoes are not
+    /// counted.
     sent: u64,
     received: u64,
-    /// The numbers of the answers that end at a fence.
+    /// The numbers of the answers whose end is marked by a fence.
     fenced: VecDeque<u64>,
     echoes: VecDeque<Echo>,
     echoes_sent: u64,
-    /// The number of the last answer that an echo follows.
+    /// The number of the last request after which an echo was sent.
     marked: u64,
     /// The number of the last answer whose echo has arrived.
     confirmed: u64,
-    /// The echo whose position has just passed. It must not arrive now.
+    /// The echo that was due at the previous position. If it arrives now, the connection is out of
+    /// sync.
     passed: Option<Bytes>,
     faults: u64,
 }
@@ -57,7 +61,7 @@ impl Pairing {
         }
     }
 
-    /// The connection has ended.
+    /// Called when the connection has closed.
     pub(super) fn reset(&mut self) {
         *self = Self {
             echoes_sent: self.echoes_sent,
@@ -83,12 +87,12 @@ impl Pairing {
         self.marked < self.sent
     }
 
-    /// The answers that have arrived since the last echo.
+    /// How many answers have arrived since the last echo.
     pub(super) fn unconfirmed(&self) -> u64 {
         self.received - self.confirmed
     }
 
-    /// How many connections were out of step.
+    /// How many connections were closed because their answers were out of sync.
     pub(super) fn faults(&self) -> u64 {
         self.faults
     }
@@ -120,7 +124,7 @@ impl Pairing {
         });
     }
 
-    /// Bytes that are missing of a string in the next answer.
+    /// How many bytes of a bulk string in the next answer have not arrived yet.
     pub(super) fn missing(&self) -> usize {
         self.reader.missing()
     }
@@ -149,7 +153,8 @@ impl Pairing {
         }
     }
 
-    /// Takes the next frame of the store. Returns false for an echo.
+    /// Checks the position of the store's next frame. Returns true for an answer to a request, and
+    /// false for an echo.
     pub(super) fn take(&mut self, frame: &[u8]) -> Result<bool, OutOfStep> {
         let passed = self.passed.take();
         let due = self.echoes.pop_front_if(|it| it.after == self.received);
@@ -163,8 +168,8 @@ impl Pairing {
             self.received += 1;
             return Ok(true);
         };
-        // A store that loads or runs a long script refuses `ECHO`. That proves nothing, so a second
-        // echo at this position decides.
+        // A store refuses `ECHO` while it loads its data or runs a long script. An error proves
+        // nothing, so if a second echo was sent at this position, that echo decides.
         if answer != frame && !reply::is_error(frame) {
             return Err(self.record(OutOfStep::Marker));
         }
@@ -175,7 +180,9 @@ impl Pairing {
         Ok(false)
     }
 
-    /// Without a secret, a client could store a value that looks like a marker.
+    /// Whether an echo or a fence's answer has arrived at the wrong position. This is checked only
+    /// if the markers are secret, because otherwise a client could store a value that looks like a
+    /// marker.
     fn is_stray_marker(&self, frame: &[u8], passed: Option<&Bytes>) -> bool {
         let mut echoes = self.echoes.front().map(|it| &it.answer).into_iter();
         let is_echo = echoes.any(|it| it == frame) || passed.is_some_and(|it| it == frame);
@@ -206,7 +213,7 @@ mod tests {
         (pairing, answers)
     }
 
-    /// The answers that pass, and whether a fault has ended them.
+    /// The answers that are passed on, and whether the connection was then found to be out of sync.
     fn outcome(mut pairing: Pairing, answers: &[Bytes]) -> (Vec<Bytes>, bool) {
         let (mut inbox, mut passed) = (BytesMut::new(), Vec::new());
         for byte in answers.concat() {
@@ -230,7 +237,7 @@ mod tests {
             answers.splice(place..=place, vec![answer; copies]);
             let (passed, is_closed) = outcome(pairing, &answers);
             assert!(own.starts_with(&passed), "{copies} of {place}: {passed:?}");
-            // Nothing waits for the last echo.
+            // The loss of the last echo goes unnoticed, because nothing follows it.
             assert_eq!(is_closed, (place, copies) != (6, 0), "{copies} of {place}");
         }
     }

@@ -1,7 +1,10 @@
-//! Unpacks blocks on a shared connection to the store. Each request still has one answer, in order.
+//! Sends requests over the connection to the store that all clients share, and unpacks
+//! [blocks](super::block), which wrap a transaction or a `WATCH`. Each request gets exactly one
+//! answer, in order.
 //!
-//! A store keeps one watch for each connection, so a watch has a connection of its own. Its `WATCH`
-//! and `EXEC` take a *detour* there, while the shared connection is idle:
+//! A store keeps `WATCH` state per connection, so each client's watch needs a connection of its
+//! own. Its `WATCH` and `EXEC` take a *detour* over that connection, while the shared connection is
+//! idle:
 //!
 //! ```text
 //!   shared connection   request 1 ── answer 1                      PING, request 3 ── answers 2, 3
@@ -11,9 +14,9 @@
 //! So the store executes all requests in the order in which they were pushed. The answer of a detour
 //! replaces the answer to the `PING`.
 //!
-//! An echo (see [`pairing`](super::pairing)) precedes each fenced request, so that no other answer
-//! becomes part of its answer. An echo after every batch would slow plain requests down, so they get
-//! an echo only at a tick.
+//! An `ECHO` marker (see [`pairing`](super::pairing)) precedes each request that is followed by a
+//! [fence](super::fence), so that no earlier answer is mistaken for a part of its answer. An `ECHO`
+//! after every batch would slow ordinary requests down, so they get an `ECHO` only once per tick.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -46,10 +49,11 @@ const PING: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
 const INVALID: &str = "ERR Dynomite: the transaction has a command that the owner of its keys \
     refuses: give all engines the same release";
 
-/// These commands come between all others, and need no `SELECT`.
+/// These commands work in any database, and are interleaved with all other requests. They need no
+/// `SELECT`.
 const IN_ANY_DATABASE: &[&str] = &["ping", "publish", "info", "role"];
 
-/// A request without its wrapping, and its database.
+/// Splits a request into its database and the request without the database prefix.
 #[inline]
 fn unpacked(payload: &Bytes) -> (Database, Cow<'_, Bytes>) {
     match split_database(payload) {
@@ -58,10 +62,11 @@ fn unpacked(payload: &Bytes) -> (Database, Cow<'_, Bytes>) {
     }
 }
 
-/// For a kind of store that cannot take every request of a client as it is.
+/// Rewrites clients' requests for a kind of store that cannot execute all of them unchanged.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Adapter {
-    /// The request that the store gets instead. It has the answer that the client expects.
+    /// Returns the request to send instead, if any. The replacement must produce the answer that
+    /// the client expects.
     pub(super) rewrite: fn(&[u8]) -> Option<Request>,
     /// Whether a request other than a script needs a fence.
     pub(super) needs_fence: fn(&[u8]) -> bool,
@@ -87,25 +92,27 @@ impl Adapter {
     }
 }
 
-/// Answers on the shared connection that are not passed on as they are.
+/// A run of answers on the shared connection that is not passed on unchanged.
 #[derive(Debug)]
 struct Exception {
     /// The numbers of the first and the last answer.
     first: u64,
     last: u64,
-    /// The answer in their place; `None` for the answers of a transaction.
+    /// The answer to pass on in their place; `None` for the answers of a transaction.
     substitute: Option<Bytes>,
     error: Option<Bytes>,
 }
 
 impl Exception {
-    /// Whether the answer with this number can be the store's answer to `PING`, or to a part of a transaction.
+    /// Whether `answer` is plausible at this position: as the answer to the placeholder `PING`, or
+    /// to a part of a transaction.
     fn admits(&self, number: u64, answer: &[u8]) -> bool {
         let line = answer.split(|byte| *byte == b'\r').next();
         match line.unwrap_or_default() {
             [b'-', ..] => true,
             line if self.substitute.is_some() => line == b"+PONG",
-            // After an error, the store may execute the commands at once, or send stray lines.
+            // Accept anything after an error: the store may then execute the commands at once
+            // instead of queueing them, or send stray lines.
             _ if self.error.is_some() => true,
             line if number == self.first => line == b"+OK",
             line if number < self.last => line == b"+QUEUED",
@@ -146,7 +153,7 @@ impl Sending {
 
 #[derive(Debug)]
 enum Detour {
-    /// The block waits for the earlier answers.
+    /// The block waits until all earlier requests on the shared connection are answered.
     Due(Block, BlockContent),
     Begun,
 }
@@ -158,7 +165,7 @@ pub(crate) struct StorePipe {
     selection: Selection,
     protocol: Protocol,
     detour: Option<Detour>,
-    /// Requests behind the detour, or behind a `SELECT`.
+    /// Requests that wait for a detour to finish, or for a `SELECT` to succeed.
     waiting: VecDeque<(Database, Bytes, Sending)>,
     waiting_bytes: usize,
     watches: WatchConnections,
@@ -166,7 +173,7 @@ pub(crate) struct StorePipe {
 }
 
 impl StorePipe {
-    /// The connections of its watches have the ids from `first_link` on.
+    /// The connections for watches get link ids from `first_link` on.
     pub(crate) fn new(endpoint: Endpoint, first_link: LinkId, fence: Fence) -> Self {
         Self {
             pairing: Pairing::new(fence.clone()),
@@ -186,7 +193,7 @@ impl StorePipe {
         self.adapter = adapter;
     }
 
-    /// The shared connection has ended. All watches end with it.
+    /// Called when the shared connection has closed. All watches end with it.
     pub(crate) fn reset(&mut self) {
         self.pairing.reset();
         self.waiting_bytes = 0;
@@ -197,14 +204,14 @@ impl StorePipe {
         self.watches.close_all();
     }
 
-    /// Closes the connections of all watches, at a store that no longer decides.
+    /// Closes the connections of all watches, when the store stops leading.
     pub(super) fn end_watches(&mut self) {
         if self.detour.is_none() {
             self.watches.close_all();
         }
     }
 
-    /// Whether a watch is open, or a block may still open one.
+    /// Whether a watch is open, or a queued block may still open a watch.
     pub(super) fn has_watches(&self) -> bool {
         let mut waiting = self.waiting.iter();
         self.watches.has_any() || self.detour.is_some() || waiting.any(|it| is_block(&it.1))
@@ -218,19 +225,22 @@ impl StorePipe {
         self.watches.outputs.drain(..)
     }
 
-    /// How many connections were out of step, those of watches included.
+    /// How many connections were closed because their answers were out of sync, including the
+    /// connections of watches.
     pub(crate) fn faults(&self) -> u64 {
         self.pairing.faults() + self.watches.faults()
     }
 
-    /// An answer that is owed at a tick may be lost, and then only an echo shows that.
+    /// Sends an `ECHO` marker if answers are outstanding. One of them may have been lost, and only
+    /// an `ECHO` reveals that.
     pub(crate) fn tick(&mut self, out: &mut Outgoing) {
         if self.pairing.owes_answers() && self.pairing.has_unmarked() {
             self.pairing.push_echo(out);
         }
     }
 
-    /// Checks the answers to all requests so far. It has no answer of its own.
+    /// Sends an `ECHO` marker that checks the answers to all requests so far. The caller gets no
+    /// answer for it.
     pub(super) fn push_echo(&mut self, out: &mut Outgoing) {
         self.enqueue(Database::ZERO, &Bytes::new(), Sending::Echo, out);
     }
@@ -264,7 +274,8 @@ impl StorePipe {
         self.enqueue(database, &payload, Sending::PLAIN, out);
     }
 
-    /// Sends so many `commands` between `MULTI` and `EXEC`, as one request. They begin and end in database 0.
+    /// Sends `payload`, which contains `commands` commands, between `MULTI` and `EXEC` as one
+    /// request. The commands begin and end in database 0.
     pub(super) fn push_transaction(&mut self, payload: &Bytes, commands: u64, out: &mut Outgoing) {
         self.enqueue(
             Database::ZERO,
@@ -330,7 +341,8 @@ impl StorePipe {
             adapter.adapt_block(&mut block, &mut content);
         }
         if block.verb == Verb::Exec && block.watch.is_empty() {
-            // A `HELLO` inside the transaction would be lost if the store discards that.
+            // Switch the protocol before `MULTI`. A `HELLO` inside the transaction would be lost if
+            // the store discards the transaction.
             self.protocol.switch(takes_resp3, &mut self.pairing, out);
             if content.needs_fence {
                 self.pairing.push_echo(out);
@@ -359,7 +371,8 @@ impl StorePipe {
         self.pairing.expect(answers);
     }
 
-    /// Gives a request this answer, at its place among the others.
+    /// Gives a request this answer without executing it. A `PING` keeps its position among the
+    /// other answers.
     fn substitute(&mut self, answer: Bytes, out: &mut Outgoing) {
         out.push(&PING);
         self.expect(1, Some(answer));
@@ -403,7 +416,8 @@ impl StorePipe {
         }
     }
 
-    /// The first waiting request gets the error of its `SELECT`, and the next request tries again.
+    /// Continues after the answer to a `SELECT`. If the `SELECT` has failed, the first waiting
+    /// request gets its error, and the next request sends another `SELECT`.
     fn resume_after_select(&mut self, out: &mut Outgoing) {
         if let Some(error) = self.selection.failure().cloned()
             && let Some((_, payload, _)) = self.waiting.pop_front()
@@ -414,7 +428,8 @@ impl StorePipe {
         self.push_waiting(out);
     }
 
-    /// The next answer of the shared connection. It must go to [`take`](Self::take) before the next call.
+    /// The next answer on the shared connection. Pass it to [`take`](Self::take) before calling
+    /// this again.
     pub(crate) fn read(&mut self, inbox: &mut BytesMut) -> Result<Option<Bytes>, OutOfStep> {
         let answer = self.pairing.read(inbox)?;
         let number = self.pairing.received();
@@ -433,13 +448,13 @@ impl StorePipe {
         }
     }
 
-    /// Bytes that are missing of a string in the next answer.
+    /// How many bytes of a bulk string in the next answer have not arrived yet.
     pub(crate) fn missing(&self) -> usize {
         self.pairing.missing()
     }
 
-    /// Takes an answer of the shared connection. Returns the answer to the oldest request, if that
-    /// is complete now.
+    /// Handles an answer on the shared connection. Returns the answer to the oldest request, if
+    /// that answer is now complete.
     pub(crate) fn take(&mut self, answer: Bytes, out: &mut Outgoing) -> Option<Bytes> {
         let number = self.pairing.received();
         if self.protocol.take_hello(number, &answer) {
@@ -469,7 +484,8 @@ impl StorePipe {
         Some(substitute.unwrap_or_else(|| self.protocol.mark(outcome(answer, error))))
     }
 
-    /// An event on the connection of a watch. Returns whether that connection is still wanted.
+    /// Handles an event on the connection of a watch. Returns whether that connection is still
+    /// needed.
     pub(crate) fn handle(
         &mut self,
         link: LinkId,
@@ -498,7 +514,7 @@ mod tests {
 
     const LINK: LinkId = LinkId::FIRST_WATCH;
 
-    /// The answer to `WATCH`, from a store that refuses the echo behind it.
+    /// The answer to `WATCH`, from a store that refuses the `ECHO` after it.
     const WATCHED: &str = "+OK\r\n-ERR\r\n";
 
     struct Rig(StorePipe, Outgoing);

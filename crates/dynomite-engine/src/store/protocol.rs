@@ -1,7 +1,8 @@
-//! The protocol of a connection that many clients share.
+//! Switches a connection that many clients share between RESP2 and RESP3.
 //!
-//! The connection speaks RESP2, and a `HELLO` switches it for the requests whose clients take the store's own RESP3.
-//! Only the answer to a `HELLO` says which protocol the next answers have, because a store may refuse the switch.
+//! The connection speaks RESP2 by default. A `HELLO` switches it to RESP3 for requests whose
+//! clients get the store's RESP3 answer unchanged. A store may refuse the switch, so only the
+//! answer to a `HELLO` shows which protocol the next answers use.
 
 use std::collections::VecDeque;
 
@@ -21,15 +22,16 @@ pub(super) const fn hello(resp3: bool) -> Bytes {
 
 #[derive(Debug, Default)]
 pub(super) struct Protocol {
-    /// What the last `HELLO` has asked for.
+    /// Whether the last `HELLO` asked for RESP3.
     has_asked_for_resp3: bool,
-    /// The number of each answer to a `HELLO` that is still owed, and whether it has asked for RESP3.
+    /// For each unanswered `HELLO`: the number of its answer, and whether it asked for RESP3.
     hellos: VecDeque<(u64, bool)>,
     answers_in_resp3: bool,
 }
 
 impl Protocol {
-    /// Call it before each request whose answer may differ between the protocols.
+    /// Sends a `HELLO` if the protocol must change. Call it before each request whose answer may
+    /// differ between the protocols.
     #[inline]
     pub(super) fn switch(&mut self, resp3: bool, pairing: &mut Pairing, out: &mut Outgoing) {
         if std::mem::replace(&mut self.has_asked_for_resp3, resp3) != resp3 {
@@ -39,13 +41,15 @@ impl Protocol {
         }
     }
 
-    /// Whether the answer with this number can be in the connection's protocol, or answers its `HELLO`.
+    /// Whether the answer with this number is valid in the connection's current protocol, or is a
+    /// valid answer to a `HELLO`.
     #[inline]
     pub(super) fn admits(&self, number: u64, answer: &[u8]) -> bool {
         let hello = self.hellos.front().filter(|it| it.0 == number);
         match (hello.map(|it| it.1), answer.first()) {
             (Some(true), first) => matches!(first, Some(b'%' | b'-')),
-            // A connection that cannot leave RESP3 would give its types to every client.
+            // Reject a failed switch back to RESP2. A connection that is stuck in RESP3 would send
+            // RESP3 types to every client.
             (Some(false), first) => {
                 first == Some(&b'*') || reply::is_error(answer) && !self.answers_in_resp3
             }
@@ -64,7 +68,7 @@ impl Protocol {
         hello.is_some()
     }
 
-    /// The answer for the client of the request that has just been answered.
+    /// Tags the answer that has just arrived as RESP3, if the connection is in RESP3.
     #[inline]
     pub(super) fn mark(&self, answer: Bytes) -> Bytes {
         if self.answers_in_resp3 {

@@ -1,4 +1,5 @@
-//! The keys in a request of the order, which may be wrapped, and may be a whole transaction.
+//! Finds the keys in a request that goes through the leader. The request may be wrapped, and may be
+//! a whole transaction.
 
 use bytes::Bytes;
 use dynomite_protocol::database::QualifiedKey;
@@ -9,7 +10,8 @@ use super::stamp::Stamp;
 use crate::command::{self, Class, Keys, first_words};
 use crate::store::commands;
 
-/// The request without a stamp, and without the wrapper that asks for its effects.
+/// The request without the wrapper that adds a rescale's epoch and term, or the wrapper that asks
+/// for its effects.
 pub(super) fn unwrapped(payload: &Bytes) -> Bytes {
     match write_in(payload) {
         Some(write) => payload.slice_ref(write),
@@ -17,7 +19,8 @@ pub(super) fn unwrapped(payload: &Bytes) -> Bytes {
     }
 }
 
-/// The key of a common request, if that is also its encoded form.
+/// Fast path: the key of a common single-key request in database 0, if the key is the same in its
+/// encoded form.
 pub(super) fn plain_key_in(payload: &[u8]) -> Option<&[u8]> {
     let mut words = first_words(payload);
     let class = command::lookup(words.next()?)?.class;
@@ -37,7 +40,8 @@ pub(super) fn keys_in(payload: &Bytes) -> Vec<QualifiedKey> {
     for request in commands(requests_in(payload).unwrap_or(payload)) {
         let places = match command::lookup(request.arg(0)) {
             Some(known) => command::all_keys_of(known.for_request(&request), &request),
-            // Most commands that were learned from a store begin with their key.
+            // The engine knows this command only from the store's `COMMAND`. Most such commands
+            // have their key first.
             None => command::keys_of(Keys::First, &request),
         };
         let places = places.into_iter().flatten();

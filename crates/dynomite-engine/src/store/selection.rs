@@ -1,8 +1,9 @@
-//! The database of a shared connection.
+//! Tracks the selected database of a connection that many clients share.
 //!
-//! A store that runs a long script may refuse a `SELECT`, and take the next request. So a write waits until its
-//! `SELECT` has succeeded. A read goes at once, and gets the error of its `SELECT` if there is one.
-//! `MULTI` would spare that wait, but a full store refuses it.
+//! A store that runs a long script may refuse a `SELECT`, and then execute the next request in the
+//! wrong database. So a write waits until its `SELECT` has succeeded. A read is sent at once, and
+//! its answer is replaced by the error if the `SELECT` fails. `MULTI` would avoid the wait, but a
+//! store that is out of memory refuses it.
 
 use std::collections::VecDeque;
 
@@ -14,15 +15,16 @@ pub(crate) fn select(database: Database) -> Bytes {
     write::strings_reply(["SELECT", &database.in_store().to_string()])
 }
 
-/// Requests are named by the numbers of their answers.
+/// The state of a connection's `SELECT` commands. Requests are identified by the sequence numbers
+/// of their answers.
 #[derive(Debug, Default)]
 pub(super) struct Selection {
-    /// That of the last `SELECT`.
+    /// The database of the last `SELECT` that was sent.
     database: Database,
     selects: VecDeque<u64>,
-    /// The reads that were sent behind an unanswered `SELECT`.
+    /// The reads that were sent while a `SELECT` was unanswered.
     early_reads: VecDeque<u64>,
-    /// The answer to the last answered `SELECT`, if that has failed.
+    /// The error of the last answered `SELECT`, if it failed.
     refusal: Option<Bytes>,
 }
 
@@ -57,7 +59,7 @@ impl Selection {
         self.selects.front() != Some(&number) || *answer == write::OK || reply::is_error(answer)
     }
 
-    /// The answer for the request with this number; `None` if that is a `SELECT`.
+    /// The answer to pass on for the request with this number; `None` if the request is a `SELECT`.
     #[inline]
     pub(super) fn take(&mut self, number: u64, answer: Bytes) -> Option<Bytes> {
         if self.selects.pop_front_if(|it| *it == number).is_some() {

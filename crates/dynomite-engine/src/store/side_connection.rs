@@ -1,8 +1,9 @@
-//! Further connections to the local store, each for one purpose.
-//! Reads RESP3 on the connections where a store reports changes of keys.
+//! Extra connections to the local store, each for one purpose. This module also parses RESP3, for
+//! the connections on which a store reports changed keys.
 //!
-//! Two echoes (see [`pairing`](super::pairing)) end each batch of requests. If any one answer is missing,
-//! the second echo arrives too early, so these connections need no clock to notice that.
+//! Two `ECHO` markers (see [`pairing`](super::pairing)) end each batch of requests. If any one
+//! answer is missing, even that of the first `ECHO`, the second arrives too early. So these
+//! connections detect a lost answer without a timeout.
 
 use std::collections::VecDeque;
 
@@ -63,7 +64,8 @@ pub(crate) enum SideEvent {
 pub(crate) struct SideLink {
     id: LinkId,
     attempt: Attempt,
-    /// `None` without a connection, `Some(false)` while it is made.
+    /// `None` without a connection, `Some(false)` while connecting, and `Some(true)` once
+    /// connected.
     pub(super) up: Option<bool>,
     pub(super) out: Outgoing,
 }
@@ -76,7 +78,7 @@ impl SideLink {
         }
     }
 
-    /// Whether an event belongs to the present connection.
+    /// Whether an event belongs to the current connection.
     pub(crate) fn is(&self, link: LinkId, attempt: Attempt) -> bool {
         self.up.is_some() && (self.id, self.attempt) == (link, attempt)
     }
@@ -110,16 +112,17 @@ impl SideLink {
     }
 }
 
-/// A [`SideLink`] that belongs to one reader, with its input and its outputs.
+/// A [`SideLink`] with a single user, together with its input buffer and its pending outputs.
 #[derive(Debug)]
 pub(crate) struct SideConnection {
     endpoint: Endpoint,
     link: SideLink,
     inbox: BytesMut,
     pairing: Pairing,
-    /// Replies that have not been taken yet. The newest of them may wait for their echo.
+    /// Replies that have not been taken yet. The newest of them may still wait for the `ECHO` that
+    /// confirms them.
     held: VecDeque<Bytes>,
-    /// The faults that [`take_faults`](Self::take_faults) has returned.
+    /// How many faults [`take_faults`](Self::take_faults) has already returned.
     reported: u64,
     messages: ReplyParser,
     outputs: Vec<Output>,
@@ -154,13 +157,13 @@ impl SideConnection {
         (self.inbox, self.held, self.messages) = Default::default();
     }
 
-    /// Closes a connection whose reader has found that it is out of step.
+    /// Closes the connection, because its user has found that the answers are out of sync.
     pub(crate) fn close_for(&mut self, fault: OutOfStep) {
         self.pairing.record(fault);
         self.close();
     }
 
-    /// How many connections were out of step since the last call.
+    /// How many connections were closed since the last call because their answers were out of sync.
     pub(crate) fn take_faults(&mut self) -> u64 {
         let faults = self.pairing.faults();
         faults - std::mem::replace(&mut self.reported, faults)
@@ -172,7 +175,8 @@ impl SideConnection {
         self.link.out.push(request);
     }
 
-    /// Sends a command of a subscriber, which may not send `ECHO`, and checks its answers itself.
+    /// Sends a command on a subscribed connection. Such a connection may not send `ECHO`, so the
+    /// caller must check the answers itself.
     pub(crate) fn send_unpaired(&mut self, request: &Bytes) {
         self.link.out.push(request);
     }
@@ -186,7 +190,7 @@ impl SideConnection {
         outputs.extend(self.outputs.drain(..));
     }
 
-    /// Returns false for an event of an earlier connection.
+    /// Handles an event. Returns false if it belongs to an earlier connection.
     pub(crate) fn handle(&mut self, attempt: Attempt, event: SideEvent) -> bool {
         if !self.link.is(self.link.id, attempt) {
             return false;
@@ -208,7 +212,8 @@ impl SideConnection {
         inbox::release_if_empty(&mut self.inbox);
     }
 
-    /// The next reply in RESP2, once its echo has arrived. A fault closes the connection.
+    /// The next RESP2 reply, once an `ECHO` has confirmed its position. Closes the connection if it
+    /// is out of sync.
     pub(crate) fn next_reply(&mut self) -> Option<Bytes> {
         while self.held.len() as u64 <= self.pairing.unconfirmed() {
             let read = self.pairing.read(&mut self.inbox);
@@ -229,7 +234,8 @@ impl SideConnection {
             .ok()?
     }
 
-    /// The next reply or push in RESP3. It does not wait for an echo, because no client gets it.
+    /// The next RESP3 reply or push message. This does not wait for an `ECHO`, because the value
+    /// goes to no client.
     pub(crate) fn next_value(&mut self) -> Option<StoreValue> {
         loop {
             let mut rest = &self.inbox[..];

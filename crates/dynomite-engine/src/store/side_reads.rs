@@ -1,10 +1,10 @@
-//! Reads that the store runs in threads of its own, such as a vector search.
+//! *Side reads*: reads that the store runs in background threads, such as a vector search.
 //!
-//! A store executes nothing more for a connection until such a read ends. So each read gets a connection to itself,
-//! and the connection that all clients share goes on.
+//! A store executes nothing else for a connection until such a read has finished. So each read gets
+//! a connection of its own, and does not block the connection that all clients share.
 //!
-//! A question about its index precedes each query in the same write. While the index is being built, the query's
-//! answer is dropped, and only that question is repeated with each tick.
+//! Each query is pipelined behind an `FT.INFO` for its index. While the index is being built, the
+//! query's answer is dropped, and only the `FT.INFO` is repeated at each tick.
 
 use std::collections::VecDeque;
 
@@ -27,7 +27,8 @@ struct Read<T> {
     asker: T,
     payload: Bytes,
     takes_resp3: bool,
-    /// Whether its index was incomplete at the last question. A repeated query could leave a cursor open each time.
+    /// Whether the query's index was incomplete at the last `FT.INFO`. The query itself is not
+    /// repeated meanwhile, because it could leave a cursor open each time.
     awaits_index: bool,
     waited_ticks: u32,
 }
@@ -35,7 +36,7 @@ struct Read<T> {
 enum Outcome {
     Answer(Bytes),
     IndexBuilding,
-    /// The index that the read has waited for is no longer being built.
+    /// The build of the index that the read was waiting for has ended.
     IndexSettled,
 }
 
@@ -44,9 +45,9 @@ struct Connection<T> {
     store: SideConnection,
     database: Database,
     is_in_resp3: bool,
-    /// How many answers to `SELECT` and `HELLO` precede that of the read.
+    /// How many answers to `SELECT` and `HELLO` come before the read's answer.
     preparations: u8,
-    /// `None` until the store has answered the question about the read's index.
+    /// The state of the read's index; `None` until the store has answered `FT.INFO`.
     index: Option<IndexState>,
     read: Option<Read<T>>,
 }
@@ -82,7 +83,8 @@ impl<T> Connection<T> {
         while let Some(answer) = self.store.next_reply() {
             if self.preparations > 0 {
                 if reply::is_error(&answer) {
-                    // The read runs in the wrong database or protocol.
+                    // `SELECT` or `HELLO` has failed, so the read would run in the wrong database
+                    // or protocol.
                     self.store.close();
                     return Some(Outcome::Answer(answer));
                 }
@@ -105,7 +107,8 @@ impl<T> Connection<T> {
     fn outcome(&self, index: IndexState, answer: Bytes) -> Outcome {
         match index {
             _ if reply::is_error(&answer) => Outcome::Answer(answer),
-            // An unknown index has been created between the question and the query.
+            // `Unknown` with a successful query means that the index was created between `FT.INFO`
+            // and the query.
             IndexState::Building | IndexState::Unknown => Outcome::IndexBuilding,
             IndexState::Stopped => Outcome::Answer(error_text::reply(error_text::INDEX_INCOMPLETE)),
             IndexState::Complete if self.is_in_resp3 => {
@@ -116,7 +119,7 @@ impl<T> Connection<T> {
     }
 }
 
-/// `T` names the sender of a read.
+/// The side reads of one store. `T` identifies the sender of a read.
 #[derive(Debug)]
 pub(crate) struct SideReads<T> {
     endpoint: Endpoint,
@@ -131,7 +134,7 @@ pub(crate) struct SideReads<T> {
 }
 
 impl<T> SideReads<T> {
-    /// Its connections have the ids from `first_link` on.
+    /// The connections get link ids from `first_link` on.
     pub(crate) fn new(endpoint: Endpoint, first_link: LinkId) -> Self {
         Self {
             endpoint,
@@ -149,14 +152,14 @@ impl<T> SideReads<T> {
         link.0.wrapping_sub(self.first_link.0) < MAX_SIDE_READS
     }
 
-    /// Whether every answer has been taken.
+    /// Whether no read is in progress, and every answer has been taken.
     pub(crate) fn is_empty(&self) -> bool {
         self.answered.is_empty()
             && self.delayed.is_empty()
             && self.connections.iter().all(|it| it.read.is_none())
     }
 
-    /// How many connections were out of step.
+    /// How many connections were closed because their answers were out of sync.
     pub(crate) fn faults(&self) -> u64 {
         self.faults
     }
@@ -219,7 +222,7 @@ impl<T> SideReads<T> {
         })
     }
 
-    /// Returns whether the connection of the event is still wanted.
+    /// Handles an event on one of the connections. Returns whether that connection is still needed.
     pub(crate) fn handle(&mut self, link: LinkId, attempt: Attempt, event: SideEvent) -> bool {
         let place = link.0.wrapping_sub(self.first_link.0) as usize;
         let Some(connection) = self.connections.get_mut(place) else {
@@ -263,12 +266,13 @@ impl<T> SideReads<T> {
         reads
     }
 
-    /// Gives up all reads, and returns their senders.
+    /// Cancels all reads, and returns their senders.
     pub(crate) fn abandon(&mut self) -> Vec<T> {
         self.take_all().into_iter().map(|it| it.asker).collect()
     }
 
-    /// Executes all reads again, because they may have seen data that no longer counts.
+    /// Executes all reads again, because they may have seen writes that have since been dropped
+    /// from the log.
     pub(crate) fn restart(&mut self) {
         self.waiting = self.take_all();
         self.begin_waiting();
@@ -294,7 +298,8 @@ mod tests {
         write::strings_reply(["VSIM", key])
     }
 
-    /// Lets the store answer all that it is sent, and returns its commands without the echoes.
+    /// Simulates a store that answers everything, and returns the commands that it got, without the
+    /// `ECHO` markers.
     fn serve(reads: &mut SideReads<u32>, refused: &str) -> Vec<String> {
         let mut seen = Vec::new();
         while let Some(output) = reads.outputs.pop_front() {

@@ -1,4 +1,5 @@
-//! A write of a move or a sweep, which must not be executed after its time:
+//! Wraps a write of a rescale with a *stamp*, a fencing token. A leader executes the write only in
+//! the epoch and the term of the stamp:
 //!
 //! ```text
 //!   dyno_stamped <epoch and term> <the write>
@@ -11,11 +12,11 @@ use dynomite_protocol::resp::write;
 /// No store knows this command, so an engine that does not unpack the request executes nothing.
 const HEAD: &[u8] = b"*3\r\n$12\r\ndyno_stamped\r\n$24\r\n";
 
-/// The epoch of a leader's ring map, and its elected term.
+/// The epoch of a leader's ring map, and the term in which that leader was elected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Stamp {
     pub epoch: u64,
-    /// A write without a term is for any leader.
+    /// `None` if the leader of any term may execute the write.
     pub term: Option<Term>,
 }
 
@@ -32,7 +33,7 @@ impl Stamp {
         out.freeze()
     }
 
-    /// The stamp and the write; `None` for any other request.
+    /// Unwraps a stamped request into its stamp and its write; `None` for any other request.
     pub(super) fn take_off(payload: &Bytes) -> Option<(Self, Bytes)> {
         let mut rest = payload.strip_prefix(HEAD)?.strip_suffix(b"\r\n")?;
         let mut number = || rest.try_get_u64_le().ok();

@@ -1,8 +1,8 @@
-//! A connection to the store for each watch. So the store itself notices every change of a watched
-//! key, also by a script, by expiry or by eviction.
+//! Gives each client's `WATCH` its own connection to the store. So the store itself notices every
+//! change of a watched key, including changes by scripts, expiry and eviction.
 //!
-//! A watch may get lost at any time, for example with its leader. Its `EXEC` then fails as if a key
-//! had changed, and the client tries again.
+//! A watch may be lost at any time, for example when the leader changes. Its `EXEC` then fails as
+//! if a key had changed, and the client retries.
 
 use std::collections::BTreeMap;
 
@@ -38,19 +38,19 @@ struct Connection {
     pairing: Pairing,
     database: Database,
     protocol: Protocol,
-    /// The name of its watch, and how many `WATCH` commands that has had.
+    /// The name of the watch that uses this connection, and how many `WATCH` commands it has sent.
     watch: Option<(Bytes, u64)>,
-    /// The value of `WatchConnections::uses` at its last use.
+    /// The value of `WatchConnections::uses` when this connection was last used.
     used: u64,
 }
 
-/// The block that the store executes now.
+/// The `WATCH` or transaction that the store is executing.
 #[derive(Debug)]
 struct Running {
     place: usize,
     verb: Verb,
     error: Option<Bytes>,
-    /// It waits for the answer to a `SELECT`.
+    /// The block, while it waits for the answer to a `SELECT`.
     unsent: Option<(Block, BlockContent)>,
 }
 
@@ -109,7 +109,8 @@ impl WatchConnections {
         (connection.database, connection.protocol) = Default::default();
     }
 
-    /// Keeps a connection that watches nothing for the next watch, if there are few.
+    /// Keeps a connection without a watch open for reuse, unless enough connections are idle
+    /// already.
     fn free(&mut self, place: usize) {
         if self.idle.len() < IDLE_WATCH_CONNECTIONS {
             self.forget_watch(place);
@@ -126,7 +127,8 @@ impl WatchConnections {
         }
     }
 
-    /// All requests of the shared connection wait for these answers, so an echo shows a missing answer.
+    /// Sends commands, followed by an `ECHO` that reveals a missing answer. That matters because
+    /// all requests on the shared connection wait for these answers.
     fn send(&mut self, place: usize, pieces: &[&Bytes], answers: u64, is_fenced: bool) {
         self.uses += 1;
         let connection = &mut self.connections[place];
@@ -142,7 +144,8 @@ impl WatchConnections {
         connection.used = self.uses;
     }
 
-    /// A connection for a new watch. At the limit the oldest watch ends: its client may be gone.
+    /// Finds a connection for a new watch. At the limit, this ends the least recently used watch,
+    /// whose client may be gone.
     fn take_connection(&mut self) -> usize {
         if let Some(place) = self.idle.pop() {
             return place;
@@ -167,7 +170,8 @@ impl WatchConnections {
         place
     }
 
-    /// The connection of a watch, if it has had exactly `count` commands.
+    /// The connection of a watch, if exactly `count` `WATCH` commands have reached it. Otherwise
+    /// some are missing, and the watch is ended.
     fn whole_watch(&mut self, name: &Bytes, count: u64) -> Option<usize> {
         let place = *self.by_name.get(name)?;
         let watch = self.connections[place].watch.as_ref();
@@ -178,7 +182,8 @@ impl WatchConnections {
         None
     }
 
-    /// Starts a `WATCH` or an `EXEC`. Returns its answer if the store has nothing to do.
+    /// Starts a `WATCH` or an `EXEC`. Returns the answer at once if nothing needs to be sent to the
+    /// store.
     pub(super) fn begin(
         &mut self,
         block: Block,
@@ -196,7 +201,8 @@ impl WatchConnections {
             let place = match self.whole_watch(&block.watch, block.count.saturating_sub(1)) {
                 Some(place) => place,
                 None if block.count == 1 => self.take_connection(),
-                // The earlier keys are lost, so `EXEC` will fail.
+                // The watch on the client's earlier keys was lost. Answer `OK`, because its `EXEC`
+                // will fail anyway.
                 None => return Some(write::OK),
             };
             self.connections[place].watch = Some((block.watch.clone(), block.count));
@@ -204,7 +210,8 @@ impl WatchConnections {
 
             place
         };
-        // After an error the connection is closed, so it never has another database than this field.
+        // The field can be set before `SELECT` is answered, because a failed `SELECT` closes the
+        // connection.
         let unsent =
             if std::mem::replace(&mut self.connections[place].database, database) == database {
                 self.send_block(place, &block, content);
@@ -242,7 +249,8 @@ impl WatchConnections {
         }
     }
 
-    /// Returns whether the connection of the event is a present connection.
+    /// Handles an event on a watch's connection. Returns false if it belongs to a connection that
+    /// has been closed.
     pub(super) fn handle(&mut self, link: LinkId, attempt: Attempt, event: SideEvent) -> bool {
         let place = link.0.wrapping_sub(self.first_link.0) as usize;
         let connection = self.connections.get_mut(place);

@@ -1,4 +1,7 @@
-//! The form in which Kvrocks gets the requests of clients.
+//! Rewrites clients' requests to work around the bugs and gaps of Kvrocks.
+//!
+//! Many requests are run inside the *enclosure*: a Lua sandbox (`enclosure.lua`) that checks each
+//! command before it reaches the store.
 
 use std::collections::BTreeSet;
 
@@ -22,10 +25,12 @@ const REWRITTEN: &[&str] = &[
     "zdiffstore", "flushall", "flushdb", "json.arrindex", "siadd", "sirem", "xadd", "xtrim",
 ];
 
-/// Frequent commands with binary values. Their errors repeat no argument.
+/// Frequent commands whose values may contain line breaks. They need no fence, because their errors
+/// never quote an argument.
 const NEVER_FENCED: &[&str] = &["set", "setex", "mset", "hset", "lpush", "rpush"];
 
-/// `SCRIPT LOAD` without its write. A first line with `#!` is no Lua.
+/// Replaces `SCRIPT LOAD`: it compiles the script and returns its digest, but stores nothing. It
+/// skips a first line with `#!`, which is not Lua.
 const COMPILE: &str = include_lua!("compile.lua");
 
 const CALL: &str = "return redis.pcall(unpack(ARGV))";
@@ -33,7 +38,7 @@ const CALL: &str = "return redis.pcall(unpack(ARGV))";
 fn rewrite(payload: &[u8]) -> Option<Request> {
     let request = parse_if_named(payload, REWRITTEN, &Limits::ANY_SIZE)?;
     if request.arg_is(0, "json.arrindex") {
-        // The enclosure keeps it away from empty arrays.
+        // Run it in the enclosure, which keeps the command from being executed on an empty array.
         let call = || enclosed(&script("EVAL_RO", CALL, &[], request.args_from(0)));
         return (4..=6).contains(&request.len()).then(call);
     }
@@ -45,13 +50,16 @@ fn rewrite(payload: &[u8]) -> Option<Request> {
         |at| request.len() == at + 1 && (request.arg_is(at, "sync") || request.arg_is(at, "async"));
     match command.name {
         "eval" | "eval_ro" => {
-            // The store rejects a script that lacks keys, but would take further arguments for them.
+            // If the key count exceeds the arguments, send the request unchanged, so that the store
+            // rejects it. The store would otherwise take the enclosure's extra arguments for the
+            // missing keys.
             let count = request.number(2).and_then(|it| usize::try_from(it).ok());
             count
                 .is_none_or(|it| it <= request.len() - 3)
                 .then(|| enclosed(&request))
         }
-        // Only the engines remember scripts: a store would write them to its files, outside the log.
+        // Only the engines cache scripts. The store would write them to its files, bypassing the
+        // log.
         "script" if request.len() == 3 && request.arg_is(1, "load") => {
             Some(script("EVAL_RO", COMPILE, &[], request.args_from(2)))
         }
@@ -61,7 +69,7 @@ fn rewrite(payload: &[u8]) -> Option<Request> {
         "scan" | "hscan" | "sscan" | "zscan" => {
             Some(script("EVAL_RO", &SCAN, &[], request.args_from(0)))
         }
-        // The enclosure refuses the patterns that would end the store.
+        // Run it in the enclosure, which refuses the patterns that would crash the store.
         "sort" | "sort_ro"
             if sort_pattern(&request).is_some() && all_keys_of(command, &request)?.len() == 1 =>
         {
@@ -74,8 +82,9 @@ fn rewrite(payload: &[u8]) -> Option<Request> {
                 .any(|at| request.arg_is(at, "alpha"))
                 .then(|| enclosed(&script(eval, CALL, &[], request.args_from(0))))
         }
-        // A watch overlooks the destination of `SORT` and `ZDIFFSTORE`, but not the keys of a script.
-        // `PFMERGE` needs the enclosure's check of types.
+        // Run these as scripts. Kvrocks' `WATCH` does not notice a write to the destination of
+        // `SORT` or `ZDIFFSTORE`, but does notice the keys of a script. `PFMERGE` needs the
+        // enclosure's type check.
         "pfmerge" | "sort" | "zdiffstore" => {
             let places = all_keys_of(command, &request).filter(|it| it.len() > 1)?;
             let written = &places[usize::from(command.name == "sort")..];
@@ -88,7 +97,8 @@ fn rewrite(payload: &[u8]) -> Option<Request> {
     }
 }
 
-/// Kvrocks lacks approximate trims, but an exact trim is one of the results that `~` allows.
+/// Turns an approximate trim (`~`) into an exact trim. Kvrocks has no approximate trims, and an
+/// exact trim is one of the results that `~` allows.
 fn with_exact_trim(request: &Request) -> Option<Request> {
     let adds = request.arg_is(0, "xadd");
     let (mut at, mut tilde, mut trim_options) = (2, None, 0);
@@ -117,12 +127,14 @@ fn with_exact_trim(request: &Request) -> Option<Request> {
     if !has_more {
         tilde?;
     }
-    // The enclosure checks further options, and reads the stream to keep to a `LIMIT`.
+    // Leave other combinations to the enclosure, which checks the options and reads the stream to
+    // respect a `LIMIT`.
     let call = script("EVAL", CALL, &[request.arg(1)], request.args_from(0));
     Some(enclosed(&call))
 }
 
-/// The store counts a repeated integer twice, and `SICARD` is wrong from then on.
+/// Removes duplicate integers from a request. The store would count a duplicate twice, and `SICARD`
+/// would be wrong from then on.
 fn without_repeated_integers(request: &Request) -> Request {
     let mut seen = BTreeSet::new();
     let integers = request.args_from(2).filter(|word| {
@@ -151,7 +163,8 @@ fn script<'a>(
     Request::from_args(&[&head[..], keys, &arguments.collect::<Vec<_>>()].concat())
 }
 
-/// The store runs only the enclosure. The command's name and the script are its last arguments.
+/// Wraps an `EVAL` in the enclosure. The store runs the enclosure, which gets the command's name
+/// and the client's script as its last two arguments.
 fn enclosed(eval: &Request) -> Request {
     let mut args: Vec<&[u8]> = eval.args_from(0).collect();
     args.extend([eval.arg(0), eval.arg(1)]);
@@ -159,7 +172,8 @@ fn enclosed(eval: &Request) -> Request {
     Request::from_args(&args)
 }
 
-/// Kvrocks repeats arguments in errors with their line ends, such as the name of an unknown group.
+/// Whether any argument contains a line break. Kvrocks quotes arguments in its errors without
+/// escaping them, such as the name of an unknown consumer group.
 fn needs_fence(payload: &[u8]) -> bool {
     if is_named(payload, NEVER_FENCED) {
         return false;

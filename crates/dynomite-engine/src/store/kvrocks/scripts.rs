@@ -1,4 +1,5 @@
-//! The engine's scripts for Kvrocks, as the store gets them. Each Lua file says what it is for.
+//! The engine's Lua scripts for Kvrocks, with their placeholders filled in. Each Lua file explains
+//! its purpose.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -17,18 +18,21 @@ pub(super) static SCAN: LazyLock<String> = LazyLock::new(|| {
 
 pub(super) static ENCLOSURE: LazyLock<String> = LazyLock::new(|| {
     let text = include_lua!("enclosure.lua").replace("COMMANDS", &callable_commands());
-    // A store may outlive an engine of another release.
+    // Tag the script with its own digest, because a store may have been used by an engine of
+    // another release since it started.
     let digest = Sha1::digest(&text);
     let release = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);
     text.replace("RELEASE", &release.to_string())
 });
 
-/// A Lua table from the names of alike commands to their description.
+/// A Lua table of the commands that a script may call. Each key lists commands that share one
+/// description, which is the value.
 fn callable_commands() -> String {
     let mut groups = BTreeMap::<_, Vec<&str>>::new();
     for command in VOCABULARY.usable() {
         if let Some(keys) = key_fields(command) {
-            // A message takes a place in the store's log.
+            // `PUBLISH` counts as a write, because Kvrocks puts each message into its write-ahead
+            // log.
             let writes = command.access == Access::Write || command.name == "publish";
             groups.entry((writes, keys)).or_default().push(command.name);
         }
@@ -40,10 +44,12 @@ fn callable_commands() -> String {
     format!("{{{}}}", entries.collect::<Vec<_>>().join(","))
 }
 
-/// Where the keys are, for `keys_of` in the enclosure; `None` if no script may call the command.
+/// The positions of a command's keys, for `keys_of` in `enclosure.lua`; `None` if scripts may not
+/// call the command.
 fn key_fields(command: &Command) -> Option<String> {
     let keys = match (command.class, command.name) {
-        // Kvrocks sends its answer to the connection instead of the script.
+        // Kvrocks sends the answer of `ZMPOP` to the connection instead of returning it to the
+        // script.
         (_, "zmpop") => return None,
         (Class::Keyed(keys), _) => keys,
         (Class::Split(split), _) => split.keys(),

@@ -1,7 +1,8 @@
-//! The commands of Kvrocks that the table lacks, and the commands that a ring of Kvrocks refuses.
+//! The commands of Kvrocks that are not in the engine's table of Redis commands, and the commands
+//! that a Kvrocks ring refuses.
 //!
-//! The engine learns no command from the store, because the store's descriptions are not reliable.
-//! For example, they call `ZDIFFSTORE` a read, and give `SST` a key.
+//! The engine does not learn commands from Kvrocks' `COMMAND`, because those descriptions are
+//! unreliable. For example, they call `ZDIFFSTORE` a read, and claim that `SST` has a key.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, write};
@@ -79,7 +80,7 @@ const COMMANDS: &[Command] = &[
     // Sorted integers
     writes("siadd", -3), reads("sicard", 2), reads("siexists", -3), reads("sirange", -4),
     reads("sirangebyvalue", -4), writes("sirem", -3), reads("sirevrange", -4), reads("sirevrangebyvalue", -4),
-    // T-digests. `TDIGEST.QUANTILE` stores the values that it has merged.
+    // T-digests. `TDIGEST.QUANTILE` is a write, because it stores the values that it has merged.
     writes("tdigest.add", -3), writes("tdigest.create", -2), reads("tdigest.info", 2), reads("tdigest.max", 2),
     row("tdigest.merge", -4, Write, Keyed(CountedWithDestination)), reads("tdigest.min", 2),
     writes("tdigest.quantile", -3), writes("tdigest.reset", 2),
@@ -101,7 +102,8 @@ const COMMANDS: &[Command] = &[
     no("mpublish", MESSAGES), no("json.strappend", CRASH),
 ];
 
-/// `DBSIZE SCAN`. Any replica may answer the next `DBSIZE`, so every store counts its keys.
+/// `DBSIZE SCAN`, which makes Kvrocks recount its keys. It goes to every store, because any replica
+/// may answer the next `DBSIZE`.
 static COUNT_KEYS: Command = row("dbsize", 2, Read, Everywhere);
 
 fn review(command: &'static Command, request: &Request) -> Result<&'static Command, Bytes> {
@@ -113,7 +115,7 @@ fn review(command: &'static Command, request: &Request) -> Result<&'static Comma
     let is_valid = match command.name {
         "dbsize" if request.len() == 2 && request.arg_is(1, "scan") => return Ok(&COUNT_KEYS),
         "dbsize" => request.len() == 1,
-        // In a transaction, Kvrocks leaves out the answer to `COUNT 0`.
+        // Reject `COUNT 0`, because inside a transaction Kvrocks sends no answer for it.
         "blmpop" => request.number(request.len() - 1) != Some(0),
         "xread" => has_stream_options(request, 1),
         "xreadgroup" => request.arg_is(1, "group") && has_stream_options(request, 4),
@@ -124,7 +126,8 @@ fn review(command: &'static Command, request: &Request) -> Result<&'static Comma
         .ok_or_else(|| write::error_reply("ERR syntax error"))
 }
 
-/// Kvrocks skips unknown options. It could find a `BLOCK` or a key where the engine sees a value.
+/// Whether all options before `STREAMS` are known. Kvrocks skips unknown options, so it could find
+/// a `BLOCK` or a key where the engine sees only a value.
 fn has_stream_options(request: &Request, mut at: usize) -> bool {
     while !request.arg_is(at, "streams") {
         let has_number = request.arg_is(at, "count") || request.arg_is(at, "block");

@@ -1,8 +1,9 @@
-//! CAS numbers that are valid only at the store that gave them.
+//! Makes each CAS number valid only at the store that issued it.
 //!
-//! Every memcached counts from 1, so after a failover or a restart an old number could match another
-//! value. Clients therefore see the store's numbers mixed with a mask, which differs for each engine
-//! and each of its connections to the store. A number with another mask matches once in 2^31 times.
+//! Every memcached counts from 1, so after a failover or a restart an old number could match
+//! another value. Clients therefore see the store's numbers combined by XOR with a mask, which
+//! differs for each engine and each of its connections to the store. A number with another mask
+//! matches by chance once in 2^31 times.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{identify, identify_bytes};
@@ -17,13 +18,14 @@ impl CasMask {
         Self(identify_bytes(incarnation.as_bytes())).next()
     }
 
-    /// The mask has 31 bits, because some clients keep a CAS number in a float or in 32 bits.
-    /// meta-memcache drops a larger number, and then writes without a condition.
+    /// Derives the next mask. It has only 31 bits, because some clients keep a CAS number in a
+    /// float or in 32 bits. The client meta-memcache drops a larger number, and then writes
+    /// unconditionally.
     pub(super) fn next(self) -> Self {
         Self(identify(&[self.0]) >> 33)
     }
 
-    /// Puts the mask on, or takes it off. Clients read 0 as "no condition", so only 0 becomes 0.
+    /// Masks or unmasks a number. Clients treat 0 as "no condition", so only 0 may map to 0.
     fn apply(self, cas: u64) -> u64 {
         if cas == 0 || cas == self.0 {
             cas
@@ -32,7 +34,7 @@ impl CasMask {
         }
     }
 
-    /// Appends a line that ends in a CAS number, with the mask put on or taken off.
+    /// Appends a line that ends in a CAS number, with that number masked or unmasked.
     pub(super) fn write_line(self, line: &[u8], out: &mut BytesMut) {
         let start = line
             .iter()
@@ -43,13 +45,14 @@ impl CasMask {
         out.extend_from_slice(format!("{}\r\n", self.apply(cas)).as_bytes());
     }
 
-    /// A meta command, with the store's own number in its flag `C`.
+    /// Unmasks the CAS number in the flag `C` of a meta command.
     pub(super) fn uncover_meta(self, command: &Bytes) -> Bytes {
         self.with_flag_masked(command, 2, b'C')
             .unwrap_or_else(|| command.clone())
     }
 
-    /// The flags begin at the word `first`. `None` without the flag.
+    /// Masks or unmasks the number in the flag `letter`. The flags begin at field number `first` of
+    /// the line. Returns `None` if the flag is absent.
     fn with_flag_masked(self, message: &[u8], first: usize, letter: u8) -> Option<Bytes> {
         let line = first_line(message)?;
         let mut blanks = memchr::memchr_iter(b' ', line).skip(first - 1);
@@ -60,7 +63,7 @@ impl CasMask {
         Some([&line[..start], masked.as_bytes(), rest].concat().into())
     }
 
-    /// Any reply, with its CAS numbers as clients see them.
+    /// Masks the CAS numbers in a reply, before a client sees it.
     pub(super) fn cover(self, reply: Bytes) -> Bytes {
         // Only the reply to a meta command begins with a code of two letters.
         if reply.get(2) == Some(&b' ') {

@@ -1,4 +1,5 @@
-//! A request that one replica decides: what the decider is asked, and what all replicas then get.
+//! The coordinator's side of a request that one replica, the decider, executes first: the request
+//! to the decider, and the write that all replicas then get.
 
 use bytes::Bytes;
 use dynomite_protocol::memcached::reply::{first_line, is_error};
@@ -28,7 +29,7 @@ pub(crate) struct Decision {
 pub(crate) struct Decided {
     pub answer: Bytes,
     pub stamp: WriteStamp,
-    /// The payload for all replicas; `None` after a read.
+    /// The write to send to all replicas; `None` after a read.
     pub write: Option<Bytes>,
 }
 
@@ -59,7 +60,8 @@ impl Decision {
         }
     }
 
-    /// As in memcached, a `set` that fails must not leave the former value.
+    /// A `set` whose value is too large. It deletes the key, because in memcached a failed `set`
+    /// does not leave the old value.
     pub(crate) fn of_oversized_set(key: &[u8]) -> Self {
         Self {
             answer: Some(TOO_LARGE.into()),
@@ -75,7 +77,7 @@ impl Decision {
         self.change.line.len() + self.change.data.len()
     }
 
-    /// The payload for a decider.
+    /// The request to send to a decider.
     pub(crate) fn question(&self, stamp: WriteStamp, insists: bool) -> Bytes {
         let operation = Operation {
             action: self.action,
@@ -86,8 +88,8 @@ impl Decision {
         operation.payload(&self.change.line, &self.change.data)
     }
 
-    /// A decider may have executed the request. If the request must not be repeated, the next decider
-    /// only reports its item.
+    /// Records that a decider may have executed the request. If the request is not safe to repeat,
+    /// the next decider only reports the key's current item.
     pub(crate) fn note_doubt(&mut self) {
         if self.change.kind == ChangeKind::Conditional {
             (self.change.line, self.change.data) = (NO_OP, Bytes::new());
@@ -95,8 +97,9 @@ impl Decision {
         }
     }
 
-    /// The request may have put a decider's connection out of step, so no other store may get it. Returns
-    /// whether the next decider must still report its item, to make the replicas equal.
+    /// Records that the request may have put a decider's connection out of sync, so that no other
+    /// store may get it. Returns whether the next decider must still report the key's item, to make
+    /// the replicas equal.
     pub(crate) fn note_out_of_step(&mut self) -> bool {
         (self.change.line, self.change.data) = (NO_OP, Bytes::new());
         self.action = Action::Decide;
@@ -121,13 +124,14 @@ impl Decision {
         }
     }
 
-    /// The payload that removes the request's result from a decider.
+    /// The request that deletes the key at a decider, to remove whatever this request may have
+    /// written there.
     pub(crate) fn undo(&self) -> Option<Bytes> {
         (!self.key().is_empty())
             .then(|| Operation::new(Action::Forget, self.key()).payload(b"", b""))
     }
 
-    /// Reads a decider's answer; `None` if that is no ruling.
+    /// Parses a decider's answer; `None` if it is not a valid [`Ruling`].
     ///
     /// The decider's item goes to all replicas even if the command has changed nothing. Otherwise a
     /// client whose rack has evicted a key would see `get` miss and `add` fail for ever.
@@ -156,7 +160,8 @@ impl Decision {
     }
 }
 
-/// The `set` that repeats the item in a reply to `mg`; `None` if there is no item, or it expires now.
+/// The `set` that recreates the item in a reply to `mg`; `None` if there is no item, or it expires
+/// now.
 fn set_of(now: Now, key: &[u8], item: &Bytes) -> Option<Change> {
     let line = first_line(item).filter(|line| line.starts_with(b"VA "))?;
     let field = |letter: &[u8]| words(line).find_map(|word| word.strip_prefix(letter));

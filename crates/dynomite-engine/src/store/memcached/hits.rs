@@ -1,14 +1,14 @@
-//! One answer from several stores' replies to a retrieval.
+//! Combines the replies of several stores to a retrieval command, such as `get`, into one answer.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::memcached::reply::{END, Item, is_error, items};
 use dynomite_protocol::memcached::words;
 use smallvec::SmallVec;
 
-/// The keys of a request that was split, to restore their order.
+/// The original order of the keys in a request that was split among nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum HitOrder {
-    /// The line of the request, and the part of each key.
+    /// The request's line, and for each key the index of the part that contains it.
     OfLine(Bytes, Vec<usize>),
     /// Each key has a part of its own.
     OfParts,
@@ -35,8 +35,9 @@ impl HitOrder {
     }
 }
 
-/// The hits on which `needed` replicas agree. Any other key is a miss: a replica that alone has a value
-/// may have missed its deletion, and that looks the same as an eviction at the others.
+/// The hits on which `needed` replicas agree. Any other key is a miss. A replica that is alone in
+/// having a value may have missed its deletion, and that cannot be told apart from an eviction on
+/// the other replicas.
 pub(crate) fn agreed_hits(line: &[u8], replies: &[&Bytes], needed: usize) -> Bytes {
     let is_agreed =
         |reply: &&&Bytes| replies.iter().filter(|other| other == reply).count() >= needed;

@@ -1,8 +1,9 @@
 //! memcached, as the store of a classical ring.
 //!
-//! Each store has its own CAS numbers, and evicts other keys. So one replica of a token, its *decider*,
-//! executes every write first, and the coordinator sends the result to all replicas as an ordinary
-//! numbered write:
+//! Each store has its own CAS numbers and evicts different keys, so the same write could have
+//! different results. Therefore one replica of a token, its *decider*, executes every write first
+//! and gives it a timestamp (*stamp*). The coordinator then sends the result to all replicas as an
+//! ordinary numbered write:
 //!
 //! ```text
 //!   client      coordinator                           decider          every replica
@@ -12,15 +13,15 @@
 //!   42 ◀───────      ◀─ as many replies as the consistency level needs
 //! ```
 //!
-//! `set` and `delete` take this way too. Otherwise the result of an `incr` could arrive after a later
-//! `delete`, and bring the key back. Lifetimes travel as the seconds that remain, because memcached's
-//! clock drifts away from the wall clock.
+//! `set` and `delete` go through the decider too. Otherwise the result of an `incr` could arrive
+//! after a later `delete`, and bring the key back. TTLs are sent as the remaining seconds, because
+//! memcached's clock drifts away from the wall clock.
 //!
 //! | files | contents |
 //! |---|---|
-//! | `operation` | what the engines exchange |
+//! | `operation` | the messages between engines |
 //! | `decision`, `hits` | the coordinator's side of a write, and of a read |
-//! | `pipe`, `shape` | the connection to the store, and the check of its replies |
+//! | `pipe`, `shape` | the connection to the store, and the check that each reply fits its command |
 //! | `stamps`, `cas` | the order of a key's writes; CAS numbers |
 
 mod cas;

@@ -1,8 +1,9 @@
 //! The requests and answers that the engines of a memcached ring exchange.
 //!
-//! A read is the client's own line, and its answer is the store's own reply, so neither is copied to
-//! be translated. Every other request is an [`Operation`]. The engine's errors and probes are RESP,
-//! as in every ring. Between peers, everything else travels inside a RESP string.
+//! A read is sent as the client's unchanged command line, and its answer is the store's unchanged
+//! reply, so neither needs a copy for translation. Every other request is an [`Operation`]. The
+//! engine's errors and probes are RESP, as in every ring. Between peers, all other messages are
+//! wrapped in a RESP string.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, write};
@@ -10,12 +11,14 @@ use dynomite_protocol::resp::{Request, write};
 use super::stamps::WriteStamp;
 use crate::buffer::Outgoing;
 
-/// The name of the RESP request around a payload. Another format needs another name.
+/// The command name of the RESP request that wraps a payload. A new payload format needs a new
+/// name.
 const ENVELOPE: &str = "mc1";
 
-/// The name around a meta command for a decider. An earlier engine would not mask its CAS numbers, and
-/// would take its reply for a fault of the store. This name makes that engine refuse the command.
-/// Replicas get only an unconditional `ms` or `md`, whose one-line reply every engine accepts.
+/// The command name that wraps a meta command for a decider. An engine of an older release would
+/// not mask the command's CAS numbers, and would mistake the reply for a store failure. The
+/// different name makes such an engine refuse the command. Replicas other than the decider get only
+/// an unconditional `ms` or `md`, whose one-line reply every engine accepts.
 const META_ENVELOPE: &str = "mc2";
 
 /// Whether a command for a store is a meta command with a key.
@@ -27,13 +30,14 @@ pub(super) fn is_meta(command: &[u8]) -> bool {
 pub(crate) enum Action {
     /// The decider answers `gets`, or an `mg` that needs more than the value.
     Consult = 1,
-    /// The decider executes a write, and gives it a stamp.
+    /// The decider executes a write, and assigns it a timestamp.
     Order,
-    /// The same, and it reports the resulting item.
+    /// Like `Order`, but the decider also reports the resulting item.
     Decide,
     /// A replica executes a write, unless it has a newer write of the key.
     Apply,
-    /// A decider deletes a key, because its decision was not awaited.
+    /// A former decider deletes a key, because the coordinator has stopped waiting for its
+    /// decision.
     Forget,
 }
 
@@ -51,15 +55,16 @@ impl Action {
     }
 }
 
-/// The head of a payload. The command for the store follows it.
+/// The header of a payload. The command for the store follows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Operation<'a> {
     pub action: Action,
-    /// Every replica has declined to decide, so a replica that has missed writes must not decline.
+    /// Set after every replica has declined to be the decider. A replica must then accept even if
+    /// it has missed writes.
     pub insists: bool,
-    /// The stamp of a write, or the least stamp that a decider may give.
+    /// The timestamp of a write, or the lowest timestamp that a decider may assign.
     pub stamp: WriteStamp,
-    /// Empty for all keys.
+    /// Empty for a command that affects all keys, such as `flush_all`.
     pub key: &'a [u8],
 }
 
@@ -84,7 +89,7 @@ impl<'a> Operation<'a> {
             .into()
     }
 
-    /// The head and the command; `None` for a read or a probe.
+    /// Splits a payload into its header and its command; `None` for a read or a probe.
     pub(crate) fn read(payload: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let (&[action, insists, key_length], mut rest) = payload.split_first_chunk()?;
         let action = Action::ALL.into_iter().find(|it| *it as u8 == action)?;
@@ -144,7 +149,7 @@ impl Ruling {
     }
 }
 
-/// A payload or an answer on its way to a peer.
+/// The RESP wrapping of a payload or an answer that is sent to a peer.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Envelope<'a> {
     prefix: &'static [u8],
@@ -152,11 +157,12 @@ pub(crate) struct Envelope<'a> {
 }
 
 impl<'a> Envelope<'a> {
-    /// The answer to a request in no known envelope. Earlier engines send the same text.
+    /// The answer to a request whose wrapping is unknown. Engines of older releases send the same
+    /// text.
     pub(crate) const UNKNOWN: &'static str =
         "-ERR Dynomite: a peer's store is memcached: give all nodes the same data_store\r\n";
 
-    /// `None` for a probe, which is RESP already.
+    /// Wraps a request. Returns `None` for a probe, which is RESP already.
     pub(crate) fn of_request(content: &'a Bytes) -> Option<Self> {
         let decides_meta = Operation::read(content).is_some_and(|(operation, command)| {
             operation.action.is_for_decider() && is_meta(command)
@@ -171,7 +177,8 @@ impl<'a> Envelope<'a> {
         })
     }
 
-    /// `None` for an error of the engine, and for the answer to a probe.
+    /// Wraps an answer. Returns `None` for an error of the engine and for the answer to a probe,
+    /// which are RESP already.
     pub(crate) fn of_answer(content: &'a Bytes) -> Option<Self> {
         (!matches!(content.first(), Some(b'-' | b':'))).then_some(Self {
             prefix: b"",
@@ -179,7 +186,7 @@ impl<'a> Envelope<'a> {
         })
     }
 
-    /// The payload in a peer's request.
+    /// Unwraps the payload of a peer's request.
     pub(crate) fn open(request: &Request) -> Option<Bytes> {
         (request.len() == 2 && (request.arg_is(0, ENVELOPE) || request.arg_is(0, META_ENVELOPE)))
             .then(|| request.raw().slice_ref(request.arg(1)))

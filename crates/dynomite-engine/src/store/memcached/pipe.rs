@@ -1,9 +1,10 @@
-//! Turns the engine's requests into commands of memcached. Each request has one answer, in order.
+//! Turns the engine's requests into memcached commands. Each request gets exactly one answer, in
+//! order.
 //!
-//! A reply belongs to the command at its position, so a missing or surplus reply would give clients each
-//! other's values. Therefore each reply must fit its command, and `mn` ends each batch of commands as a
-//! marker. A hit repeats its key, and leaves at once. A miss or `STORED` repeats nothing, and waits for
-//! the next hit or marker.
+//! Replies are matched to commands only by position, so a missing or extra reply would give clients
+//! each other's values. Therefore each reply must fit its command, and an `mn` ends each batch of
+//! commands as a marker. A hit repeats its key, which proves its position, so it is passed on at
+//! once. A miss or `STORED` proves nothing, and is held back until the next hit or marker.
 
 use std::collections::VecDeque;
 
@@ -19,22 +20,22 @@ use crate::buffer::Outgoing;
 use crate::limits::MAX_MEMCACHED_REPLY;
 use crate::store::out_of_step::OutOfStep;
 
-/// Does nothing, and keeps a request's place among the answers.
+/// A command that does nothing. It reserves a request's position among the answers.
 pub(super) const NO_OP: Bytes = Bytes::from_static(b"mn\r\n");
 const VERSION: Bytes = Bytes::from_static(b"version\r\n");
 const APPLIED: Bytes = Bytes::from_static(b"OK\r\n");
 
-/// What becomes of the store's next reply.
+/// What to do with the store's next reply.
 #[derive(Debug)]
 enum Expected {
     Answer,
     Substitute(Bytes),
-    /// It is the reply in a ruling that has this stamp and no item.
+    /// Wrap the reply in a [`Ruling`] with this timestamp and no item.
     Reply(WriteStamp),
-    /// It is the reply in a ruling whose item follows.
+    /// Keep the reply for a [`Ruling`] whose item is the next reply.
     ReplyBeforeItem,
     Item(WriteStamp),
-    /// It only checks the position.
+    /// The reply only confirms that commands and replies are in sync.
     Marker,
 }
 
@@ -43,7 +44,8 @@ pub(crate) struct MemcachedPipe {
     expected: VecDeque<(Shape, Expected)>,
     replies: ReplyParser,
     reply_before_item: Bytes,
-    /// Answers that have not left yet. The first `proven` of them may leave.
+    /// Answers that have not been passed on yet. The first `proven` of them are known to be in
+    /// sync.
     held: VecDeque<Bytes>,
     proven: usize,
     faults: u64,
@@ -65,12 +67,12 @@ impl MemcachedPipe {
         }
     }
 
-    /// How many connections were out of step.
+    /// How many connections were closed because their replies were out of sync.
     pub(crate) fn faults(&self) -> u64 {
         self.faults
     }
 
-    /// The connection has ended, and the next connection may lead to a new store.
+    /// Called when the connection has closed. The next connection may lead to a restarted store.
     pub(crate) fn reset(&mut self) {
         self.expected.clear();
         (self.held, self.proven) = Default::default();
@@ -79,8 +81,9 @@ impl MemcachedPipe {
         self.stamps.forget(WriteStamp::default());
     }
 
-    /// `cut` is the donor's newest stamp at its cut. An older `set` may still be on its way here,
-    /// although the `delete` that followed it is in the cut and will never arrive.
+    /// Called when a warm-up starts to copy a donor. `cut` is the donor's newest timestamp at its
+    /// cutover, and writes up to it are not trusted. An older `set` may still be on its way here,
+    /// although the `delete` that followed it is part of the copy and will never arrive.
     pub(crate) fn begin_copy(&mut self, cut: WriteStamp) {
         self.stamps.forget(cut);
     }
@@ -97,7 +100,8 @@ impl MemcachedPipe {
     }
 
     fn send(&mut self, command: &Bytes, expected: Expected, out: &mut Outgoing) {
-        // A coordinator of an earlier release sends this line, which memcached may not answer.
+        // A coordinator of an older release sends this line to delete the key `noreply`. memcached
+        // may not answer it.
         if command == "delete noreply\r\n" {
             return self.send(&Change::delete(b"noreply").line, expected, out);
         }
@@ -105,7 +109,7 @@ impl MemcachedPipe {
         self.expected.push_back((Shape::of(command), expected));
     }
 
-    /// Call it before the commands leave for the store.
+    /// Appends the marker that ends a batch. Call it before the commands are sent to the store.
     pub(crate) fn end_batch(&mut self, out: &mut Outgoing) {
         if !matches!(
             self.expected.back(),
@@ -115,14 +119,16 @@ impl MemcachedPipe {
         }
     }
 
-    /// Answers may wait for a marker whose reply is lost. Only another kind of reply can show that.
+    /// Sends `version` if the last `mn` is still unanswered. If the reply to that marker was lost,
+    /// only a different kind of reply can reveal the loss.
     pub(crate) fn tick(&mut self, out: &mut Outgoing) {
         if matches!(self.expected.back(), Some((Shape::NoOp, _))) {
             self.send(&VERSION, Expected::Marker, out);
         }
     }
 
-    /// The `INFO` of a cut and the `PING` of a probe both get the newest stamp.
+    /// Answers the engine's own RESP requests: the `INFO` of a cut and the `PING` of a probe. Both
+    /// get the newest timestamp.
     fn answer_question(&self, payload: &[u8]) -> Bytes {
         let WriteStamp(newest) = self.stamps.newest();
         if payload.ends_with(b"INFO\r\n") {
@@ -159,7 +165,8 @@ impl MemcachedPipe {
                     Age::Superseded => &NO_OP,
                     Age::Unknown => &Change::delete(key).line,
                 };
-                // A store without room for the value drops the former value, as in an eviction.
+                // Any reply counts as applied. A store that has no memory for the value drops the
+                // old value, as in an eviction.
                 self.send(command, Expected::Substitute(APPLIED), out);
             }
             Action::Forget => self.send(&Change::delete(key).line, Expected::Answer, out),
@@ -172,7 +179,8 @@ impl MemcachedPipe {
         stamp
     }
 
-    /// Only this connection writes to a serving store, so nothing comes between the command and its `mg`.
+    /// Sends a command, followed by an `mg` that reads the resulting item. Only this connection
+    /// writes to a serving store, so no write can come between the two.
     fn push_decision(
         &mut self,
         key: Bytes,
@@ -200,7 +208,7 @@ impl MemcachedPipe {
             .push_back((Shape::Item(key), Expected::Item(stamp)));
     }
 
-    /// The answer to the oldest request, when it is complete and known to be in step.
+    /// The answer to the oldest request, once it is complete and known to be in sync.
     pub(crate) fn read(&mut self, inbox: &mut BytesMut) -> Result<Option<Bytes>, OutOfStep> {
         while self.proven == 0 {
             let taken = match self.replies.parse(inbox, MAX_MEMCACHED_REPLY) {
@@ -240,7 +248,7 @@ impl MemcachedPipe {
         Ok(())
     }
 
-    /// Bytes that `inbox` lacks of the next reply, if that is known.
+    /// How many more bytes the next reply needs, if that is known.
     pub(crate) fn missing(&self, inbox: &[u8]) -> usize {
         self.replies.missing(inbox)
     }

@@ -7,7 +7,7 @@ use dynomite_protocol::memcached::words;
 /// The replies that a command can get. Any command but `mn` can also get an error.
 #[derive(Debug)]
 pub(super) enum Shape {
-    /// Hits among these keys, which have blanks between them.
+    /// Hits for some of these keys, which are separated by spaces.
     Hits(Bytes),
     /// The reply to `mg` or `ma` for this key.
     Item(Bytes),
@@ -20,8 +20,8 @@ pub(super) enum Shape {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fit {
-    /// The reply repeats a key of the command, or only `mn` or `stats` gets such a reply. So the replies up to here
-    /// are in step.
+    /// The reply repeats a key of the command, or is of a kind that only `mn` or `stats` gets. So
+    /// all replies up to this one are in sync.
     Proven,
     /// Another command could have the same reply, such as a miss, `STORED` or an unknown line.
     Possible,
@@ -70,7 +70,8 @@ impl Shape {
                 let echoed = flags.find_map(|flag| flag.strip_prefix(b"k"));
                 echoed.map_or(Fit::Possible, |it| proven_if(it == key))
             }
-            // These replies may be large, so they must not pile up.
+            // Treat these as proof, because they may be large and must not pile up while they wait
+            // for a marker.
             Self::Stats if reply.starts_with(b"STAT ") || reply.starts_with(b"ITEM ") => {
                 Fit::Proven
             }
@@ -97,7 +98,8 @@ impl Shape {
     }
 }
 
-/// If the `END` of a list of hits is lost, the parser takes the next reply for that end.
+/// Whether a list of hits ends in `END` or an error. If its `END` was lost, the parser has taken
+/// the next reply for the end.
 fn has_own_end(reply: &[u8]) -> bool {
     let mut lines = reply.split_inclusive(|byte| *byte == b'\n');
     lines
@@ -107,7 +109,7 @@ fn has_own_end(reply: &[u8]) -> bool {
 
 /// Whether the hits of a reply are some of the keys, in their order.
 fn are_among(keys: &[u8], reply: &[u8], hits: usize) -> bool {
-    // Most requests have one key, and their value need not be found a second time.
+    // Fast path: most requests have one key, and the reply then need not be parsed a second time.
     let rest = reply.strip_prefix(b"VALUE ");
     if hits == 1 && rest.is_some_and(|it| it.starts_with(keys) && it.get(keys.len()) == Some(&b' '))
     {

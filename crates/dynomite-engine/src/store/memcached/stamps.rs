@@ -1,8 +1,8 @@
 //! Makes a replica keep the newest write of a key, in whatever order the writes arrive.
 //!
-//! memcached has no room for a version beside an item, and none for a deleted item. So the engine
-//! remembers the stamps of recent writes. A write that is older than this memory deletes its key,
-//! because a cache may always miss.
+//! memcached cannot store a version with an item, or keep a tombstone for a deleted item. So the
+//! engine remembers the timestamps of recent writes. A write that is older than what the engine
+//! remembers deletes its key instead, which is safe because a cache may always miss.
 
 use std::collections::HashMap;
 
@@ -11,9 +11,9 @@ use dynomite_order::identify_bytes;
 use crate::interface::Now;
 use crate::limits::STAMPED_KEYS;
 
-/// A write's place among the writes of its token. It is a counter that never falls behind the wall
-/// clock, so that it survives a restart. Its lowest byte is the decider's rank, so two deciders
-/// never give the same stamp.
+/// A timestamp that orders the writes of one token. It is a counter that never falls behind the
+/// wall clock, so it keeps increasing across restarts. Its lowest byte is the decider's index among
+/// the replicas, so two deciders never assign the same timestamp.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct WriteStamp(pub u64);
 
@@ -24,7 +24,8 @@ impl WriteStamp {
         Self(now.unix_millis << 20 | rank as u64 & Self::RANK)
     }
 
-    /// This stamp, or the same decider's first stamp after `other`.
+    /// This timestamp if it is later than `other`, and otherwise the same decider's first timestamp
+    /// after `other`.
     pub(crate) fn after(self, other: Self) -> Self {
         self.max(Self(
             (other.0 | Self::RANK).saturating_add(1) | self.0 & Self::RANK,
@@ -42,12 +43,13 @@ pub(super) enum Age {
 
 #[derive(Debug, Default)]
 pub(super) struct RecentStamps {
-    /// By the digest of the key. When `young` is full, it replaces `old`.
+    /// Two generations of timestamps, by the digest of the key. When `young` is full, it replaces
+    /// `old`.
     young: HashMap<u64, WriteStamp>,
     old: HashMap<u64, WriteStamp>,
-    /// No stamp in `old` is newer.
+    /// An upper bound for the timestamps in `old`.
     newest_old: WriteStamp,
-    /// Writes up to here may be in the store without being remembered.
+    /// Writes up to this timestamp may be in the store without being remembered here.
     forgotten: WriteStamp,
     flushed: WriteStamp,
     newest: WriteStamp,
@@ -58,7 +60,8 @@ impl RecentStamps {
         self.newest
     }
 
-    /// The store may now have any of the writes so far, and any write up to `stamp`.
+    /// Forgets all timestamps. Afterwards the store is assumed to have any of the writes seen so
+    /// far, and any write up to `stamp`.
     pub(super) fn forget(&mut self, stamp: WriteStamp) {
         let newest = self.newest.max(stamp);
         *self = Self {
@@ -69,7 +72,8 @@ impl RecentStamps {
         };
     }
 
-    /// Judges a write, and remembers it if it is the newest. An empty key means a flush.
+    /// Compares a write with the key's last known write, and remembers it if it is newer. An empty
+    /// key means a flush.
     pub(super) fn admit(&mut self, key: &[u8], stamp: WriteStamp) -> Age {
         self.newest = self.newest.max(stamp);
         if stamp <= self.flushed {

@@ -10,22 +10,24 @@ use super::{ChangedKeys, ReadingRules, StoreLinks, WrittenKeys};
 use crate::interface::{Now, SessionId};
 use crate::store::carrier::Recipient;
 
-/// What a leader knows of users' keys in the engine's databases.
+/// What a leader knows about *strays*: user keys that older releases have left in the databases
+/// that the engine reserves for itself.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(in crate::store) enum Strays {
     #[default]
     Unseen,
     Possible,
     Asked,
-    /// A long script holds the store. The store is asked again after the next tick.
+    /// The store is busy with a long script. It is asked again after the next tick.
     Postponed,
     Found,
     Settled,
 }
 
-/// Takes effects out of a leading store, and brings them into a following one.
+/// Extracts effects from the leader's store, and applies them to a follower's store.
 ///
-/// Methods without a comment are those of [`dynomite_order::Store`]. An error says why the store is lost.
+/// Methods without a comment correspond to those of [`dynomite_order::Store`]. An `Err` says why
+/// the engine has lost control of the store, which is then detached.
 pub(in crate::store) trait Backend: Debug + Send {
     fn effect_format(&self) -> &'static dyn EffectFormat;
     fn local_format(&self) -> Option<&'static dyn LocalFormat> {
@@ -40,11 +42,12 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn applied(&self) -> u64;
     /// See [`dynomite_order::StoreHealth`].
     fn rank(&self) -> u64;
-    /// Whether other stores or a backup replicate it.
+    /// Whether another store or a backup is currently replicating from this store.
     fn is_copied(&self) -> bool;
-    /// It may stay unknown unless [`StoreLinks::must_sync`].
+    /// Whether the store syncs each write to disk. This may stay unknown unless
+    /// [`StoreLinks::must_sync`] is true.
     fn syncing(&self) -> Syncing;
-    /// After how many ticks of silence the store counts as stuck.
+    /// After how many ticks without a sign of progress the store counts as stuck.
     fn stuck_after_ticks(&self) -> u32;
 
     /// `ticks` counts from the last reset.
@@ -63,16 +66,18 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn dump(&mut self, links: &mut StoreLinks, ticket: u64, keys: Vec<Bytes>, limit: DumpLimit);
     fn cut(&mut self, links: &mut StoreLinks, id: CutId, position: OrderPosition);
 
-    /// The error for a write that the stores have no memory for.
+    /// The error for a write that must not be executed, for example because the stores have too
+    /// little memory for it.
     fn refusal_of(&self, _write: &Bytes) -> Option<&'static [u8]> {
         None
     }
-    /// Whether the store says that its volume is nearly full.
+    /// Whether the store reports that its volume is nearly full.
     fn is_nearly_full(&self) -> bool {
         false
     }
-    /// `None` if only the leader answers quorum reads. A follower may do so only if a leader that finds a key
-    /// expired also deletes it, or the key could come back in another rack.
+    /// The rules for follower reads; `None` if only the leader answers quorum reads. Follower reads
+    /// are safe only if the leader deletes each key that it finds expired. Otherwise a key that the
+    /// leader has reported as missing could reappear in another rack.
     fn reading_rules(&self) -> Option<ReadingRules> {
         None
     }
@@ -80,36 +85,38 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn reads_have_effects(&self) -> bool;
     /// See [`Store::hides_expired_data`](dynomite_order::Store::hides_expired_data).
     fn hides_expired_data(&self) -> bool;
-    /// The store gets this effect of another replica next.
+    /// Called just before the store replays this effect of another replica.
     fn prepare_repeat(&mut self, _links: &mut StoreLinks, _effect: &Bytes) {}
 
-    /// Takes the reply to the oldest [`StoreLinks::ask`]. A store that is detached and idle afterwards is reset.
+    /// Handles the reply to the oldest [`StoreLinks::ask`]. If the store is detached and idle
+    /// afterwards, the caller resets it.
     fn take_reply(
         &mut self,
         links: &mut StoreLinks,
         now: Now,
         answer: &Bytes,
     ) -> Result<(), String>;
-    /// Takes bytes of the store's replication stream.
+    /// Parses bytes of the store's replication stream.
     fn read_effects(
         &mut self,
         links: &mut StoreLinks,
         now: Now,
         bytes: BytesMut,
     ) -> Result<(), String>;
-    /// Whether the stream brings these bytes even while the store's requests stand still.
+    /// Whether these bytes are a keep-alive, which the stream delivers even while the store is
+    /// stuck.
     fn is_keep_alive(&self, _bytes: &[u8]) -> bool {
         false
     }
-    /// The effects before the oldest marker.
+    /// Takes the effects of the oldest batch whose end marker has arrived.
     fn take_marked(&mut self) -> Option<Bytes>;
-    /// Effects that no batch has caused.
+    /// Takes the effects that no batch of requests has caused, such as expiries.
     fn take_unmarked(&mut self) -> Option<Bytes>;
-    /// Bytes of the effects that have no marker yet.
+    /// Bytes of the effects whose end marker has not arrived yet.
     fn open_bytes(&self) -> usize;
     /// The keys of all effects since the last promotion.
     fn written_keys(&self) -> &WrittenKeys;
-    /// The keys whose changes are in the store by now.
+    /// Takes the keys whose changes the store has applied since the last call.
     fn take_changed_keys(&mut self) -> ChangedKeys {
         ChangedKeys::None
     }
@@ -117,29 +124,34 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn strays(&self) -> Strays {
         Strays::Settled
     }
-    /// Makes the store count possible strays, or move the strays that it has found.
+    /// Makes the store count possible [`Strays`], or move the strays that it has found to the
+    /// clients' databases.
     fn settle_strays(&mut self, _links: &mut StoreLinks) {}
 
-    /// The store gets this write of a client next.
+    /// Called just before the store gets this client write.
     fn note_write(&mut self, _payload: &[u8]) {}
-    /// Whether effects have arrived that a replica may repeat wrongly, by a known fault of the store.
+    /// Whether effects have arrived that a replica may replay incorrectly, because of a known bug
+    /// of the store.
     fn has_doubts(&self) -> bool {
         false
     }
-    /// How often [`Self::take_marked`] would succeed. Only a backend with doubts is asked.
+    /// How many batches [`Self::take_marked`] could return now. Only a backend that can return true
+    /// from `has_doubts` needs this.
     fn marked_batches(&self) -> usize {
         0
     }
-    /// Makes the store write the doubtful data again.
+    /// Makes the store write the data of the doubtful effects again, with commands that replicate
+    /// correctly.
     fn restate(&mut self, _links: &mut StoreLinks) {}
-    /// Empties the table of known faults.
+    /// Turns off the workarounds for known bugs of the store.
     fn disable_corrections(&mut self) {}
 
-    /// Takes bytes from a store that has connected to the engine's feed address.
+    /// Handles bytes from a store that has connected to the engine as its replica.
     fn feed_bytes(&mut self, _links: &mut StoreLinks, _caller: SessionId, _bytes: &[u8]) {}
-    /// Such a connection has ended.
+    /// Called when a connection that delivered [`Self::feed_bytes`] has closed.
     fn feed_closed(&mut self, _links: &mut StoreLinks, _caller: SessionId) {}
-    /// Whether the store still waits for the feed of an earlier engine.
+    /// Whether the store is still configured as the replica of a previous engine process, and waits
+    /// for its replication stream.
     fn is_left_attached(&self) -> bool {
         false
     }

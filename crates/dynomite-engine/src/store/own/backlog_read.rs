@@ -1,8 +1,9 @@
-//! Executes an `XREADGROUP` without a small `COUNT` in pieces.
+//! Splits an `XREADGROUP` with a large `COUNT`, or without `COUNT`, into several smaller reads
+//! (pieces).
 //!
-//! Until the command ends, a store holds almost a kilobyte of effects for each delivered entry, which
-//! may be fifty times the entry's size. The store gets no other request between the pieces, and all
-//! pieces become one entry of the log. So the client sees one command.
+//! Until the command ends, a store buffers almost a kilobyte of effects for each delivered entry,
+//! which may be fifty times the entry's size. The store gets no other request between the pieces,
+//! and all pieces become one log entry. So the client sees one atomic command.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::database::Database;
@@ -11,11 +12,12 @@ use dynomite_protocol::resp::{Request, reply, write};
 use super::dialect::commands;
 use crate::command::{in_database, split_database};
 
-/// Entries of one stream in a piece.
+/// The `COUNT` of one piece, which applies to each stream.
 const PIECE: usize = 4096;
-/// Words of a request that is cut. Each piece repeats them, and searches the keys.
+/// The most arguments in a request that is split. Each piece repeats all arguments, and searches
+/// the list of keys.
 const MOST_WORDS: usize = 512;
-/// The words before the options: `XREADGROUP GROUP group consumer`.
+/// The number of arguments before the options: `XREADGROUP GROUP group consumer`.
 const HEAD: usize = 4;
 
 #[derive(Debug)]
@@ -25,12 +27,12 @@ pub(super) struct BacklogRead {
     streams_at: usize,
     /// How many more entries of each stream the client wants.
     wanted: usize,
-    /// For each stream that had entries: its key, their count, and the entries.
+    /// For each stream that has returned entries: its key, the number of entries, and the entries.
     delivered: Vec<(Bytes, usize, BytesMut)>,
 }
 
 impl BacklogRead {
-    /// `None` for every request that the store gets as it is.
+    /// Returns `None` for any request that need not be split.
     pub(super) fn of(payload: &[u8]) -> Option<Self> {
         let (database, payload) = split_database(payload);
         let name = payload.splitn(3, |byte| *byte == b'\n').nth(2)?.get(..11)?;
@@ -71,8 +73,8 @@ impl BacklogRead {
         in_database(self.database, write::strings_reply(words))
     }
 
-    /// Takes the answer to a piece, and returns the client's answer after the last piece. An error
-    /// ends the read, but must not hide the entries that were delivered before it.
+    /// Adds the answer to a piece, and returns the client's answer after the last piece. An error
+    /// ends the read, but the client still gets the entries that were delivered before the error.
     pub(super) fn take(&mut self, answer: &Bytes) -> Option<Bytes> {
         let streams = reply::elements(answer).unwrap_or_default();
         let most = streams.iter().filter_map(|stream| self.add(stream)).max();

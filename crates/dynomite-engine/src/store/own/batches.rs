@@ -1,4 +1,5 @@
-//! The requests in a leading store, and their answers, until each batch has its effects.
+//! Tracks the batches of requests in the leader's store, and keeps their answers until each batch's
+//! effects have arrived.
 
 use std::collections::VecDeque;
 
@@ -12,9 +13,9 @@ use crate::store::effect_request::with_effects;
 
 #[derive(Debug, Default)]
 struct Batch {
-    /// Bytes of its requests.
+    /// The total size of the batch's requests.
     bytes: usize,
-    /// Whether its writes are for a quorum.
+    /// Whether the batch's writes need a quorum; `None` if it has no client writes.
     level: Option<bool>,
     may_have_effects: bool,
 }
@@ -23,9 +24,9 @@ struct Batch {
 struct Answers {
     list: Vec<(Requester, Bytes)>,
     bytes: usize,
-    /// Whether the batch is a write that asks for its effects.
+    /// Whether the batch is a single write whose answer must include its effects.
     reports_effects: bool,
-    /// Effects that the store does not report.
+    /// Effects that the engine adds to those that the store reports.
     further_effects: Vec<Bytes>,
 }
 
@@ -33,7 +34,8 @@ struct Answers {
 pub(super) struct Batches {
     open: Option<Batch>,
     ended: VecDeque<Batch>,
-    /// The answers since the last marker, and those before each earlier marker.
+    /// The answers since the last end marker, and the answers of each batch whose marker has been
+    /// answered.
     answers: Answers,
     answered: VecDeque<Answers>,
 }
@@ -52,7 +54,8 @@ impl Batches {
             < STORE_BYTES
     }
 
-    /// Whether the oldest requests are large, or their answers with those that are still `unread`.
+    /// Whether the oldest batch's requests are large, or its answers are. `unread` is the number of
+    /// received answer bytes that are not parsed yet.
     pub(super) fn are_large(&self, unread: usize) -> bool {
         let requests = self.ended.front().map_or(0, |it| it.bytes);
         requests.max(unread + self.answers.bytes) >= LARGE_BYTES
@@ -105,13 +108,15 @@ impl Batches {
         (self.open.is_none() && self.answered.len() == self.ended.len()).then_some(self.ended.len())
     }
 
-    /// Joins as many answered batches as one entry can hold, and returns their number.
+    /// Merges the oldest answered batches, as many as one log entry can hold, and returns their
+    /// number.
     pub(super) fn join_oldest(&mut self) -> Option<usize> {
         let mut answers = self.answered.pop_front()?;
         let (mut batch, mut count) = (self.ended.pop_front()?, 1);
         while let Some((next, more)) = self.ended.front().zip(self.answered.front_mut()) {
             let has_two_levels = batch.level.zip(next.level).is_some_and(|(a, b)| a != b);
-            // A batch without answers is a merge or a delivery, which has an entry of its own.
+            // A batch without answers replays writes after a partition, or applies another
+            // datacenter's local writes. It needs a log entry of its own.
             let is_alone = |it: &Answers| it.reports_effects || it.list.is_empty();
             let is_too_large = answers.bytes + more.bytes > ANSWER_BYTES;
             let is_restatement = next.bytes == 0;
@@ -133,7 +138,8 @@ impl Batches {
         Some(count)
     }
 
-    /// The oldest batch, once it has its answers, and `marked` has its effects.
+    /// Removes the oldest batch and returns its event, once it has its answers and `marked` returns
+    /// its effects.
     pub(super) fn finish(&mut self, marked: impl FnOnce() -> Option<Bytes>) -> Option<StoreEvent> {
         self.answered.front()?;
         let mut effects = if self.ended.front()?.may_have_effects {
@@ -143,7 +149,8 @@ impl Batches {
         };
         self.ended.pop_front();
         let mut answers = self.answered.pop_front()?;
-        // After a refused marker, a batch may have the effects of other requests too.
+        // If the store has refused a marker, the batch may include the effects of other requests.
+        // So report effects only for a batch with a single answer.
         if answers.reports_effects
             && let [(_, answer)] = &mut answers.list[..]
         {

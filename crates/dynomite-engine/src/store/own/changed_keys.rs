@@ -1,4 +1,5 @@
-//! The keys that have changed in a store that cannot report them itself.
+//! The keys that have changed in a store that cannot report changed keys itself, as Redis does with
+//! `CLIENT TRACKING`.
 
 use bytes::Bytes;
 

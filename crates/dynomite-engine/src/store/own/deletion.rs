@@ -1,6 +1,10 @@
-//! A client's deletion must win against an earlier local write of another datacenter. But its effect looks like
-//! an expiry, and it has none if the key is missing. So in a ring with a home, its entry also names the keys
-//! in an `EXISTS`, which changes no store. Only database 0 has local writes, so only its deletions are traced.
+//! Records a client's `DEL` or `UNLINK` in the log, so that it wins against an earlier local write
+//! of another datacenter.
+//!
+//! The store's own effect is not enough: it looks like an expiry, and there is no effect if the key
+//! is missing. So in a ring with a home datacenter, the log entry also lists the keys in an
+//! `EXISTS`, which changes no store. Only database 0 has local writes, so only its deletions are
+//! recorded.
 
 use bytes::Bytes;
 use dynomite_protocol::limits::Limits;
@@ -18,7 +22,7 @@ impl Deletion {
             .map(Self)
     }
 
-    /// The further effect, unless the store has refused the request.
+    /// The `EXISTS` to add to the log entry, unless the store has refused the deletion.
     pub(super) fn trace(&self, answer: &[u8]) -> Option<Bytes> {
         reply::integer(answer).map(|_| self.0.with_arg(0, b"EXISTS").raw().clone())
     }

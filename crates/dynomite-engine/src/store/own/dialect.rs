@@ -1,4 +1,5 @@
-//! The requests and errors of the order, which are RESP for every kind of store.
+//! Tells the consensus how to read requests and encode errors. Both are RESP for every kind of
+//! store.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{AbsentHome, Dialect, Failure};

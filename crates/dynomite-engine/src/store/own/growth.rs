@@ -1,4 +1,4 @@
-//! The writes that a ring still takes when its volumes are nearly full.
+//! The writes that a ring still accepts when its volumes are nearly full.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::Request;

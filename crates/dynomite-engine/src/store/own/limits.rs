@@ -1,19 +1,23 @@
-//! The waits and sizes of the local store under one order.
+//! The size limits for the local store under one order.
 
 pub(in crate::store) use dynomite_order::limits::{LARGE_BYTES, MESSAGE_BYTES, SECOND};
 
-/// Bytes of requests in the leader's store at a time, unless one request is larger.
+/// The most bytes of requests in flight to the leader's store, unless a single request is larger.
 pub(in crate::store) const STORE_BYTES: usize = 4 << 20;
-/// Requests in the leader's store at a time: after a rest, and at most.
+/// The most requests in flight to the leader's store: the initial limit after an idle period, and
+/// the maximum.
 pub(super) const FIRST_STORE_REQUESTS: usize = 32;
 pub(super) const STORE_REQUESTS: usize = 512;
-/// Bytes of the answers of one batch. The leader holds them until the batch ends.
+/// The most bytes of answers in one batch. The leader keeps the answers in memory until the batch
+/// ends.
 pub(super) const ANSWER_BYTES: usize = 256 << 20;
-/// Bytes of the values of one repair; beyond, the store is copied.
+/// The most bytes of values in one repair. Above this limit, the replica gets a full copy instead.
 pub(in crate::store) const REPAIR_BYTES: usize = 128 << 20;
 
-/// The store's memory for the keys of one repair. A collection takes several times as much as its dump.
+/// The most memory that the keys of one repair may use in the store. A collection uses several
+/// times as much memory as its dump.
 pub(in crate::store) const REPAIR_MEMORY: u64 = 4 * REPAIR_BYTES as u64;
 
-/// The same for one key, if a copy is no risk. A store dumps so much in about a tenth of a second.
+/// The most memory that a single key of a repair may use, if a full copy would be a safe
+/// alternative. A store dumps that much in about a tenth of a second.
 pub(in crate::store) const QUICK_REPAIR_KEY_MEMORY: u64 = 16 << 20;

@@ -1,4 +1,5 @@
-//! The order's two connections to the store: one for commands, and one for the replication stream.
+//! The replica's two connections to the store: one for commands, and one for the store's
+//! replication stream.
 
 use std::collections::VecDeque;
 
@@ -18,10 +19,10 @@ use crate::store::fence::Fence;
 use crate::store::pipe::{Adapter, StorePipe};
 use crate::store::side_connection::{SideEvent, SideLink};
 
-/// What an event on a connection means for the order.
+/// What an event on one of the connections has delivered.
 pub(super) enum Arrival {
     Nothing,
-    /// The connection is not wanted any more.
+    /// The event belongs to a connection that has been given up.
     Stale,
     Replies,
     Effects(BytesMut),
@@ -31,16 +32,16 @@ pub(super) enum Arrival {
 #[derive(Debug, Default)]
 pub(in crate::store) struct StoreLinks {
     endpoint: Endpoint,
-    /// Where the store connects to this engine.
+    /// The address at which the store connects to this engine as its replica.
     feed_at: Option<(String, u16)>,
     desired: DesiredOrder,
     commands: SideLink,
-    /// All requests on `commands` go through it.
+    /// All requests on the connection `commands` go through this pipe.
     pipe: StorePipe,
     effects: SideLink,
     inbox: BytesMut,
     expected: VecDeque<Expected>,
-    /// Ends a batch of requests in the replication stream.
+    /// The `PUBLISH` that marks the end of a batch of requests in the replication stream.
     marker: Request,
     /// Markers that the store refused during a long script.
     refused_markers: usize,
@@ -94,7 +95,8 @@ impl StoreLinks {
         self.desired.first_group.is_some()
     }
 
-    /// Whether the order must know if the store syncs.
+    /// Whether the ring is durable, so that the replica must know whether the store syncs each
+    /// write to disk.
     pub(in crate::store) fn must_sync(&self) -> bool {
         self.desired.is_durable
     }
@@ -125,7 +127,8 @@ impl StoreLinks {
         self.expected.push_back(expected);
     }
 
-    /// Sends a command without a fence, and without the changes that a kind of store needs for clients.
+    /// Sends a command unchanged: without a fence after it, and without the rewrites that clients'
+    /// requests get for this kind of store.
     pub(super) fn send_as_it_is(&mut self, command: &Bytes, expected: Expected) {
         self.count_request(command, &expected);
         self.pipe.push_unfenced(command, &mut self.commands.out);
@@ -158,12 +161,13 @@ impl StoreLinks {
         self.send_as_it_is(&command, Expected::Backend);
     }
 
-    /// Sends a command that may fail.
+    /// Sends a command whose failure is ignored.
     pub(in crate::store) fn tell<A: AsRef<[u8]>>(&mut self, words: &[A]) {
         self.send_as_it_is(Request::from_args(words).raw(), Expected::Anything);
     }
 
-    /// Sends a command without which the store is lost.
+    /// Sends a command that must succeed. If it fails, the store is detached and its data counts as
+    /// unknown.
     pub(in crate::store) fn demand<A: AsRef<[u8]>>(&mut self, words: &[A]) {
         self.send_as_it_is(Request::from_args(words).raw(), Expected::Success);
     }
@@ -172,7 +176,7 @@ impl StoreLinks {
         self.ping(Expected::Health);
     }
 
-    /// Markers are messages on this channel.
+    /// The Pub/Sub channel on which the end markers of batches are published.
     pub(in crate::store) fn marker_channel(&self) -> &[u8] {
         self.marker.arg(1)
     }
@@ -183,7 +187,8 @@ impl StoreLinks {
         self.expected.push_back(Expected::Marker);
     }
 
-    /// The answers of a batch wait for its marker, whose own answer could be that of any request.
+    /// Sends an `ECHO` that checks that requests and answers are in sync. A batch's end marker
+    /// cannot check that, because its answer looks like the answer to any request.
     pub(super) fn send_echo(&mut self) {
         self.pipe.push_echo(&mut self.commands.out);
     }
@@ -216,7 +221,8 @@ impl StoreLinks {
         }
     }
 
-    /// The store no longer decides, so the watches end too.
+    /// Closes the replication stream when the store stops leading. That also ends the clients'
+    /// `WATCH`es.
     pub(in crate::store) fn close_stream(&mut self) {
         self.effects.disconnect(&mut self.outputs);
         self.pipe.end_watches();
@@ -269,7 +275,7 @@ impl StoreLinks {
                 )));
             }
         }
-        // An empty inbox would keep the buffer of a large answer.
+        // Otherwise an empty inbox would keep the memory of a large answer.
         inbox::release_if_empty(&mut self.inbox);
         Ok(None)
     }

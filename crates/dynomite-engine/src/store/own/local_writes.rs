@@ -1,7 +1,10 @@
-//! Gives the store the transactions of local writes.
+//! Sends the store the transactions that implement local writes. Some of them use the *overlays*:
+//! keys in the store's database 2 that hold the home's value with this datacenter's pending writes
+//! on top.
 //!
-//! `SELECT` of a missing database fails only inside `EXEC`, and the commands behind it would then change
-//! database 0. So no transaction leaves before the store has shown that it has all databases.
+//! A `SELECT` of a missing database fails only inside `EXEC`, and the commands after it would then
+//! change database 0. So no such transaction is sent until a probe has shown that the store has all
+//! databases.
 
 use bytes::Bytes;
 use dynomite_order::{Store, StoreEvent, Ticket, Transaction};
@@ -16,7 +19,7 @@ use crate::error_text;
 pub(super) enum Databases {
     #[default]
     Unknown,
-    /// These transactions wait for the answer.
+    /// The probe has been sent, and these transactions wait for its answer.
     Asked(Vec<(Ticket, Transaction)>),
     Present,
 }
@@ -38,7 +41,8 @@ impl OwnStore {
                     Expected::Databases,
                 );
             }
-            // A batch follows a successful read of the ledger's database.
+            // A batch needs no probe. It is sent only after the ledger of applied local writes has
+            // been read, which proves that the ledger's database exists.
             _ => self.send_transaction(ticket, transaction),
         }
     }

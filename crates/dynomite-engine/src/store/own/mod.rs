@@ -1,7 +1,9 @@
-//! The local store under one order. This folder turns requests into batches, and pairs their answers
-//! with their effects. A [`Backend`] does what depends on the kind of store.
+//! The local store under one order. This module groups requests into batches, and pairs each
+//! batch's answers with its effects. A [`Backend`] does everything that depends on the kind of
+//! store.
 //!
-//! `seam` has the calls of the replica, and this file has the events of the connections.
+//! `seam` implements the methods that the replica calls. This file handles the events of the
+//! connections.
 
 mod backend;
 mod backlog_read;
@@ -61,30 +63,35 @@ pub(crate) struct OwnStore {
     backend: Box<dyn Backend>,
     batches: Batches,
     window: RequestWindow,
-    /// It keeps its batch open, and all later requests wait.
+    /// The large `XREADGROUP` that is being executed in pieces. It keeps its batch open, and all
+    /// later requests wait.
     backlog_read: Option<BacklogRead>,
     side_reads: SideReads<Requester>,
     /// The value of `ticks` at the last demotion.
     demoted_at: u32,
-    /// How often entries that the store had executed may have been dropped.
+    /// A counter that increases whenever entries that the store had executed may have been dropped
+    /// from the log.
     rewinds: u64,
     ticks: u32,
     pace: StorePace,
-    /// How often bytes of the store have arrived.
+    /// A counter that increases whenever bytes arrive from the store.
     arrivals: u64,
-    /// It refuses writes because it cannot save.
+    /// Whether the store refuses writes because it cannot save to disk.
     cannot_save: bool,
-    /// Whether another replica could take the writes that this store refuses.
+    /// Whether another replica could take over as the leader, and accept the writes that this store
+    /// refuses.
     has_substitute: bool,
     refuses_growth: bool,
     defers_watches: bool,
-    /// Whether answers are left out of entries, so that their requests go to the next leader.
+    /// Whether requests are deliberately left unanswered, so that their coordinators resend them to
+    /// the next leader.
     declines: bool,
     moves: Moves,
     databases: Databases,
-    /// See [`restatement`].
+    /// Whether the store is rewriting data to correct doubtful effects. See [`restatement`].
     is_restating: bool,
-    /// The keys that this following store has read, until the leader is told.
+    /// The keys that follower reads have used here, kept until the leader is told. The leader needs
+    /// them for LRU or LFU eviction.
     used_keys: Vec<QualifiedKey>,
     /// Only tests set this.
     trusts_misses: bool,
@@ -117,7 +124,8 @@ impl OwnStore {
         }
     }
 
-    /// Whether the store works on a slow request, or a large request, answer or effect is on its way.
+    /// Whether the store is working on a slow request, or a large request, answer or effect is in
+    /// flight.
     fn has_heavy_work(&self) -> bool {
         self.pace.is_slow()
             || self
@@ -145,17 +153,17 @@ impl OwnStore {
         self.links.set_feed_address(address);
     }
 
-    /// Whether the store has an address at which it can be fed.
+    /// Whether the engine listens on an address at which the store can connect as its replica.
     pub(crate) fn can_follow(&self) -> bool {
         self.links.feed_address().is_some()
     }
 
-    /// Whether the store has owed an answer for so long that it may be busy.
+    /// Whether an answer has been outstanding for so long that the store may be busy.
     pub(crate) fn is_awaited(&self) -> bool {
         self.pace.is_awaited()
     }
 
-    /// The store has shown that it works on its request.
+    /// Records a sign that the store is making progress on its request.
     pub(crate) fn note_work(&mut self) {
         self.pace.note_work();
     }
@@ -164,7 +172,7 @@ impl OwnStore {
         &mut self.moves
     }
 
-    /// How many connections were out of step.
+    /// How many connections were closed because their answers were out of sync.
     pub(crate) fn faults(&self) -> u64 {
         self.links.faults() + self.side_reads.faults()
     }
@@ -177,7 +185,8 @@ impl OwnStore {
         self.rewinds
     }
 
-    /// Whether the store still waits for the feed of an earlier engine.
+    /// Whether the store is still configured as the replica of a previous engine process, and waits
+    /// for its replication stream.
     pub(crate) fn is_left_attached(&self) -> bool {
         self.backend.is_left_attached()
     }
@@ -197,7 +206,8 @@ impl OwnStore {
         self.links.report(StoreEvent::Lost { why, overrun });
     }
 
-    /// The error for a write that the stores have no room for.
+    /// The error for a write that must not be executed, for example because the stores have too
+    /// little disk space or memory.
     fn refusal_of(&self, write: &Bytes) -> Option<&'static [u8]> {
         if self.refuses_growth && growth::may_add_data(write) {
             return Some(error_text::VOLUME_FULL);
@@ -210,8 +220,9 @@ impl OwnStore {
         self.links.ping(Expected::Substitute(requester, answer));
     }
 
-    /// Adds the finished side reads to the open batch. Its marker follows the effects of all writes that they can have
-    /// seen, and the commit of its entry shows that this replica still leads.
+    /// Adds the finished reads from separate connections, such as search queries, to the open
+    /// batch. The batch's marker comes after the effects of all writes that these reads can have
+    /// seen. The commit of the batch's entry proves that this replica is still the leader.
     fn join_side_reads(&mut self) {
         while let Some((requester, answer)) = self.side_reads.pop_answer() {
             self.batches
@@ -223,7 +234,7 @@ impl OwnStore {
 
     /// Executes a write in a batch of its own, whose effects go into the write's answer.
     fn execute_alone(&mut self, write: &Bytes, is_for_quorum: bool, requester: Requester) {
-        // The open batch takes the expiries that came before the write.
+        // End the open batch first, so that earlier expiries do not count as effects of this write.
         self.end_batch();
         self.batches.add(write, Some(is_for_quorum), true);
         self.links
@@ -237,7 +248,8 @@ impl OwnStore {
         self.backlog_read = Some(read);
     }
 
-    /// An event on a connection to the store. Returns whether that connection is still wanted.
+    /// Handles an event on a connection to the store. Returns whether that connection is still
+    /// needed.
     pub(crate) fn handle(
         &mut self,
         now: Now,

@@ -1,4 +1,5 @@
-//! The part of a leading store in moves: the source's effects are tapped, and stamped writes are checked.
+//! What the leader's store does for a rescale: it collects effects for the move's source, and
+//! checks the epoch and term of the move's writes.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Whether a store that owes an answer is quick, works on a slow request, or is stuck.
+//! Classifies a store with an outstanding answer: fast, working on a slow request, or stuck.
 
 use dynomite_protocol::limits::ENDLESS_SCRIPT;
 
@@ -6,9 +6,9 @@ use crate::limits::{ASK_IF_BUSY_AFTER, SLOW_REQUEST, TICK};
 
 #[derive(Debug, Default)]
 pub(super) struct StorePace {
-    /// Ticks for which the store has owed an answer.
+    /// For how many ticks an answer has been outstanding.
     awaited: u32,
-    /// The last of these ticks in which it has shown no work either.
+    /// For how many of the latest of those ticks the store has shown no sign of progress either.
     silent: u32,
 }
 
@@ -26,7 +26,8 @@ impl StorePace {
         *self = Self::default();
     }
 
-    /// The store has used processor time, answered `BUSY`, or taken a part of a large request.
+    /// Records a sign of progress: the store has used CPU time, answered `BUSY`, or read part of a
+    /// large request.
     pub(super) fn note_work(&mut self) {
         if TICK * self.awaited < ENDLESS_SCRIPT {
             self.silent = 0;

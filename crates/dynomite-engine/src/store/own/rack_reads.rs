@@ -1,4 +1,5 @@
-//! The quorum reads that a following store answers in the leader's place, and the answers that count.
+//! Follower reads: which quorum reads a follower's store may answer in the leader's place, and
+//! which of its answers may be used.
 
 use bytes::Bytes;
 use dynomite_order::{ReadTicket, StoreEvent};
@@ -10,21 +11,23 @@ use super::replies::Expected;
 use crate::command::{first_words, split_database};
 use crate::store::request_keys::keys_in;
 
-/// The closed list. These commands use neither the clock nor chance, and none can stall a store. For a missing
-/// key, each gives nil, an empty string or 0.
+/// The allowlist of commands. They depend neither on the clock nor on randomness, and none of them
+/// can block a store. For a missing key, each returns nil, an empty string or 0.
 #[rustfmt::skip]
 const OF_KEYS: [&str; 11] =
     ["get", "mget", "strlen", "llen", "lindex", "scard", "sismember", "zcard", "zscore", "zrank", "xlen"];
 
-/// A leader may hide an expired field without deleting it, and a follower could then show that field again. So
-/// these stay at the leader if the store's fields can expire.
+/// Commands that read hash fields. They go to the leader if the store supports TTLs on fields. A
+/// leader may hide an expired field without deleting it, and a follower could then show that field
+/// again.
 const OF_FIELDS: [&str; 4] = ["hget", "hmget", "hexists", "hlen"];
 
-/// A longer request counts as heavy, and what has harmed one store must not go to the next.
+/// The most arguments and bytes in a follower read. A larger request counts as expensive, and a
+/// request that may have crashed one store must not be retried on the next.
 const WORDS_MAX: usize = 32;
 const REQUEST_BYTES_MAX: usize = 16 << 10;
 
-/// What decides which reads a following store answers.
+/// The properties of a store that decide which follower reads it may answer.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::store) struct ReadingRules {
     has_field_lifetimes: bool,
@@ -51,12 +54,14 @@ impl ReadingRules {
         (is_in(&OF_KEYS) || !self.has_field_lifetimes && is_in(&OF_FIELDS))
             && payload.len() <= REQUEST_BYTES_MAX
             && words.count() < WORDS_MAX
-            // The leader gets the used keys in one command, which has one database.
+            // With LRU or LFU eviction, the keys that were read are reported to the leader in one
+            // `TOUCH`, which covers only database 0.
             && (database == Database::ZERO || !self.evicts_by_use)
     }
 }
 
-/// Whether no expiry can have shortened an answer. An error may be the follower's own.
+/// Whether an answer contains only non-empty values, so that no expiry by the follower's clock can
+/// have affected it. An error does not qualify, because it may be specific to this follower.
 fn is_full(answer: &[u8]) -> bool {
     let is_value = |piece: &[u8]| matches!(piece, [b'$' | b':' | b'*', b'1'..=b'9', ..]);
     if answer.starts_with(b"*") {
@@ -83,7 +88,8 @@ impl OwnStore {
         has_room
     }
 
-    /// `counted` is the request, if the leader must learn of its keys.
+    /// Handles the answer to a follower read. `counted` is the request, if its keys must be
+    /// reported to the leader for eviction.
     pub(super) fn finish_read(
         &mut self,
         ticket: ReadTicket,

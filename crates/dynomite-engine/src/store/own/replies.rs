@@ -1,4 +1,4 @@
-//! The store's replies on the connection for commands, each by what was asked.
+//! Handles the store's replies on the command connection, according to what was sent.
 
 use bytes::Bytes;
 use dynomite_order::{ReadTicket, Requester, Store as _, StoreEvent, StorePhase, Ticket};
@@ -17,21 +17,22 @@ pub(super) enum Expected {
     /// The answer to a client's request.
     Answer(Requester),
     AnswerWithEffects(Requester),
-    /// A following store's answer to a quorum read.
+    /// The answer to a follower read.
     Read(ReadTicket, Option<Bytes>),
     Deletion(Requester, Deletion),
     Transaction(Ticket, Box<Commands>),
     Databases,
     /// The answer to a piece of a client's `XREADGROUP`.
     Piece(Requester),
-    /// `PING` in place of a request that gets this answer.
+    /// A `PING` that was sent in place of a request. The request gets this answer instead of
+    /// `PONG`.
     Substitute(Requester, Bytes),
-    /// The reply to a write from the other side of a partition.
+    /// The reply to a replayed write from the other side of a partition.
     Repeated,
-    /// The end of a batch.
+    /// The reply to the marker that ends a batch.
     Marker,
     Health,
-    /// The backend knows what it has asked.
+    /// The reply to a command of the backend, which handles the reply itself.
     Backend,
 }
 
@@ -49,7 +50,8 @@ impl Expected {
         }
     }
 
-    /// The engine reads the other answers itself.
+    /// Whether the answer may be in RESP3. That holds only for answers that go to a client
+    /// unchanged, because the engine parses the others itself.
     pub(super) fn takes_resp3(&self) -> bool {
         matches!(self, Self::Answer(it) | Self::AnswerWithEffects(it) if it.takes_resp3)
     }
@@ -73,7 +75,8 @@ impl OwnStore {
     pub(super) fn read_replies(&mut self, now: Now) -> Result<(), String> {
         while let Some((expected, answer)) = self.links.next_reply()? {
             match expected {
-                // A long script of a reader holds the store: the batch ends with a later marker.
+                // The store is busy with a long read-only script, and has refused the marker. The
+                // batch ends with a later marker.
                 Expected::Marker if answer.starts_with(b"-BUSY") => {
                     self.links.note_refused_marker();
                 }
@@ -134,8 +137,9 @@ impl OwnStore {
         }
     }
 
-    /// Whether an answer goes into its entry. Once the store refuses a write because it cannot save,
-    /// requests without an effect get no answer here, and go to the next leader.
+    /// Whether an answer goes into the batch's log entry. Once the store has refused a write
+    /// because it cannot save, and another replica could lead, only successful writes are answered
+    /// here. The other requests are resent to the next leader.
     fn answers_itself(&mut self, write: bool, answer: &[u8]) -> bool {
         let is_refused = answer.starts_with(b"-MISCONF");
         self.cannot_save |= is_refused;

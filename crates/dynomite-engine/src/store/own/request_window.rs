@@ -1,7 +1,8 @@
-//! How many requests the leader's store may have at a time.
+//! Limits how many requests are in flight to the leader's store.
 //!
-//! Answers travel in entries, and their size is unknown until the store has given them. So the
-//! window begins small, grows while it is full of small answers, and shrinks at a large answer.
+//! Answers are replicated in log entries, and their size is unknown until the store has returned
+//! them. So the window starts small, grows while it is fully used and the answers are small, and
+//! shrinks after a large answer.
 
 use super::limits::{FIRST_STORE_REQUESTS, STORE_BYTES, STORE_REQUESTS};
 
@@ -10,7 +11,7 @@ pub(super) struct RequestWindow {
     size: usize,
     /// Requests without an answer.
     open: usize,
-    /// Whether it was full since the last tick.
+    /// Whether the window has been full since the last tick.
     was_full: bool,
 }
 

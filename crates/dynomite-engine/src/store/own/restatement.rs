@@ -1,24 +1,29 @@
-//! Keeps batches with doubtful effects out of the log, until the store has restated their data.
+//! Keeps batches with *doubtful* effects, which a known bug of the store may replicate incorrectly,
+//! out of the log. They wait until the store has *restated* their data: written it again with
+//! commands that replicate correctly.
 //!
 //! ```text
 //!   store   batch 1 (doubtful), batch 2, restatement
 //!   log                                               one entry with all three
 //! ```
 //!
-//! So no replica has a doubtful effect without its correction, and no client has its answer before that.
+//! So no replica gets a doubtful effect without its correction, and no client gets its answer
+//! before the correction is in the log.
 
 use dynomite_order::Store as _;
 
 use super::OwnStore;
 
 impl OwnStore {
-    /// Whether the store takes no requests, and its batches wait.
+    /// Whether finished batches are held back for a correction. The store gets no new requests
+    /// meanwhile.
     pub(super) fn holds_batches(&self) -> bool {
         self.is_restating || !self.batches.is_empty() && self.backend.has_doubts()
     }
 
-    /// Takes the next step once the store has finished all batches. Until then, a later request could
-    /// still move the doubtful data to another key.
+    /// Starts the correction, or releases the corrected batches. Does nothing until the store has
+    /// finished all batches, because a later request could still move the doubtful data to another
+    /// key.
     pub(super) fn settle_doubts(&mut self) {
         if self.batches.count_if_answered() != Some(self.backend.marked_batches()) {
             return;

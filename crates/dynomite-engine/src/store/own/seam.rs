@@ -1,4 +1,4 @@
-//! What the replica asks of the local store.
+//! Implements the consensus' [`Store`] trait for the local store.
 
 use bytes::Bytes;
 use dynomite_order::{
@@ -47,7 +47,8 @@ impl Store for OwnStore {
 
     fn poll_event(&mut self) -> Option<StoreEvent> {
         let event = self.links.poll_event()?;
-        // A move learns of a key that an effect has lost only from the values for its repair.
+        // Pass on dumped values too. If a store bug has left a key out of an effect, a rescale
+        // learns of that key only from the values that are dumped to repair it.
         if let StoreEvent::Executed(effects, _) | StoreEvent::Dumped(_, Some(effects)) = &event {
             self.moves.note_effects(effects);
         }
@@ -70,7 +71,8 @@ impl Store for OwnStore {
         self.window.tick();
         self.links.tick();
         self.side_reads.tick();
-        // A marker between two pieces would put effects into an entry without their request.
+        // Do not resend markers in the middle of a split `XREADGROUP`. Some of its effects would
+        // end up in a log entry without their request.
         if self.backlog_read.is_none() {
             self.links.repeat_markers();
         }
@@ -89,8 +91,9 @@ impl Store for OwnStore {
 
     fn promote(&mut self) {
         self.declines = false;
-        // A leader's store follows for a moment when it takes a new position. After a longer time, the reads have
-        // gone to another leader.
+        // A leader's store is demoted for a moment when it takes a new log position, so run its
+        // unfinished search queries again. After a longer demotion, their coordinators have sent
+        // them to another leader.
         if self.ticks.wrapping_sub(self.demoted_at) <= SECOND {
             self.side_reads.restart();
         } else {
@@ -101,7 +104,8 @@ impl Store for OwnStore {
 
     fn demote(&mut self) {
         self.demoted_at = self.ticks;
-        // A demoted store would not execute the next piece.
+        // Wait until a split `XREADGROUP` has finished, because a demoted store would not execute
+        // its next piece.
         if self.backlog_read.is_none() {
             self.end_batch();
             self.backend.demote(&mut self.links);
@@ -187,7 +191,8 @@ impl Store for OwnStore {
         match self.backend.strays() {
             Strays::Possible if is_due() => self.backend.settle_strays(&mut self.links),
             Strays::Found => {
-                // In a batch with writes at `DC_ONE`, the move could be repeated after a partition.
+                // Move the strays in a batch of their own. A batch with writes at `DC_ONE` could be
+                // replayed after a partition, which would move them twice.
                 self.end_batch();
                 self.batches.add(b"strays", Some(true), true);
                 self.backend.settle_strays(&mut self.links);
@@ -206,8 +211,8 @@ impl Store for OwnStore {
                 .push(requester, payload.clone(), requester.takes_resp3);
             return self.join_side_reads();
         }
-        // An entry has the writes of one level only: after a partition, those at `DC_ONE` are
-        // repeated as a whole, and the others are sent again by their coordinators.
+        // A log entry must not mix consistency levels. After a partition, entries with `DC_ONE`
+        // writes are replayed in full, while quorum writes are resent by their coordinators.
         if operation.write && self.batches.open_level() == Some(!operation.quorum) {
             self.end_batch();
         }

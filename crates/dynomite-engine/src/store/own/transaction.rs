@@ -1,7 +1,8 @@
-//! The steps of local writes as commands, and the store's answer as their outcomes.
+//! Translates the steps of a local write's transaction into commands, and the store's answer into
+//! the outcomes of those steps.
 //!
-//! Each `SELECT` stands inside the transaction. A store that refuses it executes nothing, so a write
-//! for an overlay never reaches the replicated data.
+//! Each `SELECT` is inside the transaction. A store that refuses it executes nothing, so a write
+//! that is meant for the overlay database never reaches the replicated data.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{Expiry, Outcome, Outcomes, Step, Transaction};
@@ -14,20 +15,20 @@ use crate::store::carrier::{self, Recipient};
 /// How to read the answer to one command.
 #[derive(Debug)]
 enum Reading {
-    /// It is no step, and must succeed.
+    /// A helper command that is not one of the steps, and must succeed.
     Success,
-    /// It is no step, and may fail.
+    /// A helper command that is not one of the steps, and may fail.
     Nothing,
     Answer,
     Text,
     Number,
     Expiry,
     Value(Bytes),
-    /// `PING` in place of a command that gets this error.
+    /// A `PING` that was sent in place of a command. The step gets this error.
     Refusal(Bytes),
 }
 
-/// The commands between `MULTI` and `EXEC`. A single command needs neither.
+/// The commands to send between `MULTI` and `EXEC`. A single command is sent without them.
 #[derive(Debug, Default)]
 pub(super) struct Commands {
     bytes: BytesMut,
@@ -62,7 +63,8 @@ impl Commands {
         commands
     }
 
-    /// Succeeds only at a store that has all the databases, and changes nothing.
+    /// A transaction that changes nothing, and succeeds only if the store has all the databases
+    /// that local writes need.
     pub(super) fn probe() -> Self {
         let mut commands = Self::default();
         commands.select(StoreDatabase::OVERLAYS);
@@ -207,7 +209,8 @@ impl Commands {
     }
 }
 
-/// One increment that does what this increment does so many times.
+/// A single increment with the same result as running `command` `times` times; `None` for other
+/// commands, or on overflow.
 fn multiplied(command: &[u8], times: u32) -> Option<Request> {
     let request = commands(command).next()?;
     if is_any(&request, &["incr", "decr"]) {

@@ -1,5 +1,5 @@
-//! The keys that a store has written since it began to lead. For those keys its value is the original,
-//! and a comparison of replicas prefers that value to the followers' value.
+//! The keys that a store has written since it became the leader's store. For those keys its value
+//! is authoritative, so a comparison of replicas prefers it to the followers' values.
 
 use dynomite_protocol::database::{Database, QualifiedKey};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -41,7 +41,8 @@ impl WrittenKeys {
         self.is_flushed[usize::from(database.number())] = true;
     }
 
-    /// `None` if later keys may have displaced this key.
+    /// Whether the key has been written; `None` if that is unknown, because later keys may have
+    /// displaced it from the table.
     pub(in crate::store) fn contains(&self, qualified: &QualifiedKey) -> Option<bool> {
         let (database, key) = qualified.split();
         let (place, fingerprint) = locate(database, key);

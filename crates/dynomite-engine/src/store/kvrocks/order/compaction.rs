@@ -1,9 +1,10 @@
-//! Keeps compactions from deleting what the leader still has.
+//! Stops a follower's `RocksDB` compactions from deleting keys that still exist on the leader.
 //!
-//! A compaction drops every key that has expired by the local clock, and then its elements. If the
-//! leader has extended the key's lifetime meanwhile, that effect brings back the metadata, but no element.
-//! So a store does not compact while it lags. A compaction that could not be prevented, as in a
-//! partition, matters only if it ended after such a [`Renewal`], and the key had expired here.
+//! A compaction drops every key that has expired by the local clock, and then the key's elements.
+//! If the leader has extended the key's TTL in the meantime (a [`Renewal`]), that effect restores
+//! the key's metadata, but not its elements. So compactions are disabled while a store lags. A
+//! compaction that could not be prevented, as in a partition, does harm only if the key had expired
+//! here and the compaction ended after the renewal.
 
 use bytes::Buf as _;
 
@@ -11,25 +12,31 @@ use super::layout::{Metadata, split_key};
 use super::write_batch::{Operation, Record, records};
 use crate::store::own::limits::SECOND;
 
-/// The store's setting.
+/// The Kvrocks setting that pauses compactions.
 pub(super) const HOLD: &str = "rocksdb.disable_auto_compactions";
-/// The library that keeps a [`LastCompaction`] in the store's files.
+/// The name of the function library in which the engine saves a [`LastCompaction`] in the store's
+/// files.
 pub(super) const LAST_COMPACTION: &str = "dynomite.io/compaction";
 
-/// Changing the setting stalls a store, so it must not follow every election.
+/// How long a store must lag before its compactions are paused. Changing the setting stalls the
+/// store, so a short lag, as in an election, must not change it.
 const HOLD_AFTER_TICKS: u32 = 2 * SECOND;
-/// Clocks differ by so much without being corrected, and the store is asked about compactions so often.
+/// The margin for comparing times. Clocks may differ by this much without being corrected, and the
+/// store's compaction count is polled at this interval.
 const TOLERANCE_MS: u64 = 1000;
 
-/// How Kvrocks' note begins for a command that works on every type of key, such as `EXPIRE`.
+/// The prefix of the note (log data in a write batch) that Kvrocks writes for a command that works
+/// on every type of key, such as `EXPIRE`.
 pub(super) const ANY_TYPE: &[u8] = b"0 ";
-/// It begins like Kvrocks' own note, so that a repeated effect is recognised again.
+/// The prefix of the engine's note for a [`Renewal`]. It begins like Kvrocks' own note, so that the
+/// renewal is recognised again if the effect is replayed.
 const RENEWAL: &[u8] = b"0 at";
 
-/// The leader's note before a record that changes only the lifetime of a collection.
+/// A note that the leader puts into a write batch, before a record that changes only the TTL of a
+/// collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Renewal {
-    /// `None` for the first lifetime of a new collection.
+    /// When the TTL was changed; `None` if this is the first TTL of a new collection.
     at_millis: Option<u64>,
 }
 
@@ -60,7 +67,7 @@ impl Renewal {
     }
 }
 
-/// The keys that a batch renews, each with the time of its [`Renewal`].
+/// The keys whose TTL a write batch changes, each with the time of its [`Renewal`].
 pub(super) fn renewals(batch: &[u8]) -> impl Iterator<Item = (&[u8], Option<u64>)> {
     let mut before = None;
     records(batch).filter_map(move |record| {
@@ -69,7 +76,8 @@ pub(super) fn renewals(batch: &[u8]) -> impl Iterator<Item = (&[u8], Option<u64>
     })
 }
 
-/// Whether something came so long after a renewal that the key may have been dropped before.
+/// Whether an event at `millis` came so long after a renewal that a compaction may have dropped the
+/// key in between.
 pub(super) fn is_late(millis: u64, renewed_at: u64) -> bool {
     millis.saturating_sub(renewed_at) > TOLERANCE_MS
 }
@@ -84,7 +92,8 @@ pub(super) struct LastCompaction {
 impl LastCompaction {
     const FORMAT: &str = "1 ";
 
-    /// A text that cannot be read stands for a compaction that has just ended.
+    /// Parses the saved text. To be safe, an unreadable text counts as a compaction that has just
+    /// ended.
     pub(super) fn parse(text: &[u8], now_millis: u64) -> Self {
         let numbers = || {
             let (count, at) = str::from_utf8(text)
@@ -104,7 +113,8 @@ impl LastCompaction {
         format!("{}{} {}", Self::FORMAT, self.count, self.seen_at_millis)
     }
 
-    /// Returns whether that is news. A store counts from 0 after each start.
+    /// Records the store's compaction count, and returns whether it has changed. A store counts
+    /// from 0 after each restart.
     pub(super) fn note_count(&mut self, count: u64, now_millis: u64) -> bool {
         let is_news = std::mem::replace(&mut self.count, count) != count;
         if is_news && count > 0 {
@@ -118,7 +128,7 @@ impl LastCompaction {
     }
 }
 
-/// Ticks since the store last kept up with its leader; `None` if it has not done so yet.
+/// Ticks since the store was last in sync with its leader; `None` if it has not been in sync yet.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Lag(Option<u32>);
 
@@ -131,7 +141,7 @@ impl Lag {
         };
     }
 
-    /// The value for [`HOLD`]; `None` if either will do.
+    /// The value that [`HOLD`] should have; `None` if the current value may stay.
     pub(super) fn setting(self) -> Option<&'static str> {
         match self.0 {
             Some(0) => Some("no"),

@@ -1,7 +1,8 @@
-//! The exact records of some keys, for the repair of a deposed leader.
+//! Reads the exact `RocksDB` records of some keys, to repair those keys on a deposed leader.
 //!
-//! Kvrocks has no command that reads records. But `COPY` keeps a key's version, so the leader copies each
-//! key to a scratch name and deletes the copy, and the records pass through its replication stream.
+//! Kvrocks has no command that reads raw records. But `COPY` keeps a key's version. So the leader
+//! copies each key to a temporary name and deletes the copy, and the engine takes the records from
+//! the replication stream.
 
 use bytes::{Bytes, BytesMut};
 
@@ -10,10 +11,12 @@ use super::write_batch::{Operation, Record, WriteBatch};
 use crate::lua::include_lua;
 use crate::store::own::limits::{MESSAGE_BYTES, REPAIR_BYTES};
 
-/// A store holds a copy of a key several times in memory, and its memory may be small. A string has no such
-/// limit, because each write to it has needed as much.
+/// The largest collection that is dumped. Copying a key needs several times its size in memory, and
+/// a store may have little memory. Strings have no such limit, because each write of a string has
+/// already needed that much.
 const KEY_BYTES: usize = 8 << 20;
-/// Sizes on disk are estimates of compressed data, so the elements are limited too.
+/// The most elements in a dumped collection. The size limit alone is not enough, because sizes on
+/// disk are estimates of compressed data.
 const KEY_ELEMENTS: usize = 100_000;
 
 const SCRIPT: &str = include_lua!("dump.lua");
@@ -25,7 +28,8 @@ pub(super) struct Dump {
 }
 
 impl Dump {
-    /// Returns the command that makes the store write the copies, with `scratch` before their names.
+    /// Starts a dump. Also returns the command that makes the store copy the keys, to names with
+    /// the prefix `scratch`.
     pub(super) fn begin(keys: Vec<Bytes>, scratch: &[u8]) -> (Self, Vec<Bytes>) {
         let mut batch = WriteBatch::default();
         for key in &keys {
@@ -44,7 +48,8 @@ impl Dump {
         )
     }
 
-    /// Takes a record of the copy of `key`. The metadata comes before the elements.
+    /// Adds a record from the temporary copy of `key`. A key's metadata record arrives before its
+    /// elements.
     pub(super) fn take(&mut self, record: Record<'_>, key: &[u8], rest: &[u8]) {
         if record.operation != Operation::Put || self.effects.len() > REPAIR_BYTES {
             return;
@@ -52,7 +57,8 @@ impl Dump {
         if let Some(metadata) = Metadata::of(record)
             && let Some(version) = metadata.version()
         {
-            // The other store may have further elements of the same version.
+            // Delete the key's elements first: the store under repair may have extra elements with
+            // the same version.
             for &family in metadata.families() {
                 let [from, to] = [version, version.saturating_add(1)]
                     .map(|it| join_key(family, key, &it.to_be_bytes()));

@@ -1,4 +1,5 @@
-//! The write batches in an entry: their keys, and their times.
+//! Reads the write batches in a log entry: finds the keys that they change, and shifts their expiry
+//! times.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{EffectFormat, Unit};

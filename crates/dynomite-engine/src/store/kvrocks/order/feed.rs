@@ -1,4 +1,5 @@
-//! Brings entries into a following store, in one write batch with their applied position.
+//! Applies log entries to a follower's store. The applied log position is saved in the same write
+//! batch.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +18,8 @@ use crate::store::commands;
 use crate::store::own::limits::MESSAGE_BYTES;
 use crate::store::own::{ChangedKeys, StoreLinks};
 
-/// A store holds a write batch several times in memory. It gets more effects than this in several
-/// batches, and has no exact applied position between them.
+/// The size at which a write batch is split, because a store needs several times a batch's size in
+/// memory. Between the parts, the store has no exact applied position.
 const BATCH_BYTES: usize = 4 * MESSAGE_BYTES;
 
 impl Kvrocks {
@@ -59,7 +60,8 @@ impl Kvrocks {
         }
         self.apply(links, &mut batch);
         *self.applying.back_mut().unwrap_or(&mut self.applied) = number;
-        // A message in a batch would reach no subscriber.
+        // Send Pub/Sub messages with `PUBLISH`, because a message inside a write batch would reach
+        // no subscriber.
         for message in messages {
             links.tell(&[b"PUBLISH", message.key, message.value]);
         }
@@ -75,7 +77,9 @@ impl Kvrocks {
         }
     }
 
-    /// Only the first renewal of a key meets what the store has had before.
+    /// Asks whether the keys whose TTLs these effects change still exist here. Only the first
+    /// change of each key is checked, because only that change applies to the store's previous
+    /// state.
     fn ask_for_renewed_keys(&mut self, links: &mut StoreLinks, effects: &[Request]) {
         let mut first = BTreeMap::new();
         for (key, at) in effects.iter().flat_map(|it| renewals(it.arg(1))) {

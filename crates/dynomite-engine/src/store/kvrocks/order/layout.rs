@@ -5,8 +5,8 @@
 //!   element    namespace, key's length, key, version, …
 //! ```
 //!
-//! A store invents a version for each new collection, and elements of other versions are garbage. So a
-//! collection can go from one replica to another only as records, never as commands.
+//! A store generates its own version for each new collection, and treats elements with any other
+//! version as garbage. So a collection can be replicated only as raw records, never as commands.
 
 use bytes::Buf as _;
 
@@ -20,10 +20,11 @@ pub(super) const MESSAGES: usize = 3;
 pub(super) const SCRIPTS: usize = 4;
 pub(super) const STREAMS: usize = 5;
 
-/// The default namespace, behind its length.
+/// The default namespace, prefixed with its length.
 const NAMESPACE: &[u8] = b"\x0b__namespace";
 
-/// The flags of metadata: a type, and whether the expiry has 64 bits of milliseconds or 32 of seconds.
+/// The flags byte of a metadata record holds the key's type, and whether the expiry is 64-bit
+/// milliseconds or 32-bit seconds.
 const TYPE: u8 = 0x0f;
 const WIDE: u8 = 0x80;
 const STRING: u8 = 1;
@@ -32,7 +33,8 @@ const SORTED_SET: u8 = 5;
 const STREAM: u8 = 8;
 const JSON: u8 = 10;
 
-/// A version has the microseconds of its creation above a counter of so many bits.
+/// A version is the collection's creation time in microseconds, followed by a counter of this many
+/// bits.
 const COUNTER_BITS: u32 = 11;
 
 /// The client's key that a record belongs to, and the rest of the record's key.
@@ -47,15 +49,15 @@ pub(super) fn split_key(record: Record<'_>) -> Option<(&[u8], &[u8])> {
     rest.split_at_checked(length)
 }
 
-/// The opposite of [`split_key`].
+/// The inverse of [`split_key`].
 pub(super) fn join_key(family: usize, key: &[u8], rest: &[u8]) -> Vec<u8> {
     let length = u32::try_from(key.len()).unwrap_or(u32::MAX).to_be_bytes();
     let length: &[u8] = if family == METADATA { &[] } else { &length };
     [NAMESPACE, length, key, rest].concat()
 }
 
-/// The key of a library of functions. No client of a ring reaches it, and it survives a flush, so the
-/// engine keeps its own texts there.
+/// The record key of a function library. The engine stores its own state in such records, because
+/// clients of a ring cannot access them and they survive a flush.
 pub(super) fn library_key(name: &str) -> Vec<u8> {
     format!("lua_lib_code_{name}").into()
 }
@@ -112,7 +114,8 @@ impl<'a> Metadata<'a> {
         Some((self.version()? >> COUNTER_BITS) / 1000)
     }
 
-    /// The value for a clock that is ahead; `None` if it stays as it is.
+    /// The record's value with its expiry shifted for a clock that is `ahead_ms` ahead; `None` if
+    /// the key has no TTL.
     pub(super) fn shifted(&self, ahead_ms: i64) -> Option<Vec<u8>> {
         let millis =
             (self.expiry > 0).then(|| self.expiry.saturating_add_signed(ahead_ms).max(1))?;

@@ -1,8 +1,8 @@
-//! Kvrocks under one order. The effects are the write batches of the leader's store, and a follower's
-//! store applies them as they are. `docs/internals/stores.md` has the reasons.
+//! Kvrocks under one order. The effects are the `RocksDB` write batches of the leader's store, and
+//! a follower's store applies them unchanged. `docs/internals/stores.md` explains why.
 //!
-//! Kvrocks writes nothing on its own, not even when a key expires. So the store stays a primary in every
-//! role.
+//! Kvrocks writes nothing on its own, not even when a key expires. So the store can stay a primary
+//! even on a follower.
 
 mod compaction;
 mod dump;
@@ -42,15 +42,19 @@ struct Kvrocks {
     phase: StorePhase,
     expected: VecDeque<Expected>,
     stream: BatchStream,
-    /// The tickets of dumps that wait for their records, and whether each has all its keys.
+    /// The ids of the dumps whose script has answered but whose records are still awaited, and
+    /// whether each dump includes all its keys.
     answered_dumps: VecDeque<(u64, bool)>,
-    /// The last entry that the store has, and the last that it will have after each open write batch.
+    /// The last log entry that the store has applied, and for each write batch in flight the last
+    /// entry that the store will then have applied.
     applied: u64,
     applying: VecDeque<u64>,
-    /// The time of a renewal that came after its key had expired here, and the last entry before it. No
-    /// later entry counts until the store has been asked about compactions.
+    /// Set when a TTL extension has arrived for a key that had already expired here: the time of
+    /// the extension, and the last log entry before it. Later entries do not count as applied until
+    /// the store has been asked whether a compaction may have dropped the key.
     revival: Option<(u64, u64)>,
-    /// Why the volume has refused a write batch, while later batches await their answers.
+    /// The error with which a write batch has failed on the volume, kept until the later batches in
+    /// flight are answered.
     failure: Option<String>,
     last_compaction: LastCompaction,
     lag: Lag,
@@ -59,7 +63,7 @@ struct Kvrocks {
     rank: u32,
     is_copied: bool,
     is_nearly_full: bool,
-    /// Whether it syncs each write. That changes only with a restart.
+    /// Whether the store calls `fsync` for each write. That changes only with a restart.
     syncs: Option<bool>,
 }
 
@@ -81,7 +85,8 @@ impl Kvrocks {
         );
     }
 
-    /// The store is not idle until the stream has brought all that it has written so far.
+    /// Publishes a marker message. The store counts as busy until its replication stream has
+    /// delivered the marker, and with it all earlier writes.
     fn send_barrier(&mut self, links: &mut StoreLinks, dump: Option<Dump>) {
         let channel = self.stream.expect_barrier(links.marker_channel(), dump);
         links.demand(&[b"PUBLISH", &channel[..], b"x"]);
@@ -117,7 +122,8 @@ impl Backend for Kvrocks {
         Syncing::of(self.syncs)
     }
 
-    /// A store that waits for its disk shows no work.
+    /// Kvrocks shows no sign of progress while it waits for its disk, so it gets three seconds
+    /// before it counts as stuck.
     fn stuck_after_ticks(&self) -> u32 {
         3 * SECOND
     }
@@ -176,7 +182,8 @@ impl Backend for Kvrocks {
     }
 
     fn reset(&mut self, links: &mut StoreLinks) {
-        // The applied position may have passed a renewal that nobody will check now, or a batch that has failed.
+        // The saved applied position cannot be trusted if it may be past an unchecked TTL
+        // extension, or past a write batch that has failed.
         if self.revival.is_some() || self.failure.is_some() {
             links.report(StoreEvent::Rejected);
         }
@@ -226,7 +233,7 @@ impl Backend for Kvrocks {
         false
     }
 
-    /// Only a later compaction drops an expired key.
+    /// An expired key is only hidden. Its data stays until a later compaction drops it.
     fn hides_expired_data(&self) -> bool {
         true
     }
@@ -269,7 +276,8 @@ impl Backend for Kvrocks {
         Ok(())
     }
 
-    /// The stream has a thread of its own, which does not wait for the disk.
+    /// The `ping` in the replication stream does not show that the store makes progress. It comes
+    /// from a separate thread, which does not wait for the disk.
     fn is_keep_alive(&self, bytes: &[u8]) -> bool {
         bytes == b"$4\r\nping\r\n"
     }

@@ -1,4 +1,4 @@
-//! The store's replies to the order's own commands, each by what was asked.
+//! Handles the replies to the commands that this backend sends to Kvrocks itself.
 
 use bytes::Bytes;
 use dynomite_order::{CutId, StoreCut, StoreEvent, StorePhase};
@@ -22,13 +22,15 @@ pub(super) enum Expected {
     Info(Occasion),
     AppliedPosition,
     LastCompaction,
-    /// The value of the setting that holds compactions.
+    /// The value of the setting that pauses compactions.
     Hold,
     Syncs,
     Applied(ChangedKeys),
-    /// Whether a key exists, before a renewal of this time.
+    /// Whether a key still exists, asked before applying a change of its TTL that the leader made
+    /// at this time.
     Renewed(u64),
-    /// The same, before a renewal from the other side of a partition.
+    /// Whether this key still exists, asked before replaying a change of its TTL from the other
+    /// side of a partition.
     RenewedApart(Bytes),
     Dumped(u64),
     Released,
@@ -41,7 +43,7 @@ pub(super) enum Occasion {
     Promoted,
     Check,
     Cut(CutId, Box<OrderPosition>),
-    /// The store has renewed a key that had expired there.
+    /// The store has applied a TTL extension to a key that had already expired there.
     Revival,
 }
 
@@ -74,7 +76,8 @@ impl Kvrocks {
                 return self.take_failed_batch(answer);
             }
             _ if reply::is_error(answer) => {
-                // A later batch may still move the applied position.
+                // Report the rejection, because a later batch may still advance the applied
+                // position past this batch.
                 if matches!(expected, Expected::Applied(_)) {
                     links.report(StoreEvent::Rejected);
                 }
@@ -112,7 +115,8 @@ impl Kvrocks {
                 self.ask_for_info(links, Occasion::Revival);
             }
             Expected::RenewedApart(key) if !is_one => {
-                // Its elements may be gone, so the key stays expired, as it does with Redis.
+                // The key has expired here, and a compaction may have dropped its elements. Delete
+                // it, so that it stays expired, as it would in Redis.
                 links.demand(&[&b"DEL"[..], &key]);
                 self.send_barrier(links, None);
                 links.report(StoreEvent::NotRepeated(
@@ -125,8 +129,9 @@ impl Kvrocks {
         Ok(())
     }
 
-    /// A failing volume is no rejection: the applied position stays right, unless a later batch succeeds. All replicas may
-    /// fail at once, and a durable ring then needs their applied positions.
+    /// Handles a write batch that failed with an I/O error. This does not count as a rejection,
+    /// because the applied position stays correct unless a later batch succeeds. The volumes of all
+    /// replicas may fail at once, and a durable ring then needs their applied positions to recover.
     fn take_failed_batch(&mut self, answer: &Bytes) -> Result<(), String> {
         let why = self.failure.get_or_insert_with(|| refusal(answer));
         if !reply::is_error(answer) {
@@ -144,7 +149,7 @@ impl Kvrocks {
         occasion: Occasion,
         info: &Info<'_>,
     ) -> Result<(), String> {
-        // Only a copy or a restore makes the store a replica.
+        // The store is a replica only while a warm-up or a restore replaces its data.
         if !info.is_primary() {
             return Err("the store was given other data".to_owned());
         }
@@ -164,7 +169,8 @@ impl Kvrocks {
                     StorePhase::Following,
                     info.release().map_or(0, Release::rank),
                 );
-                // Kvrocks does not count its keys, but stores with the same files have the same sequence.
+                // Report the sequence number in place of the key count. Kvrocks does not count its
+                // keys, but stores with the same files have the same sequence number.
                 links.report(StoreEvent::Attached {
                     keys: Some(sequence),
                 });
@@ -208,7 +214,8 @@ impl Kvrocks {
         links.tell(&[APPLY, &batch.take().unwrap_or_default()]);
     }
 
-    /// A dump's answer and its records arrive on different connections, in either order.
+    /// Reports each dump that has both its answer and its records. The two arrive on different
+    /// connections, in either order.
     pub(super) fn report_dumps(&mut self, links: &mut StoreLinks) {
         while let Some(&(ticket, is_whole)) = self.answered_dumps.front()
             && let Some(dump) = self.stream.take_dump()

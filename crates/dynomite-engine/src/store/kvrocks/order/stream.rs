@@ -1,4 +1,5 @@
-//! Reads the write batches of the leader's store, and cuts them at the leader's markers.
+//! Reads the write batches that the leader's store replicates, and splits them at the markers that
+//! the leader publishes after each batch of requests.
 
 use std::collections::VecDeque;
 
@@ -13,7 +14,8 @@ use super::write_batch::{Operation, Record, WriteBatch, records, sequences};
 use crate::buffer::inbox;
 use crate::store::own::{ChangedKeys, WrittenKeys, refusal};
 
-/// A *barrier* is a marker with this ending, which belongs to no batch of requests.
+/// A marker whose channel has this suffix is a *barrier*. It only shows how far the stream has got,
+/// and ends no batch of requests.
 const BARRIER: &[u8] = b":barrier";
 
 #[derive(Debug, Default)]
@@ -22,10 +24,10 @@ pub(super) struct BatchStream {
     parser: ReplyParser,
     flows: bool,
     next_sequence: u64,
-    /// The effects since the last marker, and those before each marker that has arrived.
+    /// The effects since the last marker, and the effects of each batch whose marker has arrived.
     open: BytesMut,
     marked: VecDeque<Bytes>,
-    /// The barriers on their way, each with the dump that it ends.
+    /// The barriers that have not arrived yet, each with the dump that it ends, if any.
     barriers: VecDeque<Option<Dump>>,
     dumps: VecDeque<Dump>,
     changed: ChangedKeys,
@@ -96,7 +98,8 @@ impl BatchStream {
                 _ if record.operation == Operation::Note => {
                     may_renew = record.value.starts_with(ANY_TYPE);
                 }
-                // Engines bring scripts to every store, and their own texts describe only one store.
+                // Do not replicate the scripts' column family. The engines load scripts into every
+                // store themselves, and the engine's own records there describe only this store.
                 (SCRIPTS, _) => {}
                 (MESSAGES, Some(b"")) => {
                     let effects = self.seal();
@@ -148,7 +151,7 @@ impl BatchStream {
     }
 
     fn seal(&mut self) -> Bytes {
-        // The log counts only the bytes, so the spare capacity must go.
+        // Drop the spare capacity, because the log's memory accounting counts only the used bytes.
         Vec::from(std::mem::take(&mut self.open))
             .into_boxed_slice()
             .into()

@@ -1,7 +1,10 @@
-//! Takes back the elements that a write batch has added or removed, where its records show the former state.
+//! Undoes the additions and removals of elements in a write batch, where its records reveal the
+//! previous state.
 //!
-//! Two executions of a request differ in these elements: in the id of a stream's entry, in a popped member of a set,
-//! or in a score from the clock. All other records have the same keys in both, so the second overwrites the first.
+//! This is needed when a request is executed twice, because the two executions can touch different
+//! elements: a stream entry gets another id, `SPOP` picks another member, or a score is taken from
+//! the clock. All other records have the same keys in both executions, so the second overwrites the
+//! first.
 
 use std::collections::BTreeSet;
 
@@ -10,12 +13,13 @@ use bytes::BytesMut;
 use super::layout::{ELEMENTS, Metadata, SCORES, STREAMS, join_key, split_key};
 use super::write_batch::{Operation, Record, WriteBatch, records};
 
-/// The bytes of a version, and those of a score.
+/// The size in bytes of a version, and of a score.
 const NUMBER: usize = 8;
-/// The rest of the key of a stream's entry is a version and an id. The records of its groups are longer.
+/// In the record of a stream entry, the client's key is followed by a version and an entry id. The
+/// record keys of consumer groups are longer.
 const STREAM_ENTRY: usize = 3 * NUMBER;
 
-/// The effect that does so; empty if there is nothing to take back.
+/// The effect that undoes the batch's changes of elements; empty if there is nothing to undo.
 pub(super) fn undoing(batch: &[u8]) -> BytesMut {
     let all: Vec<_> = records(batch).collect();
     let is_set = |it: &&Record| Metadata::of(**it).is_some_and(|it| it.is_set());

@@ -7,7 +7,8 @@ const SEQUENCE_BYTES: usize = 8;
 const HEAD_BYTES: usize = 12;
 
 const NOTE: u8 = 3;
-/// The tags of each operation: in the default column family, and in a named one.
+/// The record tags of each operation: one for the default column family, and one for a record that
+/// specifies its column family.
 const TAGS: [(Operation, u8, u8); 3] = [
     (Operation::Put, 1, 5),
     (Operation::Delete, 0, 4),
@@ -20,7 +21,7 @@ pub(super) enum Operation {
     Delete,
     /// Deletes from `key` up to `value`.
     DeleteRange,
-    /// Changes nothing. Kvrocks describes the next records in `value`.
+    /// Log data, which changes nothing. Kvrocks uses it to describe the next records, in `value`.
     Note,
 }
 
@@ -92,7 +93,7 @@ pub(super) fn records(batch: &[u8]) -> impl Iterator<Item = Record<'_>> {
     std::iter::from_fn(move || Record::read(&mut rest))
 }
 
-/// The sequence numbers of a batch; `None` if [`records`] would leave out a change.
+/// The sequence numbers of a batch; `None` if [`records`] cannot parse all its changes.
 pub(super) fn sequences(batch: &[u8]) -> Option<std::ops::Range<u64>> {
     let mut head = batch;
     let (first, count) = (
@@ -103,7 +104,7 @@ pub(super) fn sequences(batch: &[u8]) -> Option<std::ops::Range<u64>> {
     (changes.count() as u64 == count).then_some(first..first.checked_add(count)?)
 }
 
-/// A new batch. The store that applies it gives it a sequence number.
+/// A write batch under construction. The store that applies it assigns its sequence number.
 #[derive(Debug, Default)]
 pub(super) struct WriteBatch {
     bytes: Vec<u8>,
@@ -152,7 +153,7 @@ impl WriteBatch {
         (changes > 0).then_some(bytes)
     }
 
-    /// Takes the batch, and writes it as an effect.
+    /// Takes the batch, and appends it to `effects` as an `APPLYBATCH` command.
     pub(super) fn write(&mut self, effects: &mut BytesMut) {
         if let Some(batch) = self.take() {
             write::strings(effects, [APPLY, &batch]);

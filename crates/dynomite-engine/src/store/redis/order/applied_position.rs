@@ -1,6 +1,8 @@
-//! The store's position, as a key that changes in one transaction with the data.
+//! Saves a follower's applied log position as a key in its store, in the same transaction as the
+//! data.
 //!
-//! A store saves no snapshot inside a transaction, and drops a torn transaction from its append-only file.
+//! So the store's files always have a position that matches their data: a store takes no snapshot
+//! inside a transaction, and drops an incomplete transaction from its append-only file.
 
 use bytes::Bytes;
 use dynomite_order::Marking;
@@ -20,12 +22,14 @@ use crate::store::own::limits::MESSAGE_BYTES;
 
 pub(super) const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 pub(super) const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
-/// How `MULTI` begins, in capitals or not.
+/// The prefix of an encoded `MULTI`, whatever the case of its letters.
 const LIKE_MULTI: &[u8] = b"*1\r\n$5\r\n";
-/// A store holds a whole transaction in memory. It gets more effects than this without an exact applied position.
+/// The most bytes of effects in one transaction, because a store buffers a whole transaction in
+/// memory. Larger effects are sent outside a transaction, and the applied position is not exact
+/// while they run.
 const TRANSACTION_BYTES: usize = 4 * MESSAGE_BYTES;
 
-/// The effects, with the commands that change the applied position.
+/// Adds the commands that update the applied position to the effects.
 pub(super) fn marked(effects: Vec<Bytes>, marking: Marking) -> Vec<Bytes> {
     let key = POSITION_KEY.as_bytes();
     let remove = || transaction(&[], &[b"DEL", key]);
@@ -51,7 +55,7 @@ pub(super) fn in_own_database(words: &[&[u8]]) -> Bytes {
     within(StoreDatabase::RECORDS, write::strings_reply(words))
 }
 
-/// The effects, and then `change` in the applied position's database.
+/// One transaction with the effects, followed by `change` in the applied position's database.
 fn transaction(effects: &[Bytes], change: &[&[u8]]) -> Vec<Bytes> {
     let mut out = Outgoing::default();
     out.push(&Bytes::from_static(MULTI));
@@ -60,7 +64,7 @@ fn transaction(effects: &[Bytes], change: &[&[u8]]) -> Vec<Bytes> {
             out.share(effects);
             continue;
         }
-        // Transactions cannot be nested.
+        // Remove `MULTI` and `EXEC` from the effects, because transactions cannot be nested.
         for command in
             commands(effects).filter(|it| !it.arg_is(0, "multi") && !it.arg_is(0, "exec"))
         {
@@ -73,9 +77,10 @@ fn transaction(effects: &[Bytes], change: &[&[u8]]) -> Vec<Bytes> {
 }
 
 impl Redis {
-    /// A store that has just loaded its files would ask for a whole copy. After a moment as a primary it
-    /// offers to continue, and takes nothing more from an earlier feed. It reads all these commands at
-    /// once, so no key expires in that moment.
+    /// Reads the applied position from the store. A store that has just loaded its files would ask
+    /// for a full resync, so it is first made a primary for a moment. It then asks for a partial
+    /// resync, and accepts nothing more from a previous engine's stream. The store reads all these
+    /// commands at once, so no key expires while it is a primary.
     pub(super) fn ask_for_position(&mut self, links: &mut StoreLinks) {
         links.demand(&["REPLICAOF", "NO", "ONE"]);
         ask_to_follow(links);

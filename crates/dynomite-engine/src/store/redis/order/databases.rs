@@ -1,4 +1,4 @@
-//! The databases that effects concern.
+//! Tracks which database each effect applies to.
 
 use bytes::Bytes;
 use dynomite_protocol::database::StoreDatabase;
@@ -7,7 +7,7 @@ use dynomite_protocol::resp::{Request, write};
 use crate::command;
 use crate::store::commands;
 
-/// Every entry begins and ends in database 0.
+/// Every log entry begins and ends in database 0.
 pub(super) const SELECT_ZERO: &[u8] = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
 
 pub(super) fn select(database: StoreDatabase) -> Bytes {
@@ -24,13 +24,14 @@ pub(super) fn within(database: StoreDatabase, command: Bytes) -> Bytes {
         .into()
 }
 
-/// A number that cannot be read must not pass for database 0.
+/// The database number in argument `at`. An invalid number becomes `u32::MAX`, so that it is not
+/// mistaken for database 0.
 fn number_at(effect: &Request, at: usize) -> StoreDatabase {
     let number = effect.number(at).and_then(|it| it.try_into().ok());
     StoreDatabase(number.unwrap_or(u32::MAX))
 }
 
-/// `None` for any effect other than `SELECT`.
+/// The database that a `SELECT` chooses; `None` for any other effect.
 pub(super) fn selected_by(effect: &Request) -> Option<StoreDatabase> {
     effect.arg_is(0, "select").then(|| number_at(effect, 1))
 }

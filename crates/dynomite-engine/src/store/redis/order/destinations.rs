@@ -9,13 +9,14 @@ use crate::command;
 use crate::store::is_any;
 use crate::store::own::WrittenKeys;
 
-/// `database` is `None` for a database that no client can select.
+/// Adds the keys that an effect changes to `written`. `database` is `None` for a database that no
+/// client can select.
 pub(super) fn note(database: Option<Database>, effect: &Request, written: &mut WrittenKeys) {
     if effect.arg_is(0, "flushall") {
         return written.add_all();
     }
     let Some(database) = database else { return };
-    // The most frequent effect needs no search for its keys.
+    // Fast path for the most frequent effect.
     if effect.arg_is(0, "set") {
         return written.add_in(database, effect.arg(1));
     }
@@ -35,11 +36,12 @@ pub(super) fn note(database: Option<Database>, effect: &Request, written: &mut W
     }
 }
 
-/// Out of the `places` of all keys of an effect.
+/// Narrows `places`, the argument positions of all keys of an effect, to the keys that the effect
+/// changes.
 pub(super) fn changed_places<'a>(effect: &Request, places: &'a [usize]) -> &'a [usize] {
     let name = || command::lookup(effect.arg(0)).map_or("", |it| it.name);
     match places {
-        // Neither command changes the counts that it reads.
+        // `PFCOUNT` and `PFMERGE` do not change the counts of the keys that they read.
         _ if effect.arg_is(0, "pfcount") => &[],
         [] | [_] => places,
         _ if effect.arg_is(0, "pfmerge") => &places[..1],

@@ -1,4 +1,5 @@
-//! Reads the replication stream of the leader's store, and cuts it at the leader's markers.
+//! Reads the replication stream of the leader's store, and splits it at the markers that the leader
+//! publishes after each batch of requests.
 
 use std::collections::VecDeque;
 
@@ -25,22 +26,24 @@ pub(super) struct EffectStream {
     parser: RequestParser,
     /// Whether the store has answered `+CONTINUE`.
     flows: bool,
-    /// The store's replication offset after the last whole command.
+    /// The store's replication offset after the last complete command.
     offset: u64,
-    /// Stores before Redis 7 write times to live, which would grow with a follower's lag.
+    /// Whether the store replicates relative TTLs, as stores before Redis 7 do. They must be made
+    /// absolute, or a follower's lag would extend them.
     has_relative_times: bool,
     /// The commands since the last marker.
     open: BytesMut,
     claims: StreamClaims,
     corrector: Corrector,
     in_transaction: bool,
-    /// A flush has deleted the applied position too.
+    /// Whether a `FLUSHALL` has arrived, which also deletes the key with the applied position.
     has_flushed: bool,
     /// The store's number for the database of the next effect.
     database: StoreDatabase,
-    /// The database in which `open` ends. Only an effect changes it, so that a batch of reads stays empty.
+    /// The database that is selected at the end of `open`. A `SELECT` is added only before a real
+    /// effect, so that a batch of reads stays empty.
     open_database: StoreDatabase,
-    /// The effects before each marker that has arrived.
+    /// The effects of each batch whose marker has arrived.
     marked: VecDeque<Bytes>,
     written: WrittenKeys,
 }
@@ -132,7 +135,8 @@ impl EffectStream {
         } else if let Some(database) = selected_by(&command) {
             self.database = database;
         } else if !self.in_transaction && command.arg_is(0, "exec") {
-            // Redis 6.2 sends no `MULTI` for a transaction that only reads a consumer's pending entries.
+            // Drop an `EXEC` without a `MULTI`. Redis 6.2 omits the `MULTI` for a transaction that
+            // only reads a consumer's pending entries.
         } else if !command.arg_is(0, "ping") && !command.arg_is(0, "replconf") {
             if std::mem::replace(&mut self.open_database, self.database) != self.database {
                 let select = Request::from_args(&["SELECT", &self.database.to_string()]);
@@ -156,24 +160,24 @@ impl EffectStream {
         }
     }
 
-    /// Effects that no request of ours caused: expiry and eviction.
+    /// Takes the effects that no request has caused: expiries and evictions.
     pub(super) fn take_unmarked(&mut self) -> Option<Bytes> {
         self.corrector.note_unrequested();
         (!self.open.is_empty() && !self.in_transaction).then(|| self.seal())
     }
 
-    /// Bytes of the effects that have no marker yet.
+    /// Bytes of the effects whose marker has not arrived yet.
     pub(super) fn open_bytes(&self) -> usize {
         self.open.len() + self.inbox.len()
     }
 
     fn seal(&mut self) -> Bytes {
-        // The next entry is mostly as long.
+        // The next entry is usually about as long as this entry.
         let next = BytesMut::with_capacity(self.open.len().min(MESSAGE_BYTES));
         if std::mem::take(&mut self.open_database) != StoreDatabase::ZERO {
             self.open.extend_from_slice(SELECT_ZERO);
         }
-        // The log counts only the bytes, so the spare capacity must go.
+        // Drop the spare capacity, because the log's memory accounting counts only the used bytes.
         Vec::from(std::mem::replace(&mut self.open, next))
             .into_boxed_slice()
             .into()

@@ -1,4 +1,4 @@
-//! The commands in an entry: their keys, and their expiry times.
+//! Reads the commands in a log entry: finds their keys, and shifts their expiry times.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,8 @@ use super::{infallible, rejection, strays};
 use crate::command;
 use crate::store::{commands, is_any};
 
-/// A repair treats the libraries of functions as the value of this key.
+/// A pseudo-key that stands for all function libraries, so that a repair can treat them like the
+/// value of a key.
 pub(super) const LIBRARIES: &[u8] = b"\0dynomite:libraries";
 
 pub(super) const FLUSHES: &[&str] = &["flushall", "flushdb"];
@@ -37,7 +38,8 @@ impl EffectFormat for Commands {
                     continue;
                 }
                 if effect.arg_is(0, "exec") {
-                    // An entry of an earlier release may lack the `MULTI`, and no unit may be empty.
+                    // Treat this as a transaction even without a `MULTI`, which an entry of an
+                    // older release may omit. No unit may be empty.
                     is_transaction = true;
                     break;
                 }
@@ -52,7 +54,8 @@ impl EffectFormat for Commands {
             let has_selected = selected != StoreDatabase::ZERO;
             unit.commands
                 .extend(has_selected.then_some(Bytes::from_static(SELECT_ZERO)));
-            // A busy store could refuse only the `SELECT`, and then write to the wrong database.
+            // Wrap a `SELECT` in a transaction too. Otherwise a busy store could refuse only the
+            // `SELECT`, and then write to the wrong database.
             if is_transaction || has_selected {
                 unit.commands.insert(0, Bytes::from_static(MULTI));
                 unit.commands.push(Bytes::from_static(EXEC));
@@ -68,7 +71,7 @@ impl EffectFormat for Commands {
         let written = located(&unit.commands.concat()).flat_map(|(database, effect)| {
             let (keys, places) = (keys_of(database, &effect), key_places(&effect));
             let changed = BTreeSet::from_iter(changed_places(&effect, &places).to_vec());
-            // `MOVE` has one place and two keys.
+            // `MOVE` has one key argument but two keys, one in each database.
             let is_read = move |at: usize| places.get(at).is_some_and(|it| !changed.contains(it));
             let keys = keys.into_iter().flatten().enumerate();
             keys.filter_map(move |(at, key)| (!is_read(at)).then(|| key.encode()))
@@ -92,7 +95,7 @@ impl EffectFormat for Commands {
         for effect in commands(effects) {
             let expiry =
                 expiry_place(&effect).and_then(|(at, unit)| Some((at, unit, effect.number(at)?)));
-            // To `RESTORE`, 0 means no expiry.
+            // For `RESTORE`, 0 means no TTL.
             let Some((at, unit, time)) = expiry.filter(|(.., time)| *time > 0) else {
                 out.extend_from_slice(effect.raw());
                 continue;
@@ -136,7 +139,8 @@ impl EffectFormat for Commands {
 fn add_effect(unit: &mut Unit, database: StoreDatabase, effect: &Request) {
     match keys_of(database, effect) {
         Some(keys) => unit.keys.extend(keys.into_iter().map(QualifiedKey::encode)),
-        // The expiry of a key that no client sees is not worth a copy of the store. A move of strays is.
+        // The effect has a key that cannot be repaired. Force a full copy only if it moves user
+        // keys out of the engine's databases, and not for the expiry of a key that no client sees.
         None => unit.unbounded |= is_any(effect, &["swapdb", "move", "copy"]),
     }
     if is_any(effect, FLUSHES) {
@@ -152,7 +156,8 @@ fn add_effect(unit: &mut Unit, database: StoreDatabase, effect: &Request) {
     unit.commands.push(effect.raw().clone());
 }
 
-/// The id that an `XADD` gives its entry. It is the first word of that form that is not the limit of a trim.
+/// The id that an `XADD` gives its entry. It is the first argument that looks like an id and is not
+/// the threshold of a trim.
 fn stream_id_of(effect: &Request) -> Option<u128> {
     let is_limit = |at: usize| {
         ["minid", "=", "~"]
@@ -172,7 +177,7 @@ fn stream_id_of(effect: &Request) -> Option<u128> {
     })
 }
 
-/// The keys of an effect; `None` if a repair cannot carry one of them.
+/// The keys of an effect; `None` if a repair cannot transfer one of them.
 pub(super) fn keys_of(database: StoreDatabase, effect: &Request) -> Option<Vec<QualifiedKey>> {
     let of_clients = |database: StoreDatabase, key| Some(database.for_clients()?.qualify(key));
     if effect.arg_is(0, "function") {
@@ -188,7 +193,8 @@ pub(super) fn keys_of(database: StoreDatabase, effect: &Request) -> Option<Vec<Q
             of_clients(target, key)?,
         ]);
     }
-    // Earlier releases know the engine's records by their bare names.
+    // Older releases identify the engine's own records by their names alone, without a database. So
+    // treat them as keys of database 0.
     let name = |at| {
         let key = effect.arg(at);
         let is_record = database == StoreDatabase::RECORDS
@@ -220,8 +226,8 @@ pub(super) fn key_places(effect: &Request) -> Vec<usize> {
     }
 }
 
-/// The place of an absolute expiry time, and the milliseconds of its unit. Stores write no relative
-/// expiry times.
+/// The argument position of an effect's absolute expiry time, and its unit in milliseconds. Effects
+/// contain no relative expiry times.
 pub(super) fn expiry_place(effect: &Request) -> Option<(usize, i64)> {
     let find = |from: usize, word: &str| (from..effect.len()).find(|&at| effect.arg_is(at, word));
     let option = |from: usize| {

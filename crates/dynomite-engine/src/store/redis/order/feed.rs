@@ -1,12 +1,14 @@
-//! The engine as the primary of its own store: it answers the store's handshake, sends it entries,
-//! and reads how far it has executed them.
+//! The *feed*: on a follower, the engine acts as the replication primary of its own store. It
+//! answers the store's handshake, streams log entries to it, and tracks how far the store has
+//! executed them.
 //!
-//! A replica executes exactly what it is sent, and neither expires nor evicts keys on its own. Its
-//! offset also passes a command that it rejects. So an entry counts as executed only after the store's
-//! count of rejected commands was read again.
+//! A Redis replica executes exactly what it is sent, and neither expires nor evicts keys on its
+//! own. But its offset also advances past a command that it rejects. So an entry counts as executed
+//! only after the store's count of rejected commands has been read again.
 //!
-//! After a few effects, the engine asks for offset and count at once, on its other connection. The store has
-//! mostly read the effects by then. Otherwise the feed asks for the offset, and the count follows.
+//! After sending a small amount of effects, the engine asks for the offset and that count together,
+//! on its command connection. The store has usually read the effects by then. Otherwise the engine
+//! sends `REPLCONF GETACK` in the feed, and asks for the count afterwards.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -26,39 +28,41 @@ use crate::store::own::StoreLinks;
 
 const ASK_OFFSET: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 
-/// A store reads so many bytes from the feed before it turns to its other connections.
+/// A store reads this many bytes from the feed before it serves its other connections.
 const READ_BYTES: u64 = 16 << 10;
 
-/// A connection to the feed address.
+/// An incoming connection to the feed's address.
 #[derive(Debug, Default)]
 struct Caller {
     inbox: BytesMut,
     parser: RequestParser,
-    /// Its unanswered `PSYNC`: replication id and executed offset.
+    /// The connection's unanswered `PSYNC`: the replication id and the executed offset.
     asked: Option<(String, u64)>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Feed {
     callers: BTreeMap<SessionId, Caller>,
-    /// The store's replication id, while it is to follow. Only a caller that knows it is fed.
+    /// The store's replication id, while the store should follow this engine. Only a connection
+    /// that presents this id is fed.
     expected: Option<Bytes>,
     store: Option<SessionId>,
-    /// The offset before `unconfirmed`; `None` before the store's first `PSYNC`.
+    /// The offset at which `unconfirmed` begins; `None` before the store's first `PSYNC`.
     start: Option<u64>,
-    /// The sent bytes that the store may not have executed: a new connection gets them again.
+    /// The bytes that were sent but that the store may not have executed. They are resent after a
+    /// reconnect.
     unconfirmed: VecDeque<Bytes>,
     end: u64,
-    /// The offset of the last request for the offset in the feed.
+    /// The offset at which the last `REPLCONF GETACK` was sent.
     asked: u64,
-    /// The offsets at which the store has executed an entry, with its number.
+    /// For each unconfirmed entry: the offset at which it ends, and its log index.
     marks: VecDeque<(u64, u64)>,
-    /// The number of the last entry that the store has executed.
+    /// The log index of the last entry that the store has executed.
     applied: u64,
 }
 
 impl Feed {
-    /// Awaits the store, which has executed the entries up to `applied`.
+    /// Starts to wait for the store's `PSYNC`. The store has executed the entries up to `applied`.
     pub(super) fn expect(&mut self, id: Bytes, applied: u64, out: &mut Vec<Output>) {
         self.stop(out);
         (self.expected, self.applied) = (Some(id), applied);
@@ -82,13 +86,14 @@ impl Feed {
         out.push(Output::Abort(caller));
     }
 
-    /// Returns whether that was the store's connection.
+    /// Forgets a closed connection. Returns whether it was the store's connection.
     pub(super) fn closed(&mut self, caller: SessionId) -> bool {
         self.callers.remove(&caller);
         self.store.take_if(|store| *store == caller).is_some()
     }
 
-    /// Whether a store waits for a primary that this engine is not.
+    /// Whether a store waits for an answer to `PSYNC` although this engine does not expect a
+    /// replica.
     pub(super) fn has_stray_caller(&self) -> bool {
         self.expected.is_none() && self.callers.values().any(|caller| caller.asked.is_some())
     }
@@ -143,7 +148,8 @@ impl Feed {
         }
     }
 
-    /// The answer is never a copy, so the store's data stays as it is whatever goes wrong here.
+    /// Answers a pending `PSYNC`. The answer is never a full resync, so the store keeps its data
+    /// whatever goes wrong here.
     fn answer_psync(&mut self, id: SessionId, out: &mut Vec<Output>) {
         let Some(expected) = &self.expected else {
             return;
@@ -189,21 +195,23 @@ impl Feed {
         }
     }
 
-    /// Whether the store has passed entries that do not count as executed yet.
+    /// Whether the store's offset is past entries that have not been checked for rejections yet.
     fn has_unchecked(&self) -> bool {
         self.marks
             .front()
             .is_some_and(|(end, _)| self.start >= Some(*end))
     }
 
-    /// All commands up to this offset that the store has rejected are reported.
+    /// Counts the entries up to this offset as executed, because all rejections up to there have
+    /// been reported.
     fn note_checked(&mut self, offset: u64) {
         while let Some((_, number)) = self.marks.pop_front_if(|(end, _)| *end <= offset) {
             self.applied = number;
         }
     }
 
-    /// Sends the effects of the entries up to `number`. Without effects it keeps the connection alive.
+    /// Sends the effects of the entries up to `number`. A call without effects serves as a
+    /// keep-alive.
     pub(super) fn send(&mut self, effects: Vec<Bytes>, number: u64, out: &mut Vec<Output>) {
         let before = self.end;
         for bytes in effects {
@@ -226,13 +234,15 @@ impl Feed {
         self.unconfirmed.push_back(bytes);
     }
 
-    /// The end of the last effects, unless the store has reported it or will report it in the feed.
+    /// The offset at the end of the last effects, unless the store has confirmed it or has been
+    /// asked for it with `REPLCONF GETACK`.
     fn unasked(&self) -> Option<u64> {
         let &(end, _) = self.marks.back()?;
         (end > self.asked.max(self.start?)).then_some(end)
     }
 
-    /// Takes entries without effects: they are executed when the earlier entries are.
+    /// Advances over entries without effects. They count as executed as soon as the earlier entries
+    /// do.
     pub(super) fn skip_to(&mut self, number: u64) {
         match self.marks.back_mut() {
             Some((_, last)) => *last = number,
@@ -240,7 +250,7 @@ impl Feed {
         }
     }
 
-    /// Replaces the numbers of entries that the log has given up.
+    /// Lowers all recorded log indexes to `number`, because the log has dropped the later entries.
     pub(super) fn rewind_to(&mut self, number: u64) {
         self.applied = self.applied.min(number);
         self.marks
@@ -279,7 +289,7 @@ impl Redis {
         }
     }
 
-    /// Takes the answer to `ROLE`, which was asked after the effects up to `end`.
+    /// Handles the answer to a `ROLE` that was sent after the effects up to offset `end`.
     pub(super) fn note_offset(&mut self, links: &mut StoreLinks, end: u64, role: &Bytes) {
         let offset = links
             .feed_address()
@@ -326,8 +336,8 @@ mod tests {
 
     const PORT: u16 = 7;
 
-    /// Feeds entry 1, which ends at offset 110, and answers the two questions. Returns the executed entry, and
-    /// whether the feed has asked for the offset.
+    /// Feeds entry 1, which ends at offset 110, and answers `ROLE` and `INFO`. Returns the last
+    /// executed entry, and whether the feed has sent `REPLCONF GETACK`.
     fn outcome(port: u16, offset: i64, rejected: u64) -> Result<(u64, bool), String> {
         let (mut redis, mut links) = (Redis::default(), StoreLinks::default());
         links.set_feed_address((String::new(), PORT));
@@ -354,7 +364,7 @@ mod tests {
     fn an_entry_counts_after_one_exchange_only_if_the_store_has_executed_it() {
         assert_eq!(outcome(PORT, 110, 0), Ok((1, false)));
         assert!(outcome(PORT, 110, 1).is_err());
-        // The store is behind, has lost the feed, or copies another store.
+        // The store lags, is disconnected from the feed, or replicates from another store.
         for (port, offset) in [(PORT, 109), (PORT, -1), (PORT + 1, 110)] {
             assert_eq!(outcome(port, offset, 0), Ok((0, true)));
         }

@@ -1,11 +1,12 @@
-//! The closed list of effects that succeed whatever their keys hold.
+//! The allowlist of effects that always succeed, whatever their keys hold.
 //!
-//! `INCR`, `HSET` and `SET .. IFEQ` fail on a key of another type, and `SELECT` fails in a store with fewer
-//! databases. The arguments are checked too, because a faulty store may leave a key out of an effect.
+//! Other effects can fail: `INCR`, `HSET` and `SET .. IFEQ` on a key of another type, and `SELECT`
+//! in a store with fewer databases. The arguments are checked too, because a buggy store may leave
+//! a key out of an effect.
 
 use dynomite_protocol::resp::short_length;
 
-/// Reads effects without a copy, because a follower asks about every entry.
+/// Parses effects without copying, because a follower checks every entry.
 struct Words<'a>(&'a [u8]);
 
 impl<'a> Words<'a> {
@@ -23,7 +24,7 @@ impl<'a> Words<'a> {
         Some(word)
     }
 
-    /// The number of words in the next effect, and its first words.
+    /// The next effect's number of arguments, and its first five arguments.
     fn effect(&mut self) -> Option<(usize, [&'a [u8]; 5])> {
         let (count, mut first) = (self.length(b'*')?, [b"".as_slice(); 5]);
         for at in 0..count {

@@ -1,11 +1,11 @@
-//! What the order concludes from a store's answer to `INFO`.
+//! Values that the replica derives from its store's answer to `INFO`.
 
 use dynomite_protocol::store::Info;
 
 /// Bytes of the largest write that a store can replicate; `None` without a memory limit.
 ///
-/// A follower holds the write in its input, its data, its backlog, and the buffer of its
-/// append-only file. By default, a store's container has half as much again as `maxmemory`.
+/// A follower holds the write in its input buffer, its data, its replication backlog, and the
+/// buffer of its append-only file. By default, a store's container has 1.5 times `maxmemory`.
 pub(super) fn largest_write(info: &Info<'_>) -> Option<u64> {
     let most = Some(info.number("maxmemory")).filter(|bytes| *bytes > 0)?;
     let buffers = info.number("mem_not_counted_for_evict");
@@ -13,13 +13,13 @@ pub(super) fn largest_write(info: &Info<'_>) -> Option<u64> {
     Some((most.saturating_sub(used) + most / 2) / (3 + info.number("aof_enabled")))
 }
 
-/// How many commands from its primary have failed.
+/// How many commands from the store's primary have failed.
 pub(super) fn rejected_effects(info: &Info<'_>) -> u64 {
     info.number("unexpected_error_replies")
 }
 
-/// Whether the store has deleted keys on its own, or may have: then two stores that took the
-/// same writes differ.
+/// Whether the store may delete keys on its own, by expiry or eviction. If so, two stores that
+/// executed the same writes can have different key counts.
 pub(super) fn deletes_keys(info: &Info<'_>) -> bool {
     let evicts = info.number("maxmemory") > 0 && info.text("maxmemory_policy") != "noeviction";
     info.total("expires") > 0 || evicts && info.total("keys") > 0

@@ -1,4 +1,5 @@
-//! What the requests and effects of Redis mean for local writes.
+//! Interprets Redis requests and effects for local writes, which a following datacenter
+//! acknowledges itself.
 
 use bytes::Bytes;
 use dynomite_order::{Effect, Expiry, KeyWrite, LocalFormat, PlainWrite, WriteKind};
@@ -11,7 +12,7 @@ use super::effects::{Commands, expiry_place, key_places};
 use crate::command::{self, Class};
 use crate::store::{commands, is_any};
 
-/// No store refuses a positive time below this.
+/// No store refuses a positive expiry time below this value.
 const SAFE_TIME: i64 = i64::MAX / 4000;
 
 impl LocalFormat for Commands {
@@ -21,7 +22,7 @@ impl LocalFormat for Commands {
         // Scripts and the patterns of `SORT` may use keys that the request does not name.
         let command = command::lookup(request.arg(0))
             .filter(|it| it.class != Class::Script && !it.name.starts_with("sort"))?;
-        // Only database 0 has pending writes for which a request must wait.
+        // Only database 0 has pending local writes that a request may have to wait for.
         if !database.is_zero() && command.name != "flushall" && target_of(&request).is_none() {
             return Some(Vec::new());
         }
@@ -54,7 +55,8 @@ impl LocalFormat for Commands {
             },
         };
 
-        // A replica keeps such a key until the millisecond is over, where a primary deletes it.
+        // Replace a TTL of 0 by -1. A Redis replica would keep the key until the current
+        // millisecond is over, whereas a primary deletes it at once.
         let ends_now = matches!(command.name, "expire" | "pexpire") && request.arg(2) == b"0";
         Some(PlainWrite {
             substitute: ends_now.then(|| request.with_arg(2, b"-1").raw().clone()),
@@ -97,7 +99,8 @@ impl LocalFormat for Commands {
     }
 }
 
-/// The expiry time that a plain write gives its keys, if the write is [blind](PlainWrite::blind).
+/// The expiry time that a write gives its keys, if the write is [blind](PlainWrite::blind): it
+/// cannot fail, and does not depend on the old values.
 fn blind_expiry(name: &str, request: &Request, now: u64) -> Option<Expiry> {
     let (at, unit, from) = match name {
         "set" if request.len() == 3 => return Some(Expiry::NEVER),
@@ -110,7 +113,7 @@ fn blind_expiry(name: &str, request: &Request, now: u64) -> Option<Expiry> {
         "psetex" => (2, 1, now),
         _ => return None,
     };
-    // Only the store can say whether it takes a sign or a leading zero.
+    // Only the store knows whether it accepts a number with a sign or a leading zero.
     let is_usual = matches!(request.arg(at), [b'1'..=b'9', ..]);
     let time = request
         .number(at)
@@ -134,9 +137,10 @@ fn add_writes(effect: &Request, found: &mut Vec<Effect>) {
             ("del" | "unlink", _) | ("rename" | "renamenx", 0) => {
                 (WriteKind::Replace, Some(Expiry::ABSENT))
             }
-            // See `Deletion`.
+            // An `EXISTS` in the log records a client's deletion. See `Deletion`.
             ("exists", _) => (WriteKind::Replace, None),
-            // It must not undo an extension elsewhere. `INCRBYFLOAT` has this effect too.
+            // `SET … KEEPTTL` is only a change, because it must not undo a TTL extension made in
+            // another datacenter. `INCRBYFLOAT` is replicated in this form too.
             ("set", _) if (3..effect.len()).any(|at| effect.arg_is(at, "keepttl")) => {
                 (WriteKind::Change, None)
             }
@@ -171,7 +175,9 @@ fn add_writes(effect: &Request, found: &mut Vec<Effect>) {
     }
 }
 
-/// What a move does to its source (0) or its target (1). The effect does not name the element that a list gets.
+/// What `LMOVE`, `RPOPLPUSH` or `SMOVE` does to its source (`index` 0) or its destination (1).
+/// There is no command for a destination list, because the effect does not contain the moved
+/// element.
 fn half_of_move(name: &str, effect: &Request, index: usize) -> Option<Bytes> {
     let words: &[&[u8]] = match (name, index) {
         ("lmove", 0) if effect.arg_is(3, "left") => &[b"LPOP", effect.arg(1)],

@@ -1,5 +1,5 @@
-//! Redis under one order. It is always a replica of this engine, or a primary that streams its
-//! effects to this engine. So the log has every change of the store.
+//! Redis under one order. The store is always either a replica of this engine, or a primary that
+//! streams its effects to this engine. So the log has every change of the store.
 
 mod applied_position;
 mod databases;
@@ -48,10 +48,11 @@ use crate::store::carrier::Recipient;
 use crate::store::own::limits::{SECOND, STORE_BYTES};
 use crate::store::own::{Backend, ReadingRules, StoreLinks, Strays, WrittenKeys};
 
-/// The sections that a check reads.
+/// The `INFO` command of the periodic check.
 const CHECK: &[&str] = &["INFO", "memory", "persistence", "replication", "keyspace"];
 
-/// Ticks between two signs of life in an idle feed. A real primary sends them half as often.
+/// Ticks between two keep-alives in an idle replication stream to the store. A real primary sends
+/// them half as often.
 const KEEP_ALIVE: u32 = 5 * SECOND;
 
 pub(in crate::store) fn backend() -> Box<dyn Backend> {
@@ -65,22 +66,24 @@ struct Redis {
     expected: VecDeque<Expected>,
     feed: Feed,
     stream: EffectStream,
-    /// The offset of the stream that the store was last told.
+    /// The stream offset that was last acknowledged to the store.
     acknowledged: u64,
     replication_id: String,
-    /// The last entry that the store has when it begins to follow.
+    /// The last log entry that the store has when it starts to follow.
     attached_at: u64,
     paused_at: Duration,
-    /// A demotion reads the effects up to this offset, once it is known.
+    /// During a demotion: the store's final replication offset, once it is known. The effects are
+    /// read up to this offset.
     last_offset: Option<u64>,
-    /// The store refused the `PING` before a change of role during a long script.
+    /// Whether the store was running a long script, and so refused the `PING` that precedes a
+    /// change of role.
     was_busy: bool,
     sizes: RepairSizes,
     dumped: RepairValues,
     syncs: Syncs,
     strays: Strays,
     recipient: Recipient,
-    /// The limit to put back when the store no longer leads.
+    /// The output buffer limit for replicas, to restore when the store stops leading.
     usual_limit: Option<UnreadLimit>,
     /// From the store's last `INFO`.
     rejected_effects: u64,
@@ -91,10 +94,11 @@ struct Redis {
     rank: u64,
     is_before_redis_7: bool,
     is_copied: bool,
-    /// A demotion waits for the last batch, because its pause would hold up a restatement.
+    /// Whether a demotion has yet to send its `CLIENT PAUSE`. It waits for the last batch, because
+    /// the pause would block the writes that correct a store bug.
     owes_pause: bool,
     ignores_faults: bool,
-    /// The append-only file must be rewritten, because of a known fault.
+    /// Whether the append-only file must be rewritten, because a known store bug has damaged it.
     has_damaged_file: bool,
 }
 
@@ -108,7 +112,7 @@ impl Redis {
         self.expected.push_back(expected);
     }
 
-    /// Asks whether the store is still what this engine has made it.
+    /// Checks that the store still has the role and the settings that this engine gave it.
     fn check(&mut self, links: &mut StoreLinks) {
         if matches!(
             self.phase,
@@ -116,7 +120,8 @@ impl Redis {
         ) {
             let leads = self.phase == StorePhase::Leading;
             links.ask_if_it_can_save();
-            // Redis 6.2 takes one section at most, and the release is unknown until the store is attached.
+            // Redis 6.2 accepts at most one section, and the release is unknown until the store is
+            // attached.
             let takes_sections = !self.is_before_redis_7 && self.phase != StorePhase::Attaching;
             let question = if takes_sections { CHECK } else { &["INFO"] };
             self.ask(links, question, Expected::Check { leads });
@@ -132,7 +137,8 @@ impl Backend for Redis {
     }
 
     fn local_format(&self) -> Option<&'static dyn LocalFormat> {
-        // Local writes flush a database of their own, and any flush drops all indexes.
+        // Local writes do not work with the Search module: they flush a database of their own, and
+        // any flush drops all indexes.
         let has_search = Modules::split_rank(self.rank).1.has(Module::Search);
         (!self.is_before_redis_7 && !has_search).then_some(&Commands)
     }
@@ -189,7 +195,8 @@ impl Backend for Redis {
             self.acknowledged = self.stream.offset();
             links.send_on_stream(&["REPLCONF", "ACK", &self.stream.offset().to_string()]);
         }
-        // This also reads the count of rejections, whose reset must be seen before it rises again.
+        // The keep-alive also reads the count of rejected commands. Read it more often while it is
+        // above 0, so that a reset is noticed before the count rises again.
         let has_rejected = self.rejected_effects > 0;
         let period = if has_rejected { SECOND } else { KEEP_ALIVE };
         if ticks.is_multiple_of(period) && self.phase == StorePhase::Following && self.is_idle() {
@@ -203,10 +210,12 @@ impl Backend for Redis {
         self.attached_at = applied;
 
         links.tell(&["CLIENT", "NO-EVICT", "on"]);
-        // By default a replica with a full disk ends itself. Redis 6.2 has no such setting.
+        // By default, a Redis replica exits when its disk is full. Redis 6.2 does not have this
+        // setting.
         let setting = ["CONFIG", "SET", "replica-ignore-disk-write-errors", "yes"];
         links.tell(&setting);
-        // Whatever the store's settings say, only the leader evicts, and a follower answers reads.
+        // Override the store's settings: only the leader may evict, and a follower must answer
+        // reads.
         for name in ["replica-ignore-maxmemory", "replica-serve-stale-data"] {
             links.tell(&["CONFIG", "SET", name, "yes"]);
         }
@@ -224,7 +233,8 @@ impl Backend for Redis {
     fn demote(&mut self, links: &mut StoreLinks) {
         (self.phase, self.last_offset) = (StorePhase::Demoting, None);
         self.owes_pause = true;
-        // The answer lets an idle store go on before the next tick.
+        // The answer wakes the engine, so that the demotion of an idle store continues before the
+        // next tick.
         links.tell(&["PING"]);
     }
 
@@ -245,7 +255,7 @@ impl Backend for Redis {
         }
     }
 
-    /// Makes the store a primary for writes that coordinators distribute.
+    /// Makes the store a primary again, for classical replication.
     fn release(&mut self, links: &mut StoreLinks) {
         self.phase = StorePhase::Releasing;
         self.put_limit_back(links);
@@ -301,8 +311,9 @@ impl Backend for Redis {
         );
     }
 
-    /// Asks an idle store for its offset. It has exactly the entries up to `position`, apart from
-    /// keys that expire meanwhile; the next entry deletes those again.
+    /// Asks an idle store for its replication offset. At that offset it has exactly the entries up
+    /// to `position`, except for keys that expire meanwhile. The next entry deletes those keys
+    /// again.
     fn cut(&mut self, links: &mut StoreLinks, id: CutId, position: OrderPosition) {
         self.ask(links, &["INFO"], Expected::Cut(id, Box::new(position)));
     }
@@ -325,8 +336,9 @@ impl Backend for Redis {
         true
     }
 
-    /// A read deletes an expired key. But Valkey deletes an expired field only in the background, and so does Redis
-    /// after `HGETALL`, `HTTL` and others.
+    /// A read deletes an expired key, but not always an expired hash field. Valkey deletes such a
+    /// field only in the background, and so does Redis after `HGETALL`, `HTTL` and some other
+    /// commands.
     fn hides_expired_data(&self) -> bool {
         self.stream.has_field_lifetimes()
     }

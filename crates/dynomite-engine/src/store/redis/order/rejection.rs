@@ -1,11 +1,12 @@
-//! What the repair of rejected effects must know about the commands of Redis and Valkey.
+//! Facts about Redis and Valkey commands that are needed to repair a follower whose store has
+//! rejected an effect.
 
 use super::databases::located;
 use super::effects::keys_of;
 use crate::command::{self, Class, Command, is_named, name_in};
 
-/// Common writes whose effect has the request's key in its place, in every release. Their entries need not
-/// name that key a second time.
+/// Common writes whose effect always contains the request's key, in every release. Their log
+/// entries need not record that key separately.
 const KEEP_THEIR_KEYS: &[&str] = &[
     "set", "del", "incr", "hset", "setex", "expire", "lpush", "rpush", "sadd", "zadd", "mset",
     "incrby", "hincrby", "pexpire", "psetex", "unlink", "decr", "srem", "zrem", "publish",
@@ -15,8 +16,9 @@ pub(super) fn may_lose_keys(payload: &[u8]) -> bool {
     !is_named(command::split_database(payload).1, KEEP_THEIR_KEYS)
 }
 
-/// A repair carries the clients' keys, and the engine's own records. A command of an unknown module may write keys
-/// that it does not name.
+/// Whether a repair can correct all keys of these effects. A repair transfers the clients' keys and
+/// the engine's own records. A command of an unknown module is not repairable, because it may write
+/// keys that are not among its arguments.
 pub(super) fn is_repairable(effects: &[u8]) -> bool {
     located(effects).all(|(database, effect)| {
         let name = effect.arg(0);
@@ -26,7 +28,8 @@ pub(super) fn is_repairable(effects: &[u8]) -> bool {
     })
 }
 
-/// A store writes only the names of its own commands into the first place of an effect.
+/// The command name of an effect, for messages. It is safe to show, because a store writes only its
+/// own command names in that position.
 pub(super) fn name_of(effect: &[u8]) -> Option<String> {
     let letters = name_in(effect).iter().take(32);
     let letters = letters.filter(|it| it.is_ascii_graphic());

@@ -1,4 +1,5 @@
-//! Measures the keys of a repair before the store reads them. A dump holds up all requests for as long as it takes.
+//! Measures the keys of a repair before the store dumps them, because a `DUMP` blocks all requests
+//! while it runs.
 
 use std::collections::VecDeque;
 
@@ -12,7 +13,7 @@ use super::replies::Expected;
 use crate::store::own::StoreLinks;
 use crate::store::own::limits::{QUICK_REPAIR_KEY_MEMORY, REPAIR_MEMORY};
 
-/// Elements from which the store estimates the size of a key.
+/// How many elements `MEMORY USAGE` samples to estimate the size of a key.
 const SAMPLES: &[u8] = b"64";
 
 #[derive(Debug)]
@@ -25,7 +26,7 @@ pub(super) struct Dump {
 #[derive(Debug, Default)]
 pub(super) struct RepairSizes {
     dumps: VecDeque<Dump>,
-    /// The memory of the oldest dump's keys.
+    /// The memory usage of the oldest dump's keys: that of the largest key, and the total.
     largest: u64,
     total: u64,
 }
@@ -35,7 +36,8 @@ impl RepairSizes {
         self.dumps.is_empty()
     }
 
-    /// A missing key has no size. A store that refuses this question will refuse the dump too.
+    /// Adds an answer to `MEMORY USAGE`. A missing key counts as 0, and so does an error, because
+    /// that store will refuse the dump too.
     pub(super) fn take_answer(&mut self, answer: &[u8]) {
         let bytes = reply::integer(answer).map_or(0, i64::unsigned_abs);
         self.largest = self.largest.max(bytes);

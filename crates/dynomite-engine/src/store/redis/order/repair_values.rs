@@ -28,7 +28,7 @@ pub(super) enum Question {
 #[derive(Debug, Default)]
 pub(super) struct RepairValues {
     commands: BytesMut,
-    /// Of the key whose value comes next.
+    /// The expiry time of the key whose value is the next answer.
     expiry: u64,
     has_failed: bool,
 }
@@ -75,7 +75,8 @@ impl RepairValues {
         }
     }
 
-    /// `None` if the values are too large, or the store has refused a question.
+    /// The commands that restore the keys; `None` if the values are too large, or the store has
+    /// refused a read.
     pub(super) fn finish(self) -> Option<Bytes> {
         (!self.has_failed).then(|| self.commands.freeze())
     }
@@ -84,7 +85,8 @@ impl RepairValues {
 impl Redis {
     pub(super) fn ask_for_values(&mut self, links: &mut StoreLinks, ticket: u64, keys: Vec<Bytes>) {
         for key in keys {
-            // These records must go back with the writes of an uncommitted delivery.
+            // The engine's records of applied local writes must be rolled back together with the
+            // uncommitted writes that they describe.
             if let Some(record) = DELIVERY_KEYS.into_iter().find(|it| key == *it) {
                 let commands = in_own_database(&[b"GET", &key]);
                 links.ask_in_transaction(&commands, 3);

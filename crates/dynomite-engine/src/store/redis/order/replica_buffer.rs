@@ -1,8 +1,9 @@
-//! The store's limit for the unread effects of a replica.
+//! Manages the store's `client-output-buffer-limit` for replicas.
 //!
-//! The size of a request's effects is unknown until the store has written them, and a store that
-//! closes the engine's stream needs a copy. So the leader lifts the limit. The limit also keeps
-//! a slow copy or backup from filling the store's memory, and the engine does that in its place.
+//! The size of a request's effects is unknown until the store has written them. If they exceed the
+//! limit, the store closes the engine's replication stream, and then needs a full copy. So the
+//! leader lifts the limit. The limit also stops a slow warm-up or backup from filling the store's
+//! memory, so the engine enforces it for those connections itself.
 
 use bytes::Bytes;
 use dynomite_order::StorePhase;
@@ -27,7 +28,7 @@ impl Redis {
         self.ask(links, &["CONFIG", "GET", BUFFER_LIMIT], Expected::Limit);
     }
 
-    /// Gives the store the limit for its role, also after another program has changed the setting.
+    /// Sets the limit that the store's role needs, even if another program has changed the setting.
     pub(super) fn note_limit(&mut self, links: &mut StoreLinks, answer: &Bytes) {
         let Some(found) = limit_for_replicas(answer) else {
             return;

@@ -1,4 +1,4 @@
-//! The store's replies to the order's own commands, each by what was asked.
+//! Handles the replies to the commands that this backend sends to Redis itself.
 
 use bytes::Bytes;
 use dynomite_order::{CutId, StoreCut, StoreEvent, StorePhase};
@@ -23,7 +23,7 @@ pub(super) enum Expected {
     Promoted,
     Paused,
     Released,
-    /// `INFO` before the applied position.
+    /// The `INFO` that is sent before the applied position is read.
     EarlierRejections,
     AppliedPosition,
     Check {
@@ -41,7 +41,7 @@ pub(super) enum Expected {
     Rejections(u64),
     Cut(CutId, Box<OrderPosition>),
     Size,
-    /// `PING` after the sizes of a dump.
+    /// The `PING` that follows the `MEMORY USAGE` commands for a dump's keys.
     Measured,
     Repair(Question),
     Dumped(u64),
@@ -83,8 +83,9 @@ impl Redis {
                 self.rejected_effects = rejected_effects(&Info::parse(&text()));
             }
             Expected::AppliedPosition => {
-                // An earlier engine may have ended before it saw that the store had rejected an effect.
-                // The count also has the commands that failed while the store loaded its files.
+                // Do not trust the position if the store has ever rejected a command: a previous
+                // engine process may have exited before it noticed the rejection. The count also
+                // includes commands that failed while the store loaded its files.
                 let applied_position = reply::string(answer).filter(|_| self.rejected_effects == 0);
                 links.report(StoreEvent::AppliedPosition(applied_position));
             }
@@ -92,7 +93,8 @@ impl Redis {
             // A store that runs a long script answers BUSY, and is asked again later.
             Expected::Check { .. } | Expected::Rejections(_) if reply::is_error(answer) => {}
             Expected::Rejections(offset) => {
-                // This follows every batch, and the lossy conversion is slow.
+                // Try the strict conversion first. This runs after every batch, and the lossy
+                // conversion is slow.
                 let text = str::from_utf8(answer).map_or_else(|_| text(), Into::into);
                 self.note_rejections(links, offset, &Info::parse(&text));
             }
@@ -112,7 +114,8 @@ impl Redis {
                     position: *position,
                     replication_id: self.replication_id.clone(),
                     offset: info.number("master_repl_offset"),
-                    // The sidecar of an earlier release compares this count with its database 0.
+                    // Count only database 0 unless the ring has several databases, because the
+                    // sidecar of an older release compares this count with its database 0.
                     keys: if links.has_databases() {
                         info.total("keys")
                     } else {
@@ -132,8 +135,8 @@ impl Redis {
         Ok(())
     }
 
-    /// Fails if another program has given the store another role or other data, as a copy or a restore
-    /// does.
+    /// Fails if another program has changed the store's role or replaced its data, as a warm-up or
+    /// a restore does.
     fn verify(&self, links: &StoreLinks, info: &Info<'_>, leads: bool) -> Result<(), String> {
         let port = links.feed_address().map_or(0, |(_, port)| *port);
         let has_role = if leads {

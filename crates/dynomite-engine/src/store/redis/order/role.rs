@@ -13,18 +13,21 @@ use super::replies::Expected;
 use crate::interface::Now;
 use crate::store::own::{StoreLinks, Strays};
 
-/// How long a change of role may take. The pause ends by then even if this engine has died.
+/// The timeout of the `CLIENT PAUSE`, and so the longest time that a change of role may take. The
+/// pause ends by then even if this engine has crashed.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// A copy, or the end of an engine, may have interrupted a change of role. Its pause would outlast a small copy,
-/// and a paused replica executes no entry.
+/// Ends a `CLIENT PAUSE` that may be left over, because a warm-up or the exit of an engine
+/// interrupted a change of role. The pause could outlast a short warm-up, and a paused replica
+/// executes no entries.
 pub(super) fn end_earlier_pause(links: &mut StoreLinks) {
     links.tell(&["CLIENT", "UNPAUSE"]);
 }
 
 impl Redis {
-    /// Changes the role once the store answers. A store with a long script would refuse the change, and
-    /// a stuck store would begin its pause long after the pause's time has begun to count.
+    /// Changes the role. Called once the store has answered a `PING`: a store that runs a long
+    /// script would refuse the change, and a stuck store would start its pause long after the
+    /// engine has started timing it.
     pub(super) fn change_role(&mut self, links: &mut StoreLinks, now: Now) {
         if self.phase == StorePhase::Promoting {
             self.pause(links, now);
@@ -69,7 +72,8 @@ impl Redis {
         self.strays = Strays::Unseen;
         self.suspect_strays(info);
         links.open_stream();
-        // A store refuses `PSYNC` while it owes the connection a reply.
+        // Skip the reply to `SETNAME`, because a store refuses `PSYNC` while the connection has a
+        // pending reply.
         for words in [
             ["CLIENT", "REPLY", "SKIP"],
             ["CLIENT", "SETNAME", OWN_STREAM],

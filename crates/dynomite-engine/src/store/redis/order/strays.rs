@@ -1,7 +1,9 @@
-//! Earlier releases could leave users' keys in the engine's databases, by imports and by scripts. Before
-//! clients use databases 1 and 2, the leader moves these *strays* there, in one entry of the log.
+//! With older releases, imports and scripts could leave user keys in the store's databases 1 and 2,
+//! which the engine reserves for itself. These keys are called *strays*. Before clients use their
+//! databases 1 and 2, the leader moves the strays into those, in one log entry.
 //!
-//! Each leader looks again, because that entry may be dropped, and an earlier release may have led since.
+//! Each new leader checks again, because that entry may have been dropped, and an older release may
+//! have been the leader since.
 
 use std::sync::LazyLock;
 
@@ -24,7 +26,8 @@ const SCRIPT: &str = include_str!("strays.lua");
 /// The commands with which the script moves strays, as it spells them.
 const MOVES: [&str; 2] = ["\nSWAPDB\r", "\nMOVE\r"];
 
-/// A backup has the strays in the clients' databases already, so no replay may move them again.
+/// Whether these effects move strays. A backup already has the strays in the clients' databases, so
+/// a replay on top of it must not move them again.
 pub(super) fn are_moved_by(effects: &[u8]) -> bool {
     static FINDERS: LazyLock<[Finder<'static>; 2]> = LazyLock::new(|| MOVES.map(Finder::new));
     FINDERS.iter().any(|it| it.find(effects).is_some())
@@ -34,7 +37,8 @@ pub(super) fn are_moved_by(effects: &[u8]) -> bool {
 }
 
 impl Redis {
-    /// `INFO` cannot tell strays from the engine's keys.
+    /// Marks strays as possible if the engine's databases have any keys. `INFO` cannot distinguish
+    /// strays from the engine's own keys.
     pub(super) fn suspect_strays(&mut self, info: &Info<'_>) {
         let has_keys = |database| !info.text(&format!("db{database}")).is_empty();
         if self.strays == Strays::Unseen
@@ -50,7 +54,8 @@ impl Redis {
             self.stream.corrector().note_unknown_keys();
         }
         let verb = if moves { "move" } else { "count" };
-        // In a ring with a home, nothing tells a stray from an overlay.
+        // In a ring with a home datacenter, skip the overlay database: a stray there cannot be
+        // distinguished from the overlay of a local write.
         let last = if links.has_home() {
             StoreDatabase::RECORDS
         } else {

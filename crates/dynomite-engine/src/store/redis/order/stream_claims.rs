@@ -1,12 +1,14 @@
-//! Joins the effects of a large delivery to a consumer group.
+//! Merges the effects of an `XREADGROUP` that delivers many entries.
 //!
-//! A store writes one `XCLAIM` of 14 words for each delivered stream entry, all in one transaction.
-//! A follower would need more memory to queue them than the stream has. `XCLAIM` takes many ids.
+//! A store replicates one `XCLAIM` of 14 arguments for each delivered stream entry, all in one
+//! transaction. To queue them, a follower would need more memory than the stream itself uses.
+//! `XCLAIM` accepts many ids, so similar claims are merged into one command.
 
 use bytes::BytesMut;
 use dynomite_protocol::resp::{Request, write};
 
-/// The places in `XCLAIM key group consumer 0 id TIME t RETRYCOUNT n FORCE JUSTID LASTID last`.
+/// Argument positions in `XCLAIM key group consumer 0 id TIME t RETRYCOUNT n FORCE JUSTID LASTID
+/// last`.
 const ID: usize = 5;
 const LAST_ID: usize = 13;
 const MOST_IDS: usize = 1024;
@@ -36,7 +38,7 @@ impl StreamClaims {
     }
 
     fn flush(&mut self, out: &mut BytesMut) {
-        // A group's last id only grows, so the last claim has the id that stays.
+        // A consumer group's last id only increases, so the last claim has the final `LASTID`.
         let Some(last) = self.0.last() else { return };
         write::array(out, LAST_ID + self.0.len());
         let ids = self.0.iter().map(|claim| claim.arg(ID));

@@ -1,4 +1,5 @@
-//! Whether the store has each write on its disk before it answers, or streams the write's effects.
+//! Whether the store syncs each write to disk before it answers the write or replicates its
+//! effects.
 
 use bytes::Bytes;
 use dynomite_order::Syncing;
@@ -10,16 +11,19 @@ use crate::store::own::{StoreLinks, has_settings};
 
 #[derive(Debug, Default)]
 pub(super) struct Syncs {
-    /// Whether its settings ask for that; `None` while they are not read.
+    /// Whether the store is configured to sync each write; `None` until its settings have been
+    /// read.
     is_set: Option<bool>,
     has_no_file: bool,
-    /// After a copy, a store appends to no valid file until it has rewritten it. `INFO` cannot tell that rewrite
-    /// from a later one, which loses nothing. So the first moment without a rewrite counts.
+    /// Whether the append-only file is valid. After a full resync, it is not valid until the store
+    /// has rewritten it. `INFO` cannot distinguish that rewrite from a later, harmless rewrite. So
+    /// this becomes true the first time that no rewrite is pending.
     is_rewritten: bool,
 }
 
 impl Syncs {
-    /// A ring that becomes durable changes the settings, so an earlier "no" must not count then.
+    /// Records the store's sync settings. A "no" is remembered only in a durable ring: the settings
+    /// change when a ring becomes durable, so an earlier "no" would be stale.
     pub(super) fn note_settings(&mut self, answer: &Bytes, must_sync: bool) {
         let wanted = StoreKind::Redis.sync_settings();
         self.is_set = has_settings(answer, wanted)

@@ -1,4 +1,4 @@
-//! The effects of an entry as people see them.
+//! Summarises the effects of a log entry for display: which command changed which keys.
 
 use bytes::Bytes;
 use dynomite_protocol::database::{Database, StoreDatabase};
@@ -14,13 +14,14 @@ use crate::store::is_any;
 /// What one command has changed in one database.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Write {
-    /// `None` stands for all databases.
+    /// The database that was changed; `None` for all databases.
     pub database: Option<Database>,
-    /// In capitals. A store may name another command than its client has sent.
+    /// The command's name, in upper case. A store may replicate a different command than the client
+    /// sent.
     pub command: String,
-    /// Without the keys that the command has only read.
+    /// The changed keys. Keys that the command has only read are left out.
     pub keys: Vec<Bytes>,
-    /// It has deleted all keys, and names none.
+    /// Whether the command has deleted all keys. `keys` is then empty.
     pub is_flush: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Corrects a command whose effect is missing. Lua code stands between the command and the store.
+//! Works around store bugs in which a command replicates no usable effect. A *call guard* is Lua
+//! code that intercepts each call of that command.
 
 use dynomite_protocol::resp::Request;
 use memchr::memchr2_iter;
@@ -12,18 +13,19 @@ const REPLACE: &str = include_lua!("call_guard.lua");
 #[derive(Debug)]
 pub(super) struct CallGuard {
     pub(super) command: &'static str,
-    /// Whether a request or a script with the command may meet the fault.
+    /// Whether a request or a script that contains the command may trigger the bug.
     pub(super) is_needed: fn(&[u8]) -> bool,
-    /// Whether a request for the command itself becomes a script.
+    /// Whether a direct request for the command is turned into a script, so that it is guarded too.
     pub(super) takes_requests: bool,
-    /// The `BODY` of `call_guard.lua`.
+    /// The Lua code that replaces `BODY` in `call_guard.lua`.
     pub(super) body: &'static str,
 }
 
 /// The guards for the store, and those for its modules.
 type Guards<'a> = [&'a [CallGuard]; 2];
 
-/// Statements that replace the table `redis` in `variable`, for each fault that `text` may meet.
+/// Lua statements that wrap the `redis` table in `variable` with a guard, for each bug that `text`
+/// may trigger.
 pub(super) fn statements(guards: Guards<'_>, text: &[u8], variable: &str) -> Option<String> {
     let needed = guards
         .into_iter()
@@ -38,7 +40,8 @@ pub(super) fn statements(guards: Guards<'_>, text: &[u8], variable: &str) -> Opt
     needed.map(statement).reduce(|all, next| all + &next)
 }
 
-/// The script that the store gets in place of a request.
+/// The guarded script to send to the store in place of a request; `None` if the request needs no
+/// guard.
 pub(super) fn rewrite(guards: Guards<'_>, payload: &[u8]) -> Option<Request> {
     let name = name_in(payload);
     let is = |command: &str| name.eq_ignore_ascii_case(command.as_bytes());
@@ -53,7 +56,8 @@ pub(super) fn rewrite(guards: Guards<'_>, payload: &[u8]) -> Option<Request> {
     let guard = format!("local redis=redis {statements}local server=redis; ");
     let request = commands(payload).next()?;
     if own.is_some() {
-        // A boolean passes through Lua only in RESP3. But then a null would end a list.
+        // `VADD` returns a boolean, which survives Lua only in RESP3. Other commands stay in RESP2,
+        // because in RESP3 a null would truncate a list.
         let protocol = if is("vadd") { "redis.setresp(3) " } else { "" };
         let script = guard + protocol + "return redis.pcall(unpack(ARGV))";
         let head = [b"EVAL", script.as_bytes(), b"0"].into_iter();
@@ -68,7 +72,7 @@ pub(super) fn contains(text: &[u8], word: &str) -> bool {
     after_each(text, word).next().is_some()
 }
 
-/// The rest of `text` after each `word`, in small or capital letters.
+/// The rest of `text` after each occurrence of `word`, ignoring case.
 pub(super) fn after_each<'a>(text: &'a [u8], word: &'a str) -> impl Iterator<Item = &'a [u8]> {
     let first = word.as_bytes()[0];
     memchr2_iter(first, first.to_ascii_uppercase(), text).filter_map(|at| {

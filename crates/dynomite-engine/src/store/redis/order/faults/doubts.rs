@@ -1,4 +1,6 @@
-//! The parts of keys in which a replica may differ from the leader's store.
+//! Tracks *doubts*: the parts of keys in which a replica may differ from the leader's store,
+//! because of a known store bug. The leader then *restates* these parts, which means that it writes
+//! them again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,16 +13,17 @@ use crate::store::is_any;
 
 const SCRIPT: &str = include_str!("restatement.lua");
 
-/// The parts of a key are restated in this order.
+/// A part of a key that may differ. The parts are rewritten in the order of these variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Part {
-    /// The values and lifetimes of the named fields.
+    /// The values and TTLs of the listed fields.
     Fields,
-    /// The same, for fields that hold an integer.
+    /// Like `Fields`, but only for fields that hold an integer.
     Counters,
-    /// The absence of the named fields that have expired.
+    /// Those of the listed fields that have expired, and must therefore be deleted.
     ExpiredFields,
-    /// The length of a string. This doubt comes from a request, so it is ahead of the effects.
+    /// The length of a string. This doubt is recorded when the request is sent, and so before the
+    /// effects of earlier requests have arrived.
     Length,
     Lifetime,
     /// The whole key, if it is a hash.
@@ -29,12 +32,13 @@ pub(super) enum Part {
     MixedScores,
     /// The whole key, or its absence.
     Value,
-    /// A replica may lack the key until its other parts are restated. That spoils later effects.
+    /// The key may be missing on a replica until its other parts are rewritten. Later effects on
+    /// the key may then have a different result there.
     Existence,
 }
 
 impl Part {
-    /// The script's function for it.
+    /// The function in `restatement.lua` that rewrites this part.
     fn function(self) -> Option<&'static str> {
         match self {
             Self::Fields => Some("fields"),
@@ -57,9 +61,10 @@ type Parts = BTreeMap<Part, BTreeSet<Vec<u8>>>;
 pub(super) struct Doubts {
     keys: BTreeMap<QualifiedKey, Parts>,
     database: Database,
-    /// The leader's append-only file has a command that no restatement makes good.
+    /// Whether the leader's append-only file contains a broken command that rewriting the key
+    /// cannot correct.
     file: bool,
-    /// Whether the previous and the present effect are an `HDEL`.
+    /// Whether the previous effect and the current effect are an `HDEL`.
     field_deletions: [bool; 2],
 }
 
@@ -68,7 +73,7 @@ impl Doubts {
         self.keys.is_empty() && !self.file
     }
 
-    /// The keys and effects of the next calls are in this database.
+    /// Sets the database for the keys and effects of the following calls.
     pub(super) fn select(&mut self, database: Database) {
         self.database = database;
     }
@@ -118,23 +123,24 @@ impl Doubts {
         !self.keys.is_empty() && self.parts(key).is_some_and(|it| it.contains_key(&part))
     }
 
-    /// Whether a hash command can be left out, because its key is restated as a whole. A replica may have
-    /// another type there until then.
+    /// Whether a hash command can be dropped, because its whole key will be rewritten. Until then,
+    /// a replica may have a value of another type under that key.
     pub(super) fn supersede(&self, effect: &Request) -> bool {
         matches!(effect.arg(0), [b'h' | b'H', ..])
             && self.has(effect.arg(1), Part::Value)
             && self.has(effect.arg(1), Part::Existence)
     }
 
-    /// Extends the doubts to all that an effect derives from doubtful keys. Returns a command without
-    /// which a replica could reject the effect.
+    /// Extends the doubts to everything that an effect derives from doubtful keys. May return a
+    /// command to replicate before the effect, without which a replica could reject the effect.
     pub(super) fn follow(&mut self, effect: &Request) -> Option<Request> {
         self.field_deletions = [self.field_deletions[1], effect.arg_is(0, "hdel")];
         if self.is_empty() {
             return None;
         }
         if target_of(effect).is_some() {
-            // A replica does nothing if it lacks the source or has the target.
+            // `MOVE` and `COPY` do nothing on a replica where the source is missing or the target
+            // exists.
             if self.parts(effect.arg(1)).is_some() || self.keys.contains_key(&self.target(effect)?)
             {
                 self.add(effect.arg(1), Part::Value, []);
@@ -152,7 +158,9 @@ impl Doubts {
             }
             return None;
         }
-        // A hash is restated with its lifetime, and a large copy of another type must not be.
+        // Most effects on a doubtful key put all their keys in doubt. A change of TTL does not
+        // widen `Part::Hash`: a hash is rewritten with its TTL anyway, and a large key of another
+        // type must not be rewritten.
         let spreads = |key: &&[u8]| {
             self.has(key, Part::Value)
                 || self.has(key, Part::Hash) && !is_any(effect, &["persist", "pexpireat"])
@@ -180,12 +188,14 @@ impl Doubts {
         if may_be_missing {
             self.add(target, Part::Value, []);
         }
-        // `RENAME` needs a source. Its content does not matter, because the target is restated.
+        // `RENAME` fails without a source key, so create it. Its content does not matter, because
+        // the target will be rewritten.
         (may_be_missing && !effect.arg_is(0, "copy"))
             .then(|| Request::from_args(&[b"SETNX", source, b""]))
     }
 
-    /// A script with flags also runs in a full store.
+    /// The script call that rewrites all doubtful parts. If the store supports script flags, the
+    /// script also runs when the store is out of memory.
     pub(super) fn restatement(&self, takes_flags: bool) -> Request {
         let flags = if takes_flags {
             "#!lua flags=allow-oom\n"

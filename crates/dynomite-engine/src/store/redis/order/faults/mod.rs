@@ -1,15 +1,17 @@
-//! The known faults of releases, whose effects do not repeat what the store did.
+//! Workarounds for known bugs (*faults*) of Redis and Valkey releases, in which the replicated
+//! effects do not reproduce what the store did.
 //!
-//! - `table`: each fault, its releases, and its correction
-//! - `doubts`: what the leader's store must restate, and the script that does so
+//! - `table`: each bug, the affected releases, and its workaround
+//! - `doubts`: which data the leader's store must write again, and the script that does so
 //! - `call_guard`: for commands that leave no usable effect
 //!
-//! An effect seldom says enough to be corrected alone, and the leader's own append-only file has it
-//! already. So the leader's store *restates* the doubtful data: it writes that data again, with
-//! commands that every replica and every file repeats correctly.
+//! An effect seldom has enough information to be corrected on its own, and it is already in the
+//! leader's append-only file. So the leader's store *restates* the doubtful data: it writes that
+//! data again, with commands that every replica and every append-only file replays correctly.
 //!
-//! Those commands cause keyspace events like any others. So a message on [`CORRECTION_BEGINS`] precedes them, and one on
-//! [`CORRECTION_ENDS`] follows, and the engine passes on no event in between.
+//! Those commands cause keyspace events like any other commands. So a message on
+//! [`CORRECTION_BEGINS`] precedes them, and a message on [`CORRECTION_ENDS`] follows them. The
+//! engine suppresses the events in between.
 
 mod call_guard;
 mod doubts;
@@ -29,11 +31,13 @@ use crate::store::is_any;
 use crate::store::own::StoreLinks;
 use crate::store::pipe::Adapter;
 
-/// The Lua files have these names too. Subscribers get no message `x` on a channel that begins like them.
+/// The channels that mark a correction. The Lua files contain the same names. Like the markers of
+/// batches, a message `x` on a channel with this prefix is hidden from subscribers.
 pub(crate) const CORRECTION_BEGINS: &[u8] = b"dynomite:correcting";
 pub(crate) const CORRECTION_ENDS: &[u8] = b"dynomite:corrected";
 
-/// Lua statements that guard the table `redis` in `variable`, if a library needs that.
+/// Lua statements that add workarounds for store bugs to the `redis` table in `variable`, if the
+/// code of a function library needs any.
 pub(crate) fn library_corrections(code: &[u8], variable: &str) -> Option<String> {
     call_guard::statements(
         [
@@ -45,22 +49,23 @@ pub(crate) fn library_corrections(code: &[u8], variable: &str) -> Option<String>
     )
 }
 
-/// Applies the table to the effects of a leading store.
+/// Applies the table of known bugs to the effects of the leader's store.
 #[derive(Debug, Default)]
 pub(super) struct Corrector {
     faults: Vec<&'static Fault>,
-    /// Whether a field may have a lifetime. Most stores have no such field, and so pay nothing.
+    /// Whether any hash field may have a TTL. Most stores have no such field, and then skip the
+    /// workarounds for field TTLs.
     has_field_lifetimes: bool,
     grows_silently: bool,
     doubts: Doubts,
-    /// The request that the store has not executed yet.
+    /// The request that rewrites the doubtful data, until the store has executed it.
     restatement: Option<Request>,
-    /// The effects up to the next marker are those of a restatement.
+    /// Whether the effects up to the next marker come from that request, and so need no correction.
     is_restating: bool,
 }
 
 impl Corrector {
-    /// `info` is from the moment at which the store begins to lead.
+    /// `info` is the store's `INFO` from the moment at which it became the leader's store.
     fn new(info: &Info<'_>) -> Self {
         let release = info.release();
         let applies = |fault: &&Fault| release.is_some_and(|it| fault.affects(it));
@@ -73,14 +78,14 @@ impl Corrector {
         }
     }
 
-    /// Passes on what the followers get in place of `effect`.
+    /// Calls `pass` with the commands that the followers get in place of `effect`.
     pub(super) fn correct(
         &mut self,
         database: Database,
         effect: Request,
         mut pass: impl FnMut(Request),
     ) {
-        // No command of the table has a name as short as `SET`.
+        // Fast path: no command in the table has a name as short as `SET`.
         if effect.arg(0).len() <= 3 && self.doubts.is_empty() || self.is_restating {
             return pass(effect);
         }
@@ -110,7 +115,8 @@ impl Corrector {
         }
     }
 
-    /// The clients' databases get keys that no effect describes.
+    /// Called when keys enter the clients' databases without effects that describe their content.
+    /// They may have fields with TTLs.
     pub(super) fn note_unknown_keys(&mut self) {
         self.has_field_lifetimes = true;
     }
@@ -119,7 +125,8 @@ impl Corrector {
         self.is_restating = false;
     }
 
-    /// The last effects came from expiry and eviction, which are exact.
+    /// Clears the doubts, because the latest effects came from expiry and eviction, which replicate
+    /// correctly.
     pub(super) fn note_unrequested(&mut self) {
         self.doubts = Doubts::default();
     }
@@ -146,7 +153,8 @@ fn request_correction(info: &Info<'_>) -> Option<table::Rewrite> {
 }
 
 impl Redis {
-    /// Corrects the requests of a store that begins to lead, and returns the corrector of its effects.
+    /// Turns on the rewriting of requests for a store that becomes the leader's store, and returns
+    /// the corrector for its effects.
     pub(super) fn begin_corrections(&self, links: &mut StoreLinks, info: &Info<'_>) -> Corrector {
         if self.ignores_faults {
             return Corrector::default();
@@ -175,7 +183,8 @@ impl Redis {
     }
 
     pub(super) fn note_restatement(&mut self, answer: &[u8]) {
-        // A reader's long script holds the store. The request is sent again after the next marker.
+        // The store is busy with a long read-only script. The request is sent again after the next
+        // marker.
         if answer.starts_with(b"-BUSY") {
             return;
         }
@@ -188,7 +197,8 @@ impl Redis {
         }
     }
 
-    /// A rewrite that runs already may have begun before the damage, so the next check asks again.
+    /// Starts an AOF rewrite if a bug has damaged the file. A rewrite that is already running may
+    /// have started before the damage, so in that case the next check tries again.
     pub(super) fn rewrite_damaged_file(&mut self, links: &mut StoreLinks, info: &Info<'_>) {
         if info.number("aof_rewrite_in_progress") == 0
             && std::mem::take(&mut self.has_damaged_file)

@@ -1,4 +1,5 @@
-//! The table of faults. Each row names its test in `dynomite-server/tests/order/store_faults.rs`.
+//! The table of known store bugs and their workarounds. Each row names its test in
+//! `dynomite-server/tests/order/store_faults.rs`.
 
 use std::collections::BTreeSet;
 
@@ -15,8 +16,8 @@ use crate::store::commands;
 
 #[derive(Debug)]
 pub(super) struct Fault {
-    /// The first release of each vendor that has the fault. A correction does no harm to a later
-    /// release without the fault.
+    /// The first release of each vendor that has the bug. The workaround is harmless on a later
+    /// release that has fixed the bug.
     since: &'static [(Vendor, (u16, u16))],
     pub(super) effects: &'static [&'static str],
     pub(super) needs_field_lifetimes: bool,
@@ -38,7 +39,8 @@ impl Fault {
 }
 
 pub(super) const FAULTS: &[Fault] = &[
-    // A replica or a file that repeats `HPERSIST` after the field's old lifetime ignores it.
+    // A replica or an append-only file that replays `HPERSIST` after the field's old TTL has run
+    // out ignores the command.
     // Test: a_late_hpersist_keeps_its_field
     Fault {
         since: &[(Redis, (7, 4))],
@@ -49,8 +51,9 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // A file that repeats `HINCRBY` after the field's lifetime counts from 0. That shows only if the
-    // lifetime was extended, so the extension pays for the correction.
+    // An append-only file that replays `HINCRBY` after the field's TTL has run out counts from 0.
+    // That is visible only if the TTL was extended, so the workaround is triggered by the extension
+    // and not by each increment.
     // Test: a_counter_with_an_extended_lifetime_survives_a_restart
     Fault {
         since: &[(Redis, (7, 4))],
@@ -63,7 +66,8 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // A file that repeats `HSETEX FXX` after a field's old lifetime writes nothing.
+    // An append-only file that replays `HSETEX FXX` after a field's old TTL has run out writes
+    // nothing.
     // Test: a_write_to_existing_fields_survives_a_restart
     Fault {
         since: &[(Redis, (8, 0))],
@@ -76,8 +80,9 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // The leader skips expired fields, but the effect names them. A replica deletes them, and with the
-    // last field the key's lifetime. An effect with one field is exact, because that field has changed.
+    // The leader skips expired fields, but the effect lists them. A replica deletes them, and loses
+    // the key's TTL if that empties the hash. An effect with a single field is correct, because
+    // that field must have changed.
     // Test: a_hash_has_one_lifetime_after_its_expired_field_was_deleted
     Fault {
         since: &[(Valkey, (9, 0))],
@@ -91,7 +96,7 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // The same with commands that make a replica revive the expired fields.
+    // The leader skips expired fields here too, but these effects make a replica revive them.
     // Test: an_expired_field_does_not_return
     Fault {
         since: &[(Valkey, (9, 0))],
@@ -104,7 +109,8 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // The effect of `HSETEX` lacks a key that is named like a condition.
+    // The effect of `HSETEX` omits the key if the key's name is also the name of a condition, such
+    // as `NX`.
     // Test: a_key_that_is_named_like_an_option_reaches_the_followers
     Fault {
         since: &[(Valkey, (9, 0))],
@@ -112,8 +118,8 @@ pub(super) const FAULTS: &[Fault] = &[
         needs_field_lifetimes: false,
         correction: restate_lost_key,
     },
-    // `HSETEX` reports an `HDEL` of the expired fields first. If the hash has no other field, a replica
-    // makes it again without its lifetime.
+    // `HSETEX` first replicates an `HDEL` of the expired fields. If the hash has no other field, a
+    // replica deletes the key and recreates it without its TTL.
     // Test: a_hash_keeps_its_lifetime_when_its_only_field_is_replaced
     Fault {
         since: &[(Redis, (8, 0)), (Valkey, (9, 0))],
@@ -126,7 +132,8 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // The leader's copy lacks the expired fields. A replica's copy has them, and nothing deletes them.
+    // After `COPY`, the leader's copy has no expired fields. A replica's copy has them, and nothing
+    // ever deletes them.
     // Test: a_copy_has_no_expired_fields
     Fault {
         since: &[(Valkey, (9, 0))],
@@ -137,8 +144,9 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // A key that is named twice with a past time expires in between, and its `DEL` comes first. Then a
-    // replica finds `XX` unmet, and keeps the other keys.
+    // If `MSETEX` lists a key twice with an expiry time in the past, the key expires in between,
+    // and its `DEL` is replicated first. On a replica the condition `XX` then fails, so the other
+    // keys keep their old values.
     // Test: a_repeated_key_that_expires_at_once_spares_no_other_key
     Fault {
         since: &[(Redis, (8, 4)), (Valkey, (9, 1))],
@@ -156,8 +164,9 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // Each store sorts for itself. Members of a set with equal weights stay in the store's own order,
-    // and a pattern may read a field that has expired in only one store.
+    // `SORT` is replicated as a command, so each store sorts for itself. Members of a set with
+    // equal weights stay in the store's internal order, and a pattern may read a field that has
+    // expired in only one store.
     // Test: a_sorted_list_has_one_order
     Fault {
         since: &[(Redis, (6, 2)), (Valkey, (7, 2))],
@@ -172,7 +181,8 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // In a sorted set with different scores, a range of names depends on the store's random skip list.
+    // In a sorted set with different scores, a lexicographic range depends on the random shape of
+    // the store's skip list.
     // Test: a_range_of_names_is_the_same_in_all_replicas
     Fault {
         since: &[(Redis, (6, 2)), (Valkey, (7, 2))],
@@ -187,8 +197,9 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // Top-K decays its counters by chance. A t-digest merges its values whenever it is read or saved, so its
-    // content depends on those moments. `DUMP` merges them, after which reads change nothing.
+    // Top-K decays its counters randomly. A t-digest merges its values whenever it is read or
+    // saved, so its content depends on when that happens. `DUMP` merges them, after which reads
+    // change nothing.
     // Test: chance_and_the_clock_give_all_replicas_one_value, in `modules.rs`
     Fault {
         since: &[(Redis, (6, 2)), (Valkey, (7, 2))],
@@ -199,8 +210,9 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // Each store takes its own time for a sample without one. `TIMED_INCREMENT` makes that rare.
-    // Test: the same
+    // Each store uses its own clock for a sample without a timestamp. The guard `TIMED_INCREMENT`
+    // makes that rare.
+    // Test: chance_and_the_clock_give_all_replicas_one_value, in `modules.rs`
     Fault {
         since: &[(Redis, (6, 2)), (Valkey, (7, 2))],
         effects: &["ts.add", "ts.incrby", "ts.decrby"],
@@ -216,7 +228,7 @@ pub(super) const FAULTS: &[Fault] = &[
     },
 ];
 
-/// The faults that leave no usable effect, by release.
+/// The rewrite of requests that this release needs, for the bugs that leave no usable effect.
 pub(super) fn request_correction<const MODULES: usize>(release: Release) -> Rewrite {
     if release.is_at_least(Redis, (8, 0)) {
         |it| rewrite([LIBRARY_GUARDS, MODULE_GUARDS[MODULES]], it)
@@ -255,8 +267,8 @@ pub(super) fn request_correction<const MODULES: usize>(release: Release) -> Rewr
     }
 }
 
-/// The faults that the text of a library can show. A library outlives the release that has loaded it.
-/// Redis 8 has all of these faults.
+/// The guards for function libraries. They do not depend on the current release, because a library
+/// outlives the release that loaded it. Redis 8 has all of these bugs.
 pub(super) const LIBRARY_GUARDS: &[CallGuard] = &[
     SILENT_GROWTH,
     VECTOR_UPDATE,
@@ -265,8 +277,9 @@ pub(super) const LIBRARY_GUARDS: &[CallGuard] = &[
     SILENT_RELEASE,
 ];
 
-/// The faults of modules, which any release may load. The guards for `COPY` and `JSON.MSET` make scripts of common
-/// requests, which other rings need not pay for.
+/// The guards for bugs of modules, which any release may load. There are three lists, because the
+/// guards for `COPY` and `JSON.MSET` turn common requests into scripts. Rings without the affected
+/// module need not pay for that.
 #[rustfmt::skip]
 pub(super) const MODULE_GUARDS: [&[CallGuard]; 3] = [
     &[TIMED_INCREMENT, TIMED_DECREMENT, COMPACTION_RULE, ITEM_WITH_NUL, COUNTED_ITEM_WITH_NUL, LOADED_FILTER],
@@ -277,16 +290,17 @@ pub(super) const MODULE_GUARDS: [&[CallGuard]; 3] = [
     ],
 ];
 
-/// The places in [`MODULE_GUARDS`].
+/// Indexes into [`MODULE_GUARDS`].
 pub(super) const WITH_OTHER_MODULES: usize = 0;
 pub(super) const WITH_TIME_SERIES: usize = 1;
 pub(super) const WITH_CRASHING_JSON: usize = 2;
 
 pub(super) type Rewrite = fn(&[u8]) -> Option<Request>;
 
-/// `VADD` has no effect when it changes an existing element. So the element is removed and added again.
-/// A second element keeps the set, with its settings and its lifetime, in between.
-/// The option `CAS` goes, because a store crashes when it loads that option from its append-only file.
+/// `VADD` replicates nothing when it changes an existing element. So the guard removes the element
+/// and adds it again. Meanwhile a temporary second element keeps the set alive, with its settings
+/// and its TTL. The guard also drops the option `CAS`, because a store crashes when it loads that
+/// option from its append-only file.
 // Tests: a_changed_vector_reaches_the_followers, a_vector_with_cas_survives_a_restart
 const VECTOR_UPDATE: CallGuard = CallGuard {
     command: "vadd",
@@ -295,9 +309,10 @@ const VECTOR_UPDATE: CallGuard = CallGuard {
     body: include_lua!("calls/vector_update.lua"),
 };
 
-/// A trim with `DELREF` or `ACKED` can leave a node without entries, and then no store loads the snapshot.
-/// With `MINID ~`, its effect also trims too little. So `XDELEX` deletes the entries instead, after a trim
-/// of a missing key has checked the options. The guard also does the work of [`EXACT_TRIM`].
+/// A trim with `DELREF` or `ACKED` can leave an empty node in the stream's radix tree, and then no
+/// store can load the snapshot. With `MINID ~`, its effect also trims too little. So the guard
+/// deletes the entries with `XDELEX` instead, after validating the options with a trim of a missing
+/// key. It also does the work of [`EXACT_TRIM`].
 // Test: a_stream_is_trimmed_alike
 const STREAM_TRIM: CallGuard = CallGuard {
     command: "xtrim",
@@ -314,9 +329,9 @@ const TRIMMING_ADD: CallGuard = CallGuard {
     ..STREAM_TRIM
 };
 
-/// An exact trim by `MINID` leaves a node without entries if it ends before deleted entries, so it goes on
-/// to the first entry that stays. Only Redis 8.8 refuses such a node, but it may follow an earlier
-/// release, or load its backup.
+/// An exact trim by `MINID` leaves an empty node in the stream's radix tree if only deleted entries
+/// follow in that node. So the guard extends the trim to the first entry that stays. Only Redis 8.8
+/// refuses to load such a node, but it may replace an older release, or load its backup.
 // Test: a_trim_leaves_no_node_without_entries
 const EXACT_TRIM: CallGuard = CallGuard {
     is_needed: has_exact_minid,
@@ -327,7 +342,8 @@ const EXACTLY_TRIMMING_ADD: CallGuard = CallGuard {
     ..EXACT_TRIM
 };
 
-/// A field such as `adminId` does not count.
+/// Whether the text may contain `MINID` without `~`. A longer name that contains these letters,
+/// such as `adminId`, does not count.
 fn has_exact_minid(text: &[u8]) -> bool {
     after_each(text, "minid").any(|rest| {
         let before = text[..text.len() - rest.len() - "minid".len()].last();
@@ -335,8 +351,8 @@ fn has_exact_minid(text: &[u8]) -> bool {
     })
 }
 
-/// `XDELEX DELREF` has no effect if it only removes pending entries. So `XACK` removes them first, once
-/// a call for a missing key has checked the options.
+/// `XDELEX DELREF` replicates nothing if it only removes pending entries. So the guard first
+/// removes them with `XACK`, after validating the options with a call for a missing key.
 // Test: a_deleted_entry_is_pending_in_no_replica
 const SILENT_RELEASE: CallGuard = CallGuard {
     command: "xdelex",
@@ -345,12 +361,14 @@ const SILENT_RELEASE: CallGuard = CallGuard {
     body: include_lua!("calls/silent_release.lua"),
 };
 
-/// `BITFIELD` makes or extends its string even if all its writes fail by overflow, and then has no effect.
+/// `BITFIELD` creates or extends its string even if all its writes fail with an overflow, and then
+/// replicates nothing.
 // Test: a_string_grows_alike_when_a_bit_field_overflows
 const SILENT_GROWTH: CallGuard = CallGuard {
     command: "bitfield",
     is_needed: |it| contains(it, "overflow") && contains(it, "fail"),
-    // Lua would round the answer, so requests get `doubt_lengths`.
+    // Lua would round the numbers in the answer, so direct requests are handled by `doubt_lengths`
+    // instead.
     takes_requests: false,
     body: include_lua!("calls/silent_growth.lua"),
 };
@@ -359,7 +377,8 @@ pub(super) fn grows_silently(release: Release) -> bool {
     release.is_at_least(Redis, (7, 0)) || release.is_at_least(Valkey, (7, 2))
 }
 
-/// Finds `BITFIELD` also in transactions and other envelopes. A value that looks like it does no harm.
+/// Marks the length of each `BITFIELD` key as doubtful, also inside transactions and other wrapped
+/// requests. A value that merely looks like `BITFIELD` does no harm.
 pub(super) fn doubt_lengths(payload: &[u8], doubts: &mut Doubts) {
     let name = name_in(payload);
     let may_have_it = name.eq_ignore_ascii_case(b"bitfield") || name.starts_with(b"dyno_");
@@ -381,7 +400,9 @@ pub(super) fn doubt_lengths(payload: &[u8], doubts: &mut Doubts) {
     }
 }
 
-/// The store compares options only up to a NUL, so `HSETEX` loses keys that nobody can guess.
+/// The store compares options only up to a NUL byte, so the effect of `HSETEX` also omits a key
+/// that begins like an option followed by a NUL. Such a key cannot be guessed for a correction, so
+/// the guard refuses it.
 // Test: a_key_that_cannot_reach_the_followers_is_refused
 const KEY_WITH_NUL: CallGuard = CallGuard {
     command: "hsetex",
@@ -390,8 +411,9 @@ const KEY_WITH_NUL: CallGuard = CallGuard {
     body: include_lua!("calls/key_with_nul.lua"),
 };
 
-/// `HPERSIST` of a key of another type announces an answer for each field, and sends one error. That puts
-/// the connection out of step. In a script, it breaks all later scripts until the store restarts.
+/// `HPERSIST` on a key of another type announces one answer for each field, but sends a single
+/// error. That puts the connection out of sync. In a script, it breaks all later scripts until the
+/// store restarts.
 // Test: hpersist_of_another_type_harms_no_other_request
 const SHORT_ANSWER: CallGuard = CallGuard {
     command: "hpersist",
@@ -404,7 +426,7 @@ const SHORT_ANSWER: CallGuard = CallGuard {
 };
 const MOST_WORDS_IN_LUA: usize = 7900;
 
-/// An infinite increment fails, but leaves an empty hash in the leader's store.
+/// `HINCRBYFLOAT` by infinity fails, but leaves an empty hash in the leader's store.
 // Test: a_failed_increment_leaves_no_key
 const EMPTY_HASH: CallGuard = CallGuard {
     command: "hincrbyfloat",
@@ -413,7 +435,8 @@ const EMPTY_HASH: CallGuard = CallGuard {
     body: include_lua!("calls/empty_hash.lua"),
 };
 
-/// The command gets the leader's time as an option, because a restatement would send the whole series.
+/// The guard adds the leader's time as an option. Correcting the key afterwards would replicate the
+/// whole time series.
 // Test: chance_and_the_clock_give_all_replicas_one_value, in `modules.rs`
 const TIMED_INCREMENT: CallGuard = CallGuard {
     command: "ts.incrby",
@@ -427,8 +450,8 @@ const TIMED_DECREMENT: CallGuard = CallGuard {
     ..TIMED_INCREMENT
 };
 
-/// A dump of a Top-K has each item only up to its first NUL, but with its whole length. The next write then reads
-/// beyond that item, and may crash.
+/// The dump of a Top-K contains each item only up to its first NUL byte, but with its full length.
+/// The next write then reads beyond that item, and may crash the store.
 // Test: what_a_ring_cannot_keep_safe_is_refused, in `modules.rs`
 const ITEM_WITH_NUL: CallGuard = CallGuard {
     command: "topk.add",
@@ -442,8 +465,9 @@ const COUNTED_ITEM_WITH_NUL: CallGuard = CallGuard {
     ..ITEM_WITH_NUL
 };
 
-/// A copy of a series shares memory with its source, if that has no labels and was loaded from a file or a dump. A
-/// replica then frees that memory twice, also whenever it reads its append-only file.
+/// The copy of a time series shares memory with its source, if the source has no labels and was
+/// loaded from a file or a dump. A replica then frees that memory twice, and does so again whenever
+/// it loads its append-only file.
 // Test: a_copy_is_guarded_only_beside_time_series, in `mod.rs`
 const COPIED_SERIES: CallGuard = CallGuard {
     command: "copy",
@@ -471,11 +495,12 @@ const LOADED_FILTER: CallGuard = CallGuard {
     body: "return fail('ERR Dynomite: BF.LOAD is not supported: use DUMP and RESTORE')",
 };
 
-/// The numbers by which valkey-json 1.0.0, 1.0.1 and 1.0.2 name themselves.
+/// The version numbers that valkey-json 1.0.0, 1.0.1 and 1.0.2 report.
 pub(super) const CRASHING_JSON: [u64; 3] = [10_000, 10_010, 10_002];
 
-/// Those releases check all paths of a `JSON.MSET` first, and abort the store if an earlier write to the same key has
-/// removed a path. A library outlives the module, so the guard asks for the version itself.
+/// The releases in [`CRASHING_JSON`] check all paths of a `JSON.MSET` first, and crash the store if
+/// an earlier write to the same key has removed a path. A function library outlives the module's
+/// version, so the guard checks the version itself when it runs.
 // Test: a_repeated_document_is_refused_only_where_it_could_crash_the_store, in `modules.rs`
 const REPEATED_DOCUMENT: CallGuard = CallGuard {
     command: "json.mset",
@@ -491,12 +516,13 @@ const REPEATED_DOCUMENT: CallGuard = CallGuard {
     body: include_lua!("calls/repeated_document.lua"),
 };
 
-/// Nothing says which key was lost, so the fields are restated in every key with such a name.
+/// Handles an `HSETEX` effect that has lost its key. It is unknown which key that was, so the
+/// fields are rewritten in every key that is named like a condition.
 fn restate_lost_key(effect: &Request, doubts: &mut Doubts) -> Verdict {
     let has_number = effect.number(2).is_some();
     // This is also a valid effect for the key `keepttl`.
     let is_ambiguous = effect.arg_is(1, "keepttl") && effect.arg_is(2, "fields");
-    // The store cannot read its own effect for this key, which `HINCRBY` causes.
+    // The store cannot parse its own effect for a key named `fields`. `HINCRBY` causes that effect.
     let is_unreadable = effect.arg_is(1, "fields") && !has_number;
     if !has_number && !is_ambiguous && !is_unreadable {
         return Verdict::Keep;
@@ -511,12 +537,13 @@ fn restate_lost_key(effect: &Request, doubts: &mut Doubts) -> Verdict {
         doubts.add(&key, Part::ExpiredFields, fields());
         doubts.add(&key, Part::Existence, []);
     }
-    // When the store loads that effect, it writes to the wrong key, rejects it, or does not start.
+    // When the store loads that effect from its append-only file, it writes to the wrong key,
+    // rejects the effect, or fails to start.
     doubts.add_file();
     Verdict::Drop
 }
 
-/// A word in every mixture of small and capital letters.
+/// A word in every combination of lower-case and upper-case letters.
 fn spellings(word: &str) -> impl Iterator<Item = Vec<u8>> {
     (0..1 << word.len()).map(move |capitals: u32| {
         let letter = |(at, letter): (usize, u8)| match capitals >> at & 1 {
@@ -527,7 +554,7 @@ fn spellings(word: &str) -> impl Iterator<Item = Vec<u8>> {
     })
 }
 
-/// The places of the fields and their values, and how many words each field has.
+/// The argument positions of the fields and their values, and how many arguments each field has.
 fn field_places(effect: &Request) -> (std::ops::Range<usize>, usize) {
     if effect.arg_is(0, "hdel") {
         return (2..effect.len(), 1);
@@ -546,7 +573,7 @@ fn fields(effect: &Request) -> impl Iterator<Item = &[u8]> {
     places.step_by(width).map(|at| effect.arg(at))
 }
 
-/// Some releases take options after the fields too.
+/// Whether the effect has this option. Some releases also accept options after the fields.
 fn has_option(effect: &Request, option: &str) -> bool {
     let (places, _) = field_places(effect);
     let mut others = (2..places.start).chain(places.end.max(2)..effect.len());
