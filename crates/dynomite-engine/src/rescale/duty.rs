@@ -86,7 +86,7 @@ impl Duty {
             Err(failure) => {
                 tracing::warn!(
                     why = failure.message,
-                    "the sweep of foreign keys begins again"
+                    "restarting the deletion of keys that belong to other nodes"
                 );
                 self.sweep_at = cx.time() + SWEEP_RETRY;
             }

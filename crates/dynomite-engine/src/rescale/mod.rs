@@ -174,7 +174,7 @@ impl Rescale {
                 };
                 self.arrival.ask(cx, to, &[b"PING"], ());
             } else if self.duty.stage().is_some() {
-                let why = "the handover has timed out: a node was away, or a request was slow";
+                let why = "the handover has timed out: a node was down, or a request was slow";
                 self.duty.fail(cx, of.epoch, interrupted(why));
             }
         }

@@ -22,8 +22,8 @@ impl OutOfStep {
         *count += 1;
         tracing::warn!(
             why = %self,
-            "closing a connection to the store, because it is out of step: if this repeats, use a \
-             release of the store that the manual names"
+            "closing a connection to the store, because its answers are out of step with the \
+             requests: if this repeats, use a release of the store that the manual lists as supported"
         );
         self
     }

@@ -24,7 +24,7 @@ const LINE_BYTES: usize = 65;
 /// The type letter of a [`Notice`] message. Older releases skip messages of this type.
 const NOTICE: u8 = b'n';
 
-const CUT_SHORT: &str = "a message is cut short";
+const CUT_SHORT: &str = "a message is truncated";
 
 #[derive(Debug, Default)]
 struct Channel {
@@ -76,7 +76,7 @@ impl Channels {
             let Some(end) = inbox.iter().take(LINE_BYTES).position(|it| *it == b'\n') else {
                 return (inbox.len() < LINE_BYTES)
                     .then(Vec::new)
-                    .ok_or("it names no datacenter");
+                    .ok_or("no datacenter name was sent");
             };
             replica.open_channel(id.into(), &String::from_utf8_lossy(&inbox[1..end]));
             inbox.advance(end + 1);
@@ -172,13 +172,13 @@ mod tests {
         assert_eq!(read(b"@dc2\n\xff\xff\xff\xff\xff\xff\xff\xffP"), Ok(9));
         assert_eq!(
             read(b"@dc2\n\x02\0\0\0\0\0\0\0Px"),
-            Err("a message is cut short")
+            Err("a message is truncated")
         );
         assert_eq!(read(b"@dc2\n\x02\0\0\0\0\0\0\0nx"), Err(CUT_SHORT));
         assert_eq!(read(b"@dc2\n\0\0\0\0\0\0\0\0"), Err("a message is empty"));
         assert_eq!(
             read(&[CHANNEL_MARK; LINE_BYTES]),
-            Err("it names no datacenter")
+            Err("no datacenter name was sent")
         );
     }
 

@@ -314,7 +314,7 @@ impl Switch {
             .local_peers()
             .find(|link| link.is_earlier_engine())
         {
-            return Some(format!("{} knows no order", name(link)));
+            return Some(format!("{} does not support one order", name(link)));
         }
         if !self.have_all_said(view.sessions, |hello| hello.wants) {
             return Some(

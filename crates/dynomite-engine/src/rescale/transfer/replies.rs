@@ -103,7 +103,7 @@ pub(super) fn check_target(answer: &[u8]) -> Result<(), Failure> {
         None => Ok(()),
         Some(error) if is_out_of_memory(error) => Err(Failure::new(
             FailureCause::TargetFull,
-            "the store that takes the keys is full: give the stores more memory, or delete keys",
+            "the store that receives the keys is full: give the stores more memory, or delete keys",
         )),
         Some(error) => Err(unexpected(error)),
     }

@@ -83,7 +83,7 @@ impl Setback {
                 "its elements are too large: split them, or delete the key".into(),
             )),
             Some(error) => {
-                tracing::info!(error = %Gist::of_answer(error), "a store has refused a piece, so a large key moves again");
+                tracing::info!(error = %Gist::of_answer(error), "a store has refused a piece of a large key, so the copy of that key restarts");
                 Err(Self::Replaced(replies::unexpected(error).message))
             }
         }

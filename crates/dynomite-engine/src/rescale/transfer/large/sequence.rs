@@ -151,7 +151,7 @@ impl Sequence {
     pub(super) fn take_own_answer(&mut self, answer: &Bytes) -> Result<(), Setback> {
         if reply::pieces(answer).any(replies::is_out_of_memory) {
             return Err(Setback::NoPieces(
-                "clients keep changing it, and its store has no room for a snapshot of it: give \
+                "clients keep changing it, and its store has too little memory for a snapshot of it: give \
                  the stores more memory, or pause those clients"
                     .into(),
             ));

@@ -151,7 +151,7 @@ impl Kvrocks {
     ) -> Result<(), String> {
         // The store is a replica only while a warm-up or a restore replaces its data.
         if !info.is_primary() {
-            return Err("the store was given other data".to_owned());
+            return Err("the store's role or data was replaced".to_owned());
         }
         self.is_copied = info.number("connected_slaves") > u64::from(self.stream.flows());
         self.is_nearly_full = is_nearly_full(info);
@@ -197,7 +197,7 @@ impl Kvrocks {
                     .is_some_and(|(at, _)| self.last_compaction.may_have_dropped(at))
                 {
                     links.report(StoreEvent::Rejected);
-                    return Err("a compaction may have dropped a key whose lifetime the leader had extended".to_owned());
+                    return Err("a compaction may have dropped a key whose TTL the leader had extended".to_owned());
                 }
             }
         }

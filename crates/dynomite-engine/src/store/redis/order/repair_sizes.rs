@@ -74,7 +74,7 @@ impl Redis {
             tracing::info!(
                 largest,
                 total,
-                "the keys of a repair are too large, so the replica needs a copy"
+                "the keys of a repair are too large, so the replica needs a full copy"
             );
             links.report(StoreEvent::Dumped(ticket, None));
         } else {

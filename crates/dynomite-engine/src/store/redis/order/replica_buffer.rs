@@ -71,7 +71,11 @@ impl Redis {
             let unread = field("omem=").and_then(|it| it.parse::<u64>().ok());
             let is_slow = unread > Some(limit) && field("name=") != Some(OWN_STREAM);
             if let Some(id) = field("id=").filter(|_| is_slow) {
-                tracing::warn!(unread, limit, "ending a copy that lags behind the writes");
+                tracing::warn!(
+                    unread,
+                    limit,
+                    "disconnecting a warm-up or backup that lags too far behind the writes"
+                );
                 links.tell(&["CLIENT", "KILL", "ID", id]);
             }
         }

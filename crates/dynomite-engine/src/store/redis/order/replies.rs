@@ -148,7 +148,7 @@ impl Redis {
         let is_same = id.is_empty() || info.text("master_replid") == id;
         (has_role && is_same)
             .then_some(())
-            .ok_or_else(|| "the store was given other data".to_owned())
+            .ok_or_else(|| "the store's role or data was replaced".to_owned())
     }
 
     fn attached(&mut self, links: &mut StoreLinks, info: &Info<'_>) -> Result<(), String> {

@@ -60,7 +60,7 @@ impl Redis {
     ) -> Result<(), String> {
         let former = info.text("master_replid2");
         if !info.is_primary() || !former.is_empty() && former != self.replication_id {
-            return Err("the store was given other data".to_owned());
+            return Err("the store's role or data was replaced".to_owned());
         }
         self.feed.stop(links.outputs());
         info.text("master_replid")

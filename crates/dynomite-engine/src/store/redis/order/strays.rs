@@ -75,7 +75,7 @@ impl Redis {
             Some(keys) => {
                 tracing::info!(
                     keys,
-                    "moving keys of an earlier release to databases 1 and 2"
+                    "moving user keys that an older release left behind to databases 1 and 2"
                 );
                 Strays::Found
             }
@@ -83,7 +83,7 @@ impl Redis {
             None => {
                 tracing::warn!(
                     answer = %Gist::of_answer(answer),
-                    "databases 1 and 2 may lack keys of an earlier release: remove the cause of the \
+                    "databases 1 and 2 may be missing keys from an older release: remove the cause of the \
                      store's error, and restart this node"
                 );
                 Strays::Settled

@@ -192,7 +192,7 @@ impl Redis {
         if reply::is_error(answer) {
             tracing::warn!(
                 answer = %Gist::of_answer(answer),
-                "the store refused the correction of a known fault; compare the replicas"
+                "the store refused the workaround for one of its known bugs; compare the replicas"
             );
         }
     }
