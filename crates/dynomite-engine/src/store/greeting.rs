@@ -35,7 +35,7 @@ pub(crate) fn check_greeting(kind: StoreKind, answer: &[u8]) -> Result<(), Strin
     let mut commands = vocabulary(kind).commands.iter();
     match commands.find(|it| !matches!(it.class, Class::Refused(_)) && !has(it.name)) {
         Some(missing) => Err(format!(
-            "the store does not have the command {}: use a newer release of {kind}",
+            "the store does not have the command {}: use a later release of {kind}",
             missing.name.to_ascii_uppercase()
         )),
         None => Ok(()),
