@@ -1,7 +1,8 @@
-//! What a test learns of its run: whether it is long, its seeds, and whether it may skip.
+//! Tells a test how it is run: whether this is a long run, which random seeds to use, and whether
+//! the test may be skipped.
 //!
-//! `cargo xtask test` says all that in environment variables. This crate has no dependencies, so the
-//! tests of every crate can use it.
+//! `cargo xtask test` passes these settings in environment variables. This crate has no
+//! dependencies, so the tests of every crate can use it.
 
 use std::cell::Cell;
 use std::io::Write as _;
@@ -9,22 +10,25 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use std::{env, io, thread};
 
-/// Is set in a long run.
+/// The environment variable that is set in a long run (`cargo xtask test --long`).
 pub const LONG: &str = "DYNOMITE_TEST_LONG";
-/// Is set if a test must fail instead of skipping.
+/// The environment variable that is set if a test must fail instead of being skipped.
 pub const STRICT: &str = "DYNOMITE_TEST_STRICT";
-/// Names the first of the seeds that replace the usual ones.
+/// The environment variable that makes tests use seeds from this number on, instead of their usual
+/// seeds.
 pub const SEED: &str = "DYNOMITE_TEST_SEED";
-/// Names the time for each loop over seeds.
+/// The environment variable that sets how many seconds each loop over seeds may spend on further
+/// seeds.
 pub const SECONDS: &str = "DYNOMITE_TEST_SECONDS";
-/// That time in a long run, unless the variable gives another.
+/// How long each loop over seeds tries further seeds in a long run, unless [`SECONDS`] overrides
+/// it.
 const BUDGET: Duration = Duration::from_secs(10);
 
 pub fn is_long() -> bool {
     env::var_os(LONG).is_some()
 }
 
-/// Says why a test leaves out its checks, or fails it under `cargo xtask test`.
+/// Prints why the current test is skipped. Under `cargo xtask test`, fails the test instead.
 pub fn skip(why: &str) {
     thread_local!(static HAS_TOLD: Cell<bool> = const { Cell::new(false) });
     let may_skip = env::var_os(STRICT).is_none();
@@ -37,12 +41,13 @@ pub fn skip(why: &str) {
     }
 }
 
-/// Begins a test whose name ends in `_in_long_runs`, and skips it in other runs.
+/// Call this first in a test whose name ends in `_in_long_runs`. It skips the test unless this is a
+/// long run.
 pub fn only_long() -> Option<()> {
     or_skip(is_long().then_some(()), "it needs `--long`")
 }
 
-/// Skips the test if something is missing.
+/// Returns `found`, and reports the test as skipped if it is `None`.
 pub fn or_skip<T>(found: Option<T>, why: &str) -> Option<T> {
     if found.is_none() {
         skip(why);
@@ -50,21 +55,22 @@ pub fn or_skip<T>(found: Option<T>, why: &str) -> Option<T> {
     found
 }
 
-/// The path in a variable. Without it, the test is skipped.
+/// Returns the path in an environment variable. Skips the test if the variable is not set.
 pub fn path_in(variable: &str) -> Option<PathBuf> {
     let path = env::var_os(variable).filter(|it| !it.is_empty());
     or_skip(path.map(PathBuf::from), &format!("{variable} is not set"))
 }
 
-/// The `usual` seeds, or as many from [`SEED`] on. A long run goes on with the next seeds until its
-/// time is up, so use each seed before you ask for the next.
+/// Returns the `usual` seeds or, if [`SEED`] is set, the same number of seeds starting there. A
+/// long run continues with further seeds until its time is up, so run the test for each seed before
+/// you fetch the next.
 ///
-/// `DYNOMITE_SIM_SEED` names all seeds instead, as `7` or `7..20`.
+/// `DYNOMITE_SIM_SEED` overrides all that with an exact seed or range, such as `7` or `7..20`.
 pub fn seeds(usual: impl IntoIterator<Item = u64>) -> impl Iterator<Item = u64> {
     seeds_among(usual, |_| true)
 }
 
-/// Like [`seeds`], but takes only the seeds that fit.
+/// Like [`seeds`], but returns only the seeds for which `fits` is true.
 pub fn seeds_among(
     usual: impl IntoIterator<Item = u64>,
     fits: impl Fn(&u64) -> bool,
@@ -142,7 +148,7 @@ mod tests {
         assert!(begun.elapsed() >= Duration::from_secs(1));
     }
 
-    /// Runs itself as a test whose program is missing.
+    /// Runs itself in a child process, where it acts as a test whose required program is missing.
     #[test]
     fn a_skip_is_told_or_fails() {
         const CHILD: &str = "DYNOMITE_TEST_CHILD";

@@ -1,4 +1,4 @@
-//! The checker of linearizability in `tests/checker`, built once for each version of its sources.
+//! The linearizability checker in `tests/checker`, built once for each version of its sources.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use crate::image::sha256_digits;
 use crate::stage::{Stage, Stages};
 use crate::{filesystem, prebuilt, process, workspace};
 
-/// Gives tests the path of the checker.
+/// The environment variable that gives tests the path of the checker.
 pub const CHECKER_VARIABLE: &str = "DYNOMITE_CHECKER";
 
 /// Tests and builds the checker unless the cache has it, and returns its path.
@@ -19,7 +19,7 @@ pub fn ensure(stages: &mut Stages) -> Result<PathBuf> {
     if !program.is_file() {
         stages.run("build the checker", |stage| {
             let _lock = workspace::lock("checker.lock", stage)?;
-            // Another process may have built the program while it held the lock.
+            // Another process may have built the program while we waited for the lock.
             if program.is_file() {
                 return Ok(());
             }
@@ -44,7 +44,8 @@ fn build(sources: &Path, program: &Path, stage: &Stage) -> Result<()> {
     let compiler = prebuilt::go_compiler(sources, stage)?;
     let go = || process::go(&compiler, sources);
     process::run(go().args(["test", "-vet=off", "."]), stage)?;
-    // An interrupted build must leave nothing that looks whole.
+    // Build under a temporary name, so that an interrupted build is not mistaken for a complete
+    // one.
     let partial = program.with_extension("partial");
     process::run(go().args(["build", "-o"]).arg(&partial), stage)?;
     fs::rename(&partial, program).with_context(|| format!("naming {}", program.display()))

@@ -1,4 +1,5 @@
-//! A Kubernetes to run on: an existing one that the user names, kind, or the embedded one.
+//! The Kubernetes cluster for tests and demos: an existing cluster that the user specifies, a kind
+//! cluster, or the embedded cluster, which runs in Linux namespaces on this machine.
 
 mod capture;
 mod cgroups;
@@ -41,20 +42,21 @@ pub use programs::{KubernetesRelease, helm};
 /// Selects a cluster.
 #[derive(Args, Clone, Debug, Default)]
 pub struct ClusterOptions {
-    /// Uses an existing cluster: this context of the kubeconfig.
+    /// Uses an existing cluster, given by this kubeconfig context.
     #[arg(long, global = true)]
     pub context: Option<String>,
-    /// Uses an existing cluster: this kubeconfig. Without it, --context looks where kubectl does.
+    /// Uses an existing cluster, given by this kubeconfig file. Without this option, --context
+    /// refers to kubectl's default kubeconfig.
     #[arg(long, global = true, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
     /// Creates a cluster with this provider. The default is kind if Docker and kind are
     /// installed, else the embedded cluster.
     #[arg(long, global = true, value_enum, env = PROVIDER_VARIABLE)]
     pub provider: Option<ClusterProvider>,
-    /// Which Kubernetes the embedded cluster runs.
+    /// The Kubernetes release that the embedded cluster runs.
     #[arg(long, global = true, value_enum, env = KUBERNETES_VARIABLE)]
     pub kubernetes: Option<KubernetesRelease>,
-    /// A new embedded cluster gets IPv6 addresses only.
+    /// Gives a new embedded cluster IPv6 addresses only.
     #[arg(long, global = true, env = IPV6_VARIABLE)]
     pub ipv6: bool,
     /// The cluster's name. The default is `dynomite`, or `tests` for tests.
@@ -66,7 +68,7 @@ pub struct ClusterOptions {
 pub const NAME_VARIABLE: &str = "DYNOMITE_CLUSTER";
 const IPV6_VARIABLE: &str = "DYNOMITE_IPV6";
 pub const PROVIDER_VARIABLE: &str = "DYNOMITE_PROVIDER";
-/// The environment variable that says which Kubernetes the embedded cluster runs.
+/// The environment variable that selects the embedded cluster's Kubernetes release.
 pub const KUBERNETES_VARIABLE: &str = "DYNOMITE_KUBERNETES";
 
 impl ClusterOptions {
@@ -74,7 +76,7 @@ impl ClusterOptions {
         self.name.as_deref().unwrap_or("dynomite")
     }
 
-    /// The Kubernetes that the embedded cluster runs.
+    /// The Kubernetes release that the embedded cluster runs.
     fn release(&self) -> KubernetesRelease {
         self.kubernetes.unwrap_or_default()
     }
@@ -88,12 +90,13 @@ impl ClusterOptions {
         Ok(Layout::new(self.name())?.with_family(family))
     }
 
-    /// Whether the user names a cluster that exists.
+    /// Whether the user has specified an existing cluster.
     pub fn is_existing(&self) -> bool {
         self.context.is_some() || self.kubeconfig.is_some()
     }
 
-    /// Whether the user asks for a particular kind of cluster, so that nothing else will do.
+    /// Whether the user has specified a cluster or a provider, so that there is no fallback to
+    /// another.
     pub fn is_chosen(&self) -> bool {
         self.is_existing() || self.provider.is_some()
     }
@@ -114,7 +117,8 @@ impl ClusterOptions {
 /// The tool that creates the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ClusterProvider {
-    /// A real Kubernetes in namespaces of this machine, held by one process.
+    /// A real Kubernetes cluster that runs in Linux namespaces on this machine, under one parent
+    /// process.
     Embedded,
     /// Kubernetes in Docker.
     Kind,
@@ -152,20 +156,20 @@ enum Action {
     },
     /// Runs kubectl against the cluster.
     Kubectl {
-        /// Everything after `--` is kubectl's.
+        /// Everything after `--` is passed to kubectl.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
     /// Runs helm against the cluster.
     Helm {
-        /// Everything after `--` is helm's.
+        /// Everything after `--` is passed to helm.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
-    /// Runs a program of this machine in the embedded cluster's network, with its name server:
-    /// Services and pods can be reached by address and by name.
+    /// Runs a local program inside the embedded cluster's network, with the cluster's DNS server.
+    /// The program can reach Services and pods by address and by name.
     Exec {
-        /// In this node's network rather than the control plane's.
+        /// Runs the program in this node's network instead of the control plane's.
         #[arg(long)]
         node: Option<String>,
         /// The program and its arguments.
@@ -226,11 +230,11 @@ pub struct RunningCluster {
 /// How a cluster was created. This decides which operations it supports.
 #[derive(Clone, Debug)]
 pub enum ClusterOrigin {
-    /// The embedded one, by its name.
+    /// The embedded cluster with this name.
     Embedded(String),
-    /// Made by kind, by its name.
+    /// The kind cluster with this name.
     Kind(String),
-    /// Named by the user; we neither make nor end it.
+    /// An existing cluster that the user has specified. We never create or delete it.
     Named,
 }
 
@@ -357,7 +361,7 @@ pub fn find(options: &ClusterOptions) -> Result<RunningCluster> {
     }
 }
 
-/// Gives every node of the cluster the images of the archives.
+/// Loads the images of the archives into every node of the cluster.
 pub fn load(cluster: &RunningCluster, archives: &[PathBuf], stages: &mut Stages) -> Result<()> {
     for archive in archives {
         let archive = archive
@@ -402,14 +406,15 @@ impl RunningCluster {
         self.layout().ok().map(|layout| layout.audit())
     }
 
-    /// A program of the host in the cluster's network: it reaches Services and pods, and the API
-    /// server with the same kubeconfig; names are resolved by the cluster's name server.
+    /// Returns a command that runs a host program inside the cluster's network. The program can
+    /// reach Services and pods, and the API server with the same kubeconfig. It uses the cluster's
+    /// DNS server.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Result<Process> {
         let inside = holder::inside(&self.layout()?)?;
         self.enter(&format!("/proc/{inside}/ns/net"), program)
     }
 
-    /// A program of the host in the network of one node.
+    /// Returns a command that runs a host program inside the network of one node.
     pub fn in_node(&self, node: &str, program: impl AsRef<OsStr>) -> Result<Process> {
         let inside = holder::inside(&self.layout()?)?;
         let namespace = Node::named(node)?.namespace();
@@ -445,7 +450,8 @@ impl RunningCluster {
         control::ask(&self.layout()?, &request).map(drop)
     }
 
-    /// Switches the enforcement of network policies, and returns when it is in effect.
+    /// Turns the enforcement of network policies on or off, and returns when the change is in
+    /// effect.
     pub fn policies(&self, enforcement: PolicyEnforcement) -> Result<()> {
         let layout = self.layout()?;
         if enforcement == PolicyEnforcement::On {

@@ -6,18 +6,18 @@
 //! |---|---|
 //! | [`stage`] | progress of long work, on terminals and in logs |
 //! | [`process`] | runs other programs and keeps their output |
-//! | [`processor_time`] | what a program or the whole machine has used |
-//! | [`filesystem`] | reads, lists and empties, with the path in every error |
+//! | [`processor_time`] | the CPU time that a program or the whole machine has used |
+//! | [`filesystem`] | file and directory operations, with the path in every error |
 //! | [`ports`] | free ports for programs that bind them later |
 //! | [`tools`] | the distribution's programs, installed where they are missing |
 //! | [`prebuilt`] | prebuilt programs from conda-forge, pinned by digest |
 //! | [`image`] | container images as archives |
 //! | [`stores`] | releases of the stores for tests |
-//! | [`checker`] | the checker of linearizability, for tests |
+//! | [`checker`] | the linearizability checker, for tests |
 //! | [`cluster`] | clusters: an existing one, kind, or the embedded one |
 //! | [`workspace`] | where checkout, build output and cache are |
 //!
-//! `tests/cluster/README.md` tells how the embedded cluster holds together.
+//! `tests/cluster/README.md` explains how the embedded cluster works.
 
 pub mod checker;
 pub mod cluster;

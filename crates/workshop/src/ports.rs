@@ -1,7 +1,8 @@
 //! Ports of 127.0.0.1 for programs that bind them later.
 //!
-//! A port that the kernel chooses is safe only while its socket stays open: any outgoing
-//! connection may take it afterwards. These ports lie below the range of outgoing connections.
+//! A port that the kernel chooses is reserved only while its socket stays open: any outgoing
+//! connection may take it afterwards. So these ports lie below the ephemeral range, which outgoing
+//! connections use.
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::Range;
@@ -12,7 +13,8 @@ use anyhow::{Context as _, Result, bail};
 const ALL: Range<u16> = 11_000..32_000;
 const PER_BLOCK: u16 = 1000;
 
-/// So many free ports in a row, which no other caller on this machine gets meanwhile.
+/// Returns `count` consecutive free ports, which no other process on this machine gets from this
+/// function while this process runs.
 pub fn free(count: u16) -> Result<Range<u16>> {
     static OWN: Mutex<Option<Block>> = Mutex::new(None);
     match &mut *OWN.lock().unwrap_or_else(PoisonError::into_inner) {
@@ -21,11 +23,12 @@ pub fn free(count: u16) -> Result<Range<u16>> {
     }
 }
 
-/// The ports of one process.
+/// The block of ports that one process has reserved.
 struct Block {
     ports: Range<u16>,
     next: u16,
-    /// Holds the first port for UDP, which tells other processes that the block is taken.
+    /// A UDP socket bound to the first port. It acts as a lock, which shows other processes that
+    /// the block is taken.
     _claim: UdpSocket,
 }
 

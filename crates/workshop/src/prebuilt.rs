@@ -24,14 +24,14 @@ const FOR_TAR: [NeededProgram; 1] = [need("bzip2", "bzip2", "unpacks programs")]
 
 /// One file and the SHA-256 digest of its content.
 pub(crate) struct Package {
-    /// The name in the channel.
+    /// The file's name in the conda channel.
     pub(crate) file: &'static str,
     pub(crate) digest: &'static str,
 }
 
 /// Packages that are unpacked into one directory.
 pub struct PackageSet {
-    /// Names the directory in the cache.
+    /// The first part of the directory's name in the cache.
     pub(crate) name: &'static str,
     pub(crate) version: &'static str,
     pub(crate) packages: &'static [Package],
@@ -66,7 +66,7 @@ pub const KUBECTL: PackageSet = PackageSet {
     packages: &[KUBERNETES_CLIENT],
 };
 
-/// The API server's store.
+/// etcd, the API server's database.
 pub const ETCD: PackageSet = PackageSet {
     name: "etcd",
     version: "3.4.16",
@@ -76,7 +76,7 @@ pub const ETCD: PackageSet = PackageSet {
     }],
 };
 
-/// The cluster's name server, a static program.
+/// The cluster's DNS server, a statically linked program.
 pub const COREDNS: PackageSet = PackageSet {
     name: "coredns",
     version: "1.8.4",
@@ -111,14 +111,14 @@ const VALKEY_SERVER: Package = Package {
     digest: "0246587170f378baf8f72175e680b049abe39cf5ce412b6f1635fa12f93a1806",
 };
 
-/// A store; it links libraries that Debian has as well.
+/// The Valkey server. The libraries that it links are available in Debian too.
 pub const VALKEY: PackageSet = PackageSet {
     name: "valkey",
     version: "9.1.0",
     packages: &[VALKEY_SERVER],
 };
 
-/// The same store with its own OpenSSL, so that it runs on every distribution with glibc.
+/// Valkey together with its own OpenSSL, so that it runs on every distribution with glibc.
 pub(crate) const VALKEY_WITH_LIBRARIES: PackageSet = PackageSet {
     packages: &[
         VALKEY_SERVER,
@@ -130,7 +130,7 @@ pub(crate) const VALKEY_WITH_LIBRARIES: PackageSet = PackageSet {
     ..VALKEY
 };
 
-/// A store on disk. Each of its programs has 450 MB of debug symbols.
+/// Kvrocks, a disk-based store. Each of its programs has 450 MB of debug symbols.
 pub(crate) const KVROCKS: PackageSet = PackageSet {
     name: "kvrocks",
     version: "2.14.0",
@@ -277,7 +277,7 @@ impl PackageSet {
         tools::ensure(&[CURL], stage)?;
         let directory = programs.parent().context("programs have a directory")?;
         let _lock = workspace::lock(&format!("{}.lock", self.name), stage)?;
-        // Another process may have downloaded the programs while it held the lock.
+        // Another process may have downloaded the programs while we waited for the lock.
         if programs.is_dir() {
             return Ok(programs);
         }
@@ -307,7 +307,7 @@ fn download(package: &Package, to: &Path, stage: &Stage) -> Result<()> {
     verify(package, to)
 }
 
-/// A file that differs from the pinned one is never unpacked.
+/// Checks the file against its pinned digest, so that a modified file is never unpacked.
 fn verify(package: &Package, file: &Path) -> Result<()> {
     let found = sha256_digits(&fs::read(file)?);
     if found != package.digest {
@@ -321,13 +321,14 @@ fn verify(package: &Package, file: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Unpacks the named files of a package, or else all files. Its description stays behind.
+/// Unpacks `members` from a package, or all files if `members` is empty. The package's metadata is
+/// not needed.
 fn unpack(archive: &Path, members: &[&str], into: &Path, stage: &Stage) -> Result<()> {
     let mut tar = Command::new("tar");
     tar.arg("-x").arg("-C").arg(into).args(members);
     if archive.extension().is_some_and(|ending| ending == "conda") {
         tools::ensure(&FOR_CONDA, stage)?;
-        // The format is a zip file with one archive of files and one of descriptions.
+        // A `.conda` package is a zip file that holds one archive of files and one of metadata.
         let files = into.join("files.tar.zst");
         let mut unzip = Command::new("unzip");
         unzip.arg("-p").arg(archive).arg("pkg-*.tar.zst");

@@ -19,7 +19,7 @@ const TAIL_LINES: usize = 120;
 const FOR_PROGRAMS: &str = "{\"reason\":";
 
 pub struct ProgramOutput {
-    /// Standard output and standard error, as they came.
+    /// Standard output and standard error, interleaved as they arrived.
     pub text: String,
     pub success: bool,
 }
@@ -35,7 +35,8 @@ impl ProgramOutput {
     }
 }
 
-/// Runs `command` to its end with both outputs merged; the newest line is the stage's live message.
+/// Runs `command` until it exits, and captures both outputs merged. The newest line is shown as the
+/// stage's live message.
 pub fn capture(command: &mut Command, stage: &Stage) -> Result<ProgramOutput> {
     follow(command, stage, |_| {})
 }
@@ -55,7 +56,8 @@ pub fn follow(
     let mut child = command
         .spawn()
         .with_context(|| format!("starting `{said}`"))?;
-    // The command holds the pipe's writing ends; the reader sees the end only when they are gone.
+    // `command` still holds copies of the pipe's write end. Close them, or the reader would never
+    // see EOF.
     command.stdout(Stdio::null()).stderr(Stdio::null());
     let mut text = String::new();
     let mut lines = BufReader::new(reader);
@@ -86,7 +88,7 @@ pub fn run(command: &mut Command, stage: &Stage) -> Result<String> {
     Ok(output.text)
 }
 
-/// Runs a short `command` for its standard output.
+/// Runs a short `command`, and returns its standard output.
 pub fn read(command: &mut Command) -> Result<String> {
     let said = describe(command);
     let output = command
@@ -136,7 +138,7 @@ impl BackgroundProcess {
         Ok(self.0.try_wait()?.is_some())
     }
 
-    /// Asks the program to end, and waits for that. Fails unless it ends well.
+    /// Sends SIGTERM, and waits for the program to exit. Fails unless it exits successfully.
     pub fn terminate(&mut self) -> Result<()> {
         if !self.has_ended()? {
             rustix::process::kill_process(self.pid(), rustix::process::Signal::TERM)?;
@@ -146,7 +148,7 @@ impl BackgroundProcess {
         Ok(())
     }
 
-    /// Kills the program unless it has exited, and waits for its end.
+    /// Kills the program unless it has exited, and waits for it to exit.
     pub fn kill(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -170,11 +172,11 @@ pub fn go(compiler: &Path, directory: &Path) -> Command {
     command
 }
 
-/// The cargo that started this program, else the one on the path.
+/// A command for the cargo that started this program, or else for the cargo on the search path.
 pub fn cargo() -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(crate::workspace::root());
-    // With huge pages, the compiler's allocator saves some percent of its time.
+    // With huge pages, the compiler's allocator makes builds a few percent faster.
     command.env("MALLOC_CONF", "thp:always,metadata_thp:always");
     // Hide cargo's package variables from the child cargo. Otherwise build scripts that
     // watch them run again whenever the caller changes.
@@ -197,13 +199,14 @@ pub fn development_cargo(subcommand: &str) -> Command {
     let mut command = cargo();
     command
         .args([subcommand, "--workspace", "--features", "dynomite-api/crd"])
-        // Its programs would overwrite those of the same names.
+        // The programs of this package would overwrite other programs with the same names.
         .args(["--exclude", "dynomite-programs"])
         .env("RUSTC_WORKSPACE_WRAPPER", wrapper);
     command
 }
 
-/// Builds programs. With an example among the targets, the libraries of the tests are used again.
+/// A command that builds the named programs. It also builds an example, which makes cargo resolve
+/// features as for tests, and so reuse the libraries that were compiled for the tests.
 pub fn build_programs(names: &[&str]) -> Command {
     let mut command = development_cargo("build");
     command
@@ -212,10 +215,11 @@ pub fn build_programs(names: &[&str]) -> Command {
     command
 }
 
-/// The environment in which Go programs, such as those of Kubernetes, use the least processor time.
+/// The environment variables with which Go programs, such as those of Kubernetes, use the least CPU
+/// time.
 ///
-/// They collect garbage less often. And since dozens of them share the machine, each takes only half
-/// of the processors: a thread without work spins before it sleeps.
+/// The programs collect garbage less often. Each also uses only half of the CPUs, because dozens of
+/// them share the machine and an idle Go thread spins before it sleeps.
 pub fn go_settings() -> [(&'static str, String); 2] {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     [
@@ -233,7 +237,7 @@ pub fn find(name: &str) -> Option<PathBuf> {
         .find(|candidate| candidate.is_file())
 }
 
-/// The command line as a person would type it.
+/// The command line as you would type it in a shell.
 fn describe(command: &Command) -> String {
     std::iter::once(command.get_program())
         .chain(command.get_args())

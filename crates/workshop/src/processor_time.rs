@@ -1,4 +1,4 @@
-//! The processor time that a program or the whole machine has used, as Linux counts it.
+//! The CPU time that a program or the whole machine has used, as Linux counts it.
 
 use std::fs;
 use std::process::Child;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 
-/// The unit of all times in `/proc`, whatever the kernel's own timer is.
+/// The unit of all times in `/proc`, regardless of the kernel's timer frequency.
 const TICK_MILLIS: u64 = 10;
 
 fn sum<'a>(ticks: impl IntoIterator<Item = &'a str>) -> Duration {
@@ -14,8 +14,8 @@ fn sum<'a>(ticks: impl IntoIterator<Item = &'a str>) -> Duration {
     Duration::from_millis(ticks.sum::<u64>() * TICK_MILLIS)
 }
 
-/// Waits for a child's exit, and returns its time with that of all children that it has waited for.
-/// The caller still collects the exit status.
+/// Waits for a child to exit, and returns its CPU time, including that of all children that it has
+/// waited for. The child is not reaped, so the caller must still collect the exit status.
 pub(crate) fn until_exit(child: &Child) -> Option<Duration> {
     let keep_entry = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
     waitid(WaitId::Pid(Pid::from_child(child)), keep_entry).ok()?;
@@ -25,7 +25,7 @@ pub(crate) fn until_exit(child: &Child) -> Option<Duration> {
     Some(sum(fields.split_whitespace().skip(11).take(4)))
 }
 
-/// The times of all processors together since the machine started.
+/// The busy and idle time of all CPUs together since boot.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MachineTime {
     pub busy: Duration,
@@ -33,7 +33,7 @@ pub struct MachineTime {
 }
 
 impl MachineTime {
-    /// All times are zero if the machine does not tell them.
+    /// Reads `/proc/stat`. Both times are zero if that is not available.
     pub fn now() -> Self {
         let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
         let fields: Vec<_> = stat.split_whitespace().skip(1).take(8).collect();
@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn a_grandchilds_work_counts_for_the_child_and_for_the_machine() {
         let before = MachineTime::now();
-        // The inner shell works until the kernel ends it for having used a second.
+        // The inner shell spins until the kernel kills it for having used one second of CPU time.
         let script = "sh -c 'ulimit -t 1; while :; do :; done' 2>/dev/null; exit 7";
         let mut child = Command::new("sh").args(["-c", script]).spawn().unwrap();
         let used = until_exit(&child).unwrap();

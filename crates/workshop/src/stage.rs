@@ -1,4 +1,5 @@
-//! Progress for people and for logs: named stages with a spinner or bar, their times, a table at the end.
+//! Progress reporting for terminals and logs. A command consists of named stages, each with a
+//! spinner or bar, and ends with a table of their durations.
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
@@ -16,10 +17,10 @@ const TICK: Duration = Duration::from_millis(120);
 /// After this long without output, the log gets a line that the stage is still running.
 const QUIET: Duration = Duration::from_secs(25);
 
-/// All bars on the terminal: stages may go on side by side.
+/// All progress bars on the terminal. There may be several, because stages can run in parallel.
 static BARS: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 
-/// Prints a line between the bars.
+/// Prints a line without disturbing the progress bars.
 pub fn say(line: &str) {
     BARS.suspend(|| println!("{line}"));
 }
@@ -72,7 +73,7 @@ impl Stages {
         }
     }
 
-    /// Runs `work` as the stage `name`: shows that it goes on, then how long it took.
+    /// Runs `work` as the stage `name`. Shows that the stage is running, and then how long it took.
     pub fn run<T>(&mut self, name: &str, work: impl FnOnce(&Stage) -> Result<T>) -> Result<T> {
         let stage = Stage::begin(name);
         let begun = Instant::now();
@@ -124,7 +125,7 @@ impl Stages {
         self.ended.push(ended);
     }
 
-    /// The processor time of the programs that all stages ran.
+    /// The total CPU time of the programs that the stages ran.
     pub fn processor_time(&self) -> Duration {
         self.ended.iter().map(|ended| ended.processor).sum()
     }
@@ -173,17 +174,18 @@ pub struct Stage {
     name: String,
     bar: ProgressBar,
     latest: Arc<Mutex<Latest>>,
-    /// Ends the thread that writes to a quiet log when it is dropped.
+    /// Dropping this stops the thread that logs a "still running" line while the stage prints
+    /// nothing.
     _pulse: Option<Sender<()>>,
 }
 
-/// The latest progress of a stage, for a log that has been quiet.
+/// The latest progress of a stage, which is logged when the stage has printed nothing for a while.
 struct Latest {
-    /// When the log got its last line of this stage.
+    /// When this stage last wrote a line to the log.
     logged_at: Instant,
     message: String,
     position: Option<(u64, u64)>,
-    /// The processor time of the stage's programs that have ended.
+    /// The CPU time of those programs of the stage that have exited.
     processor: Duration,
 }
 
@@ -217,7 +219,8 @@ impl Stage {
         &self.name
     }
 
-    /// Prints the name on a terminal, above lines that the stage prints. A log has the name already.
+    /// On a terminal, prints the stage's name as a heading for the lines that follow. In a log, the
+    /// name was already printed when the stage began.
     pub fn print_heading(&self) {
         if !self.bar.is_hidden() {
             say(&format!("  > {}", self.name));
@@ -232,7 +235,7 @@ impl Stage {
         self.remember(|latest| latest.processor += time);
     }
 
-    /// Tells what the stage does right now; a log gets it as a line of its own.
+    /// Reports what the stage is doing right now. In a log, the message is a line of its own.
     pub fn note(&self, message: &str) {
         if self.bar.is_hidden() {
             self.remember(|latest| latest.logged_at = Instant::now());
@@ -242,8 +245,8 @@ impl Stage {
         }
     }
 
-    /// Shows `message` on a terminal: for the flood of lines another program prints. A log gets
-    /// the newest of them now and then.
+    /// Shows `message` on a terminal, in place of the previous one. This is meant for the many
+    /// lines that another program prints. A log only gets the newest line now and then.
     pub fn live(&self, message: &str) {
         self.remember(|latest| message.clone_into(&mut latest.message));
         self.bar.set_message(message.to_owned());
@@ -260,7 +263,8 @@ impl Stage {
     }
 }
 
-/// Writes a line to the log whenever a stage has been quiet, until the sender is dropped.
+/// Starts a thread that logs the stage's progress whenever the stage has printed nothing for a
+/// while. The thread stops when the sender is dropped.
 fn pulse(name: String, latest: Arc<Mutex<Latest>>) -> Sender<()> {
     let (sender, end) = mpsc::channel();
     thread::spawn(move || {
@@ -311,7 +315,8 @@ fn bar_style() -> ProgressStyle {
         .unwrap_or_else(|_| ProgressStyle::default_bar())
 }
 
-/// A duration as people say it: tenths of a second while short, minutes when long.
+/// Formats a duration for display: in tenths of a second if it is short, otherwise in minutes and
+/// seconds.
 pub fn seconds(took: Duration) -> String {
     let whole = took.as_secs();
     if whole < 100 {

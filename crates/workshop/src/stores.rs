@@ -1,4 +1,4 @@
-//! Releases of the stores as programs of this machine, for tests without a cluster.
+//! Releases of the stores that run directly on this machine, for tests without a cluster.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,9 @@ use crate::prebuilt::{self, Package, PackageSet, VALKEY, VALKEY_WITH_LIBRARIES};
 use crate::process;
 use crate::stage::Stages;
 
-/// The newest and the oldest supported release of each vendor, and the release from which a test rolls
-/// a ring to the newest Redis. Valkey 8 comes from its image.
+/// The ends of the supported range: the newest and the oldest release of each vendor. The list also
+/// has the release from which a test upgrades a ring to the newest Redis. Valkey 8 is not listed,
+/// because it comes from its image.
 const ENDS: &[PackageSet] = &[
     PackageSet {
         name: "redis",
@@ -41,7 +42,7 @@ const ENDS: &[PackageSet] = &[
     },
 ];
 
-/// The releases between them that have a package.
+/// The releases between the oldest and the newest for which conda-forge has a package.
 const BETWEEN: &[PackageSet] = &[
     PackageSet {
         name: "redis",
@@ -79,9 +80,11 @@ const BETWEEN: &[PackageSet] = &[
 
 /// The servers for tests, each with `redis-cli` or `memccapable` beside it.
 pub struct StoreServers {
-    /// The releases of Redis and Valkey, with the default store first, and then the ends of the range.
+    /// The releases of Redis and Valkey: the default store first, then the newest and oldest
+    /// supported releases.
     pub releases: Vec<PathBuf>,
-    /// The servers and tools for particular tests, each with the environment variable that names it.
+    /// The servers and tools for particular tests, each with the environment variable that passes
+    /// its path.
     pub named: Vec<(&'static str, PathBuf)>,
 }
 
@@ -91,8 +94,8 @@ pub struct PlainStore {
     pub client: PathBuf,
 }
 
-/// Downloads Valkey into the cache, which needs no root and no particular distribution. Where its
-/// programs do not run, takes a store from the search path.
+/// Downloads Valkey into the cache, which needs neither root nor a particular distribution. If the
+/// downloaded programs do not run here, falls back to a Valkey or Redis on the search path.
 pub fn plain(stages: &mut Stages) -> Result<PlainStore> {
     let of = |find: &dyn Fn(String) -> Option<PathBuf>, vendor| {
         let (server, client) = (format!("{vendor}-server"), format!("{vendor}-cli"));
@@ -111,7 +114,7 @@ pub fn plain(stages: &mut Stages) -> Result<PlainStore> {
     found.context("no store could be fetched: install Valkey or Redis, with its client")
 }
 
-/// Fetches the servers, with the releases between the ends if `all` are wanted.
+/// Fetches the servers. With `all`, also fetches the releases between the oldest and the newest.
 pub fn servers(all: bool, stages: &mut Stages) -> Result<StoreServers> {
     let need = "the tests' stores need Debian or Ubuntu on x86-64; `cargo test` takes those of this machine";
     ensure!(prebuilt::run_here(), need);

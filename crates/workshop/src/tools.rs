@@ -29,7 +29,7 @@ pub const fn need(
 }
 
 impl NeededProgram {
-    /// The needs that this machine does not meet, each package once.
+    /// The needed programs that are not installed, at most one for each package.
     pub fn missing(needs: &[Self]) -> Vec<Self> {
         let mut missing: Vec<Self> = Vec::new();
         for need in needs {
@@ -42,7 +42,8 @@ impl NeededProgram {
     }
 }
 
-/// Installs the programs that are missing, or says which are and how to get them.
+/// Installs the missing programs, or fails with a message that lists them and explains how to get
+/// them.
 pub fn ensure(needs: &[NeededProgram], stage: &Stage) -> Result<()> {
     let missing = NeededProgram::missing(needs);
     if missing.is_empty() {
@@ -87,7 +88,7 @@ fn by_hand(needs: &[NeededProgram]) -> String {
 /// Installs the packages of `needs` with apt.
 pub fn install(needs: &[NeededProgram], stage: &Stage) -> Result<()> {
     check_installable(needs)?;
-    // apt fails while another apt runs, and stages run side by side.
+    // apt fails while another apt runs, and stages run in parallel.
     let _lock = crate::workspace::lock("apt.lock", stage)?;
     stage.note(&format!("installing {}", purposes(needs)));
     let packages: Vec<_> = needs.iter().map(|need| need.package).collect();

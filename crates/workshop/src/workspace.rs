@@ -7,13 +7,13 @@ use anyhow::{Context, Result};
 
 use crate::stage::Stage;
 
-/// Names another directory for the cache.
+/// The environment variable that overrides the cache directory.
 pub const CACHE_VARIABLE: &str = "DYNOMITE_CACHE";
 
 /// The root of the checkout that this program was built from.
 pub fn root() -> PathBuf {
-    // `cargo run` sets the variable to the checkout at hand; the constant serves a binary that
-    // was started by its path.
+    // `cargo run` sets the variable to the current checkout. The compile-time value is the fallback
+    // for a binary that was started directly.
     let manifest = std::env::var_os("CARGO_MANIFEST_DIR")
         .map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")), PathBuf::from);
     manifest
@@ -30,10 +30,11 @@ pub fn target() -> PathBuf {
     }
 }
 
-/// This program, to be started again.
+/// The path of this program, for starting it again.
 pub fn this_program() -> Result<PathBuf> {
     let path = std::env::current_exe()?;
-    // Linux says this when a build has replaced the file meanwhile: the new one serves as well.
+    // Linux appends " (deleted)" if a build has replaced the file since the start. The new file
+    // works just as well.
     let name = path.to_string_lossy();
     Ok(PathBuf::from(name.trim_end_matches(" (deleted)")))
 }

@@ -11,10 +11,12 @@ use crate::storage_services::{self, ACCESS_KEY, SECRET_KEY};
 use crate::{image, process, suite, workspace};
 
 const PROGRAM: &str = "dynomite-bench";
-/// The cluster of `bench rings`, and its namespace. Removing a cluster is faster than deleting its rings.
+/// The name of the cluster that `bench rings` creates for itself, and of its namespace. Removing a
+/// whole cluster afterwards is faster than deleting its rings.
 const RINGS: &str = "bench-rings";
-/// `bench rings` replaces the first two components, which would see pods that no kubelet runs. The proxies
-/// would waste processor time on the rules of thousands of unused Services.
+/// The components that `bench rings` stops. The benchmark simulates the first two itself, because
+/// the real ones would act on pods that no kubelet runs. The proxies would waste CPU time on the
+/// rules of thousands of unused Services.
 const STOPPED: [&str; 5] = [
     "kube-controller-manager",
     "kube-scheduler",
@@ -23,7 +25,7 @@ const STOPPED: [&str; 5] = [
     "node3-kube-proxy",
 ];
 
-/// The arguments of `cargo xtask bench`. The options of a cluster come before the benchmark's name.
+/// The arguments of `cargo xtask bench`. Cluster options come before the benchmark's name.
 #[derive(clap::Args)]
 pub(crate) struct BenchArguments {
     #[command(flatten)]
@@ -64,7 +66,8 @@ pub(crate) fn run(BenchArguments { cluster, words }: &BenchArguments) -> Result<
             options.name = Some(RINGS.to_owned());
             let cluster = cluster::ensure_up(&options, &mut stages)?;
             let prepared = stages.run("prepare", |stage| prepare_for_rings(&cluster, stage));
-            // In the network of the cluster, the sidecars' port is free.
+            // Run inside the cluster's network namespace, where nothing else listens on the
+            // sidecars' port.
             let measured = prepared.and_then(|()| finish(&mut cluster.command(&program)?));
             stages.run("cluster down", |stage| suite::down(&options, stage))?;
             measured

@@ -1,4 +1,4 @@
-//! The custom resource definitions and the reference pages, written from the code.
+//! The custom resource definitions and the reference pages, generated from the code.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,13 +10,13 @@ use anyhow::{Context, Result};
 use crate::stage::{Stage, Stages};
 use crate::{process, reference, workspace};
 
-/// Writes every file that is not as it should be.
+/// Rewrites every generated file that is out of date.
 pub(crate) fn run() -> Result<()> {
     let files = Stages::new().run("crds", generate)?;
     files.iter().try_for_each(|(path, text)| update(path, text))
 }
 
-/// Writes a generated file and says so, unless the file is up to date.
+/// Writes a generated file and prints its path, unless the file is up to date.
 pub(crate) fn update(path: &Path, text: &str) -> Result<()> {
     if fs::read_to_string(path).is_ok_and(|present| present == text) {
         return Ok(());
@@ -38,7 +38,8 @@ pub(crate) fn generate(stage: &Stage) -> Result<BTreeMap<PathBuf, String>> {
     let program = workspace::target().join("debug/examples/print-crds");
     let printed = process::read(&mut Command::new(&program))?;
     let json = process::read(Command::new(&program).arg("--json"))?;
-    // Not below `templates`: a brace in a description must not be read as a template.
+    // The chart's copy is not in `templates`, where Helm would read braces in a description as a
+    // template.
     let directories =
         ["crds", "charts/dynomite-operator/files/crds"].map(|it| workspace::root().join(it));
     let documents = documents(&printed)?;

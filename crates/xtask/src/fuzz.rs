@@ -14,7 +14,7 @@ const TARGETS: [&str; 5] = ["requests", "memcached", "peers", "rdb", "acl"];
 
 #[derive(Args)]
 pub(crate) struct FuzzArguments {
-    /// Without a target, all targets run in turn.
+    /// The fuzz target to run. By default all targets run in turn.
     #[arg(value_parser = TARGETS)]
     target: Option<String>,
     /// How long each target runs.
@@ -46,7 +46,8 @@ fn build(stage: &Stage) -> Result<()> {
     );
     let wrapper = workspace::root().join("tests/fuzz/instrument.sh");
     let mut cargo = process::cargo();
-    // An example of the whole workspace uses the libraries that the tests have compiled.
+    // Build the example with the whole workspace selected, so that it reuses the libraries that
+    // were compiled for the tests.
     cargo.args(["build", "--workspace", "--example", "fuzzer"]);
     cargo.args(["--features", "dynomite-fuzz/libfuzzer"]);
     process::run(cargo.env("RUSTC_WORKSPACE_WRAPPER", wrapper), stage).map(drop)
@@ -54,7 +55,7 @@ fn build(stage: &Stage) -> Result<()> {
 
 fn fuzzer(target: &str) -> Command {
     let mut command = Command::new(workspace::target().join("debug/examples/fuzzer"));
-    // An input that takes this many seconds, or 2 GiB, fails too.
+    // An input also fails if it takes 30 seconds, or uses more than 2 GiB of memory.
     command
         .env("DYNOMITE_FUZZ_TARGET", target)
         .arg("-timeout=30");
@@ -74,7 +75,8 @@ fn replay(target: &str, input: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The corpus stays, so that the next run continues from the paths that this run has found.
+/// Fuzzes one target. The corpus is kept, so that the next run continues from the code paths that
+/// this run has found.
 fn fuzz(target: &str, minutes: u16, stage: &Stage) -> Result<()> {
     let corpus = workspace::target().join("fuzz").join(target);
     fs::create_dir_all(&corpus).with_context(|| format!("cannot make {}", corpus.display()))?;
@@ -85,7 +87,8 @@ fn fuzz(target: &str, minutes: u16, stage: &Stage) -> Result<()> {
             .env("RUST_BACKTRACE", "0")
             .arg(format!("-max_total_time={}", u32::from(minutes) * 60))
             .arg(format!("-exact_artifact_path={}", failure.display()))
-            // Recorded messages all take the same path, but their mutations do not.
+            // Keep all seed inputs. libFuzzer would drop recorded messages that cover the same code
+            // path, although their mutations reach different paths.
             .arg("-keep_seed=1")
             .args(["-print_funcs=0", "-report_slow_units=30"])
             .arg(&corpus),

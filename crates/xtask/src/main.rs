@@ -38,7 +38,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use workshop::{cluster, filesystem, image, process, stage, workspace};
 
-/// All automation of the repository. Every command can be repeated.
+/// All automation of the repository. Every command is safe to run again.
 #[derive(Parser)]
 #[command(name = "cargo xtask", version)]
 struct Arguments {
@@ -48,22 +48,24 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// A Kubernetes to run on: an existing one, kind, or the embedded one.
+    /// Manages a Kubernetes cluster for tests and demos: an existing cluster, kind, or the embedded
+    /// cluster.
     Cluster(cluster::ClusterCommand),
     /// Builds the container images, without Docker.
     Images(image::Arguments),
     /// Builds, signs, verifies and pushes a release: see docs/internals/releases.md.
     Release(release::ReleaseArguments),
-    /// Writes the custom resource definitions, and the pages of fields and reasons.
+    /// Generates the custom resource definitions, and the reference pages of fields and reasons.
     Crds,
-    /// Writes the plain manifests from the chart.
+    /// Generates the plain manifests from the chart.
     Manifests,
     /// Sets the version of the programs, the chart, the manifests and the guides.
     Version {
         /// The new version, such as 0.6.0.
         number: String,
     },
-    /// Checks what compiler and clippy cannot: dependencies, names, wording, generated files, links.
+    /// Checks what the compiler and clippy cannot: dependencies, layers, links, generated files and
+    /// more.
     Tidy,
     /// Builds the manual into a site with search.
     Book,
@@ -72,12 +74,12 @@ enum Command {
         /// Also counts this commit, for comparison.
         commit: Option<String>,
     },
-    /// Runs lints, unit tests, simulations and the first guides; `test e2e` runs the main path on a cluster, and
-    /// `test --long` the release check.
+    /// Runs lints, unit tests, simulations and the introductory guides. `test e2e` runs the main
+    /// end-to-end tests on a cluster, and `test --long` runs the full release check.
     Test(suite::Arguments),
     /// Runs Redis' own tests against a bare server and against rings, and compares.
     RedisSuite(redis_suite::RedisSuiteArguments),
-    /// Measures, side by side with what it is compared to, and writes docs/reference/performance.md.
+    /// Runs a benchmark side by side with its baseline, and writes docs/reference/performance.md.
     #[command(disable_help_flag = true)]
     Bench(bench::BenchArguments),
     /// Injects random faults into a ring under a recorded load, then checks the data.
@@ -86,7 +88,8 @@ enum Command {
     Simulate(simulate::SimulateArguments),
     /// Fuzzes the parsers of requests, peer messages, RDB files and ACL rules.
     Fuzz(fuzz::FuzzArguments),
-    /// Starts a ring in three zones, breaks it under load, and counts the lost writes; without root, a local ring.
+    /// Starts a ring in three zones, injects faults under load, and counts the lost writes. Without
+    /// root, it uses a local ring instead of a cluster.
     Demo(demo::Arguments),
 }
 

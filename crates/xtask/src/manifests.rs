@@ -22,7 +22,7 @@ metadata:
     pod-security.kubernetes.io/enforce: restricted
 ";
 
-/// Lines that are true only of what Helm manages.
+/// Lines that apply only to objects that Helm manages, and are therefore removed.
 const HELM_ONLY: [&str; 3] = [
     "# Source: ",
     "helm.sh/chart: ",
@@ -33,13 +33,13 @@ pub(crate) fn path() -> PathBuf {
     workspace::root().join("deploy/operator.yaml")
 }
 
-/// Writes the file when it is not as it should be.
+/// Rewrites the file if it is out of date.
 pub(crate) fn run() -> Result<()> {
     let helm = cluster::helm(&mut Stages::new())?;
     crds::update(&path(), &generate(&helm)?)
 }
 
-/// The file's text as the chart has it now.
+/// The file's text, rendered from the current chart.
 pub(crate) fn generate(helm: &Path) -> Result<String> {
     let rendered = process::read(
         Command::new(helm)

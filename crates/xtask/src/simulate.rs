@@ -1,4 +1,5 @@
-//! `cargo xtask simulate`: new seeds for the generator of faults, and for the two quick harnesses.
+//! `cargo xtask simulate`: runs the fault generator and the two quick test harnesses with new
+//! random seeds.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,17 +14,20 @@ use crate::stage::{Stage, Stages, say};
 use crate::{process, suite, workspace};
 
 const PROFILE: &str = "simulation";
-/// One selection for all builds, so that they share their libraries.
+/// All builds select the same packages, so that they share their compiled libraries.
 const PACKAGES: [&str; 4] = ["-p", "dynomite-sim", "-p", "dynomite-order"];
-/// Each harness gets one part in so many of the time.
+/// Each harness gets `1 / SHARE` of the total time.
 const SHARE: u32 = 8;
-/// No test takes more seeds in one round. The ring's harness has longer schedules after each thousand.
+/// The distance between the first seeds of two rounds. No test uses more seeds than this in one
+/// round. In the ring's harness, the length of a fault schedule also depends on which thousand its
+/// seed is in.
 const ROUND: u64 = 1000;
 
 /// The tests of a harness that take their seeds from the environment.
 struct Harness {
     name: &'static str,
-    /// Arguments of `cargo test` that name its program, and the package for people.
+    /// The arguments of `cargo test` that select the harness' test program, and the package name
+    /// for the printed replay command.
     target: &'static [&'static str],
     package: &'static str,
     filters: &'static [&'static str],
@@ -52,7 +56,8 @@ const HARNESSES: [Harness; 2] = [
 
 #[derive(Args)]
 pub(crate) struct SimulateArguments {
-    /// How long it runs on all CPUs, after its build. Shrinking a failure may take longer.
+    /// How long the simulation runs on all CPUs, not counting its build. Shrinking a failure may
+    /// take longer.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
     minutes: u32,
     /// The first seed [default: a new one].
@@ -65,7 +70,8 @@ pub(crate) fn run(arguments: &SimulateArguments) -> Result<()> {
     simulate(arguments.minutes, seed, &mut Stages::new())
 }
 
-/// Goes on after a failure, and fails at the end.
+/// Runs all harnesses and the generator even if one of them fails, and reports the failure at the
+/// end.
 pub(crate) fn simulate(minutes: u32, seed: u64, stages: &mut Stages) -> Result<()> {
     let checker = checker::ensure(stages)?;
     stages.run("build the simulation", |stage| {
@@ -117,7 +123,8 @@ fn generator() -> PathBuf {
 }
 
 impl Harness {
-    /// Returns the number of rounds, and for each test that has failed the first seeds of those rounds.
+    /// Runs rounds with new seeds until `time` is up. Returns the number of rounds and, for each
+    /// test that failed, the first seed of each round in which it failed.
     fn hunt(
         &self,
         seed: u64,

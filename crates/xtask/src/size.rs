@@ -12,7 +12,7 @@ use crate::tidy::rust_source::{self, Source};
 use crate::{filesystem, image, process, workspace};
 
 struct RepositorySize {
-    /// By crate.
+    /// The number of lines, by crate.
     lines: BTreeMap<String, usize>,
     words: usize,
 }
@@ -21,7 +21,8 @@ struct RepositorySize {
 pub(crate) fn run(commit: Option<&str>) -> Result<()> {
     let mut columns = Vec::new();
     if let Some(commit) = commit {
-        // Checkouts are kept by name, and a name such as HEAD moves.
+        // Resolve the commit to its id: checkouts are cached by name, and a name such as HEAD
+        // changes its meaning.
         let mut git = Command::new("git");
         git.current_dir(workspace::root()).args([
             "rev-parse",

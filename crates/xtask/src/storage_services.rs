@@ -21,7 +21,7 @@ const AZURITE: &str = "3.38.0";
 /// Emulates Google's storage by its JSON API. The XML API supports only get, list and
 /// delete.
 const FAKE_GCS: &str = "1.56.1";
-/// Amazon's S3 and STS, in Python packages, each with its version.
+/// The Python packages of moto, which emulates Amazon's S3 and STS, each with its version.
 const MOTO: &str = include_str!("storage_services/moto.txt");
 /// How long a service may take until it listens.
 const STARTS_WITHIN: Duration = Duration::from_mins(1);
@@ -29,7 +29,7 @@ const STARTS_WITHIN: Duration = Duration::from_mins(1);
 pub(crate) const ACCESS_KEY: &str = "AKIDEXAMPLE";
 pub(crate) const SECRET_KEY: &str = "canary-secret-of-services";
 
-/// A service that runs; it ends when this is dropped.
+/// A running service. It is killed when this value is dropped.
 pub(crate) struct Service {
     process: BackgroundProcess,
     directory: PathBuf,
@@ -71,7 +71,7 @@ pub(crate) fn all(stages: &mut Stages) -> (Vec<Service>, Vec<(String, Error)>) {
     (running, failed)
 }
 
-/// An S3 server in one program, from a Python package.
+/// Starts `SeaweedFS`, an S3 server in a single program.
 pub(crate) fn seaweedfs(stage: &Stage) -> Result<Service> {
     let program = image::seaweedfs(stage)?;
     let directory = scratch("seaweedfs")?;
@@ -103,7 +103,8 @@ pub(crate) fn seaweedfs(stage: &Stage) -> Result<Service> {
             "-s3",
         ])
         .args(["-volume.max=50", "-master.volumeSizeLimitMB=256"])
-        // This port is fixed, so a second server on this machine would end at once.
+        // Disable this listener. Its default port is fixed, so a second server on this machine
+        // would exit at once.
         .arg("-s3.port.iceberg=0")
         .arg("-master.telemetry=false")
         .arg(format!("-dir={}", directory.display()))

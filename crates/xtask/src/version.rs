@@ -9,7 +9,7 @@ use crate::{crds, filesystem, manifests, workspace};
 
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Each file, with the texts that a version follows.
+/// Each file, with the texts that directly precede the version in it.
 const PLACES: [(&str, &[&str]); 5] = [
     ("Cargo.toml", &["\nversion = \"", "\", version = \""]),
     (
@@ -35,7 +35,7 @@ pub(crate) fn set(version: &str) -> Result<()> {
     manifests::run()
 }
 
-/// The texts that the files have with this version.
+/// The contents that the files would have with this version.
 pub(crate) fn files(version: &str) -> Result<BTreeMap<PathBuf, String>> {
     let file = |(name, marks): (&str, &[&str])| {
         let path = workspace::root().join(name);
@@ -57,7 +57,8 @@ fn with_version(text: &str, mark: &str, version: &str) -> String {
     let mut result = parts.remove(0).to_owned();
     for part in parts {
         let rest = part.trim_start_matches(is_of_version);
-        // A library that is renamed has such a mark too, but its version has fewer numbers.
+        // In `Cargo.toml`, a renamed third-party dependency matches the same text. Its version has
+        // fewer than three numbers, unlike ours.
         let is_ours = part[..part.len() - rest.len()].matches('.').count() >= 2;
         result.extend(if is_ours {
             [mark, version, rest]

@@ -1,7 +1,7 @@
 //! Records the pods' packets in one pcap file.
 //!
-//! Every packet of a pod crosses its node's network namespace, and a pod's loopback does not.
-//! So one tcpdump runs on each node, and their outputs are merged.
+//! Every packet of a pod crosses its node's network namespace, except for the pod's loopback
+//! traffic. So one tcpdump runs on each node, and their outputs are merged.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
@@ -23,14 +23,15 @@ use crate::process;
 use crate::stage::Stages;
 use crate::tools::need;
 
-/// The kernel's buffer on each node, in KiB. It holds packets while tcpdump waits for a processor.
+/// The size of the kernel's capture buffer on each node, in KiB. It holds packets while tcpdump
+/// waits for a CPU.
 const BUFFER_KIB: &str = "131072";
 /// The length of a pcap file's header.
 const FILE_HEADER: usize = 24;
 /// The length of the header before each packet.
 const PACKET_HEADER: usize = 16;
-/// tcpdump discards buffered packets when it ends. So each node sends this text to its own
-/// loopback last, and tcpdump is stopped only after the text has arrived.
+/// tcpdump discards buffered packets when it exits. So at the end each node sends this marker to
+/// its own loopback, and tcpdump is stopped only after it has captured the marker.
 const END_MARK: &str = "end of the capture";
 const END_PORT: u16 = 9;
 /// How long the end mark may take to arrive.
@@ -90,7 +91,8 @@ struct Recorder {
 }
 
 impl Recorder {
-    /// Returns when tcpdump listens. Sends the number of packets to `ended` at the end mark.
+    /// Starts tcpdump on `node`, and returns once it is listening. When the end mark arrives, the
+    /// number of captured packets is sent to `ended`.
     fn start(
         cluster: &RunningCluster,
         node: Node,
@@ -129,13 +131,13 @@ impl Recorder {
             let copied = copy_packets(&mut packets, &file)
                 .with_context(|| format!("copying the packets of {}", node.name));
             let _ = ended.send(copied);
-            // tcpdump prints its counts only if it can still write.
+            // Keep reading: tcpdump prints its packet counts only if it can still write its output.
             let _ = io::copy(&mut packets, &mut io::sink());
         });
         Ok(recorder)
     }
 
-    /// Ends tcpdump, and returns how many packets the kernel dropped.
+    /// Stops tcpdump, and returns how many packets the kernel dropped.
     fn stop(&mut self) -> Result<u64> {
         kill_process(Pid::from_child(&self.child), Signal::TERM)?;
         let mut said = String::new();

@@ -1,5 +1,4 @@
-//! The cluster's control groups: they track its processes and set its share of the
-//! processors.
+//! The cluster's control groups (cgroups): they track its processes and set its CPU share.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,24 +8,28 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
-/// How long killed processes may take to vanish.
+/// How long killed processes and their cgroups may take to disappear.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// The polling interval.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// The file with a group's share of the processors, and its default, for cgroup v1 and v2.
+/// The file that holds a group's CPU share, and its default value, for cgroup v1 and v2.
 const SHARES: [(&str, u32); 2] = [("cpu.shares", 1024), ("cpu.weight", 100)];
 
-/// The cluster's weight beside other programs: cluster tests have time limits, and builds do not.
-/// A higher weight would starve the tests' own clients, which run outside the cluster's group.
+/// The cluster's CPU weight relative to other programs. It gets more because cluster tests have
+/// time limits, and builds do not. An even higher weight would starve the tests' own clients, which
+/// run outside the cluster's group.
 pub(super) const CLUSTER_WEIGHT: u32 = 3;
-/// The control plane weighs as much as all nodes together, because a real control plane has its own
-/// machines. A kubelet reports its pods one by one, so a slow API server delays each pod's address.
+/// The control plane gets as much CPU weight as all nodes together, because a real control plane
+/// has its own machines. A kubelet reports its pods' status one by one, so a slow API server delays
+/// the publication of each pod's address.
 pub(super) const CONTROL_PLANE_WEIGHT: u32 = 3;
-/// A node's own programs weigh as much as its pods on two processors.
+/// On a machine with two CPUs, this gives a node's system programs the same CPU weight as all its
+/// pods.
 pub(super) const NODE_SYSTEM_WEIGHT: u32 = 2;
 
-/// Where this machine's hierarchies are mounted: one per controller, or a single unified one.
+/// Where this machine's cgroup hierarchies are mounted: one per controller (v1), or a single
+/// unified hierarchy (v2).
 pub(super) struct Hierarchies {
     roots: Vec<PathBuf>,
     unified: bool,
@@ -36,7 +39,7 @@ pub(super) struct Hierarchies {
 }
 
 impl Hierarchies {
-    /// Finds them in the table of mounts.
+    /// Finds the hierarchies in the mount table.
     pub(super) fn find() -> Result<Self> {
         let mounts = fs::read_to_string("/proc/self/mounts").context("reading the mounts")?;
         let found = Self::parse(&mounts);
@@ -74,7 +77,7 @@ impl Hierarchies {
         }
     }
 
-    /// Makes `group` in every hierarchy, usable for processes and for groups below.
+    /// Creates `group` in every hierarchy, ready to hold processes and child groups.
     pub(super) fn create(&self, group: &str) -> Result<()> {
         for root in &self.roots {
             let mut directory = root.clone();
@@ -92,8 +95,8 @@ impl Hierarchies {
         Ok(())
     }
 
-    /// Gives `group` so many times the default share of the processors. Errors are ignored: only
-    /// speed depends on this.
+    /// Gives `group` `weight` times the default CPU share. Errors are ignored, because only speed
+    /// depends on this.
     pub(super) fn weigh(&self, group: &str, weight: u32) {
         for root in &self.roots {
             for (file, default) in SHARES {
@@ -105,27 +108,30 @@ impl Hierarchies {
         }
     }
 
-    /// Lets `group` yield to all others: by the least weight, and at once where the kernel can.
+    /// Gives `group` the lowest CPU priority: the minimum weight and, if the kernel supports it,
+    /// idle scheduling, so that other groups preempt it at once.
     pub(super) fn make_idle(&self, group: &str) {
         for root in &self.roots {
             for (file, value) in [("cpu.shares", "2"), ("cpu.weight", "1"), ("cpu.idle", "1")] {
-                // Only speed depends on this, and each kernel lacks some of the files.
+                // Errors are ignored: only speed depends on this, and no kernel has all of these
+                // files.
                 let _ = fs::write(root.join(group).join(file), value);
             }
         }
     }
 
-    /// The file through which a process gets the weight of `group`.
+    /// The `cgroup.procs` file that a process must be written into to get the CPU weight of
+    /// `group`.
     pub(super) fn processors_entrance(&self, group: &str) -> Option<PathBuf> {
         let mut directories = self.roots.iter().map(|root| root.join(group));
         let has_share = |it: &PathBuf| SHARES.iter().any(|(file, _)| it.join(file).is_file());
         Some(directories.find(has_share)?.join("cgroup.procs"))
     }
 
-    /// Puts a process and its children to come into `group`, where [`Self::members`] finds them
-    /// and the group's weight applies.
+    /// Moves a process, and so its future children, into `group`. There [`Self::members`] finds
+    /// them, and the group's CPU weight applies.
     pub(super) fn enter(&self, group: &str, pid: u32) -> Result<()> {
-        // In cgroup v1 the processors have a hierarchy of their own.
+        // In cgroup v1 the CPU controller has a separate hierarchy, so the process must join both.
         let tracking = self.tracking().join(group).join("cgroup.procs");
         for procs in self
             .processors_entrance(group)
@@ -157,7 +163,8 @@ impl Hierarchies {
         }
     }
 
-    /// Removes `group` everywhere, the deepest first; its processes must be gone.
+    /// Removes `group` and its child groups from every hierarchy, the deepest first. Their
+    /// processes must have exited.
     pub(super) fn remove(&self, group: &str) -> Result<()> {
         for root in self.everywhere() {
             let mut directories = below(&root.join(group));
@@ -177,7 +184,8 @@ impl Hierarchies {
         self.roots.iter().chain(&self.bystander)
     }
 
-    /// The processes in `group` and below, as this process' namespace numbers them.
+    /// The ids of the processes in `group` and its child groups, as seen from this process' PID
+    /// namespace.
     pub(super) fn members(&self, group: &str) -> Vec<i32> {
         below(&self.tracking().join(group))
             .iter()
@@ -185,7 +193,7 @@ impl Hierarchies {
             .flat_map(|text| {
                 text.lines()
                     .filter_map(|line| line.parse().ok())
-                    // Zero is a process of another namespace.
+                    // The kernel lists a process of another PID namespace as zero.
                     .filter(|pid| *pid > 0)
                     .collect::<Vec<i32>>()
             })
@@ -201,7 +209,7 @@ impl Hierarchies {
     }
 }
 
-/// A directory and all below it, parents first.
+/// Returns a directory and all directories below it, parents first.
 fn below(directory: &Path) -> Vec<PathBuf> {
     if !directory.is_dir() {
         return Vec::new();
@@ -222,7 +230,8 @@ fn below(directory: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// The kernel lets go of a group a moment after its last process has ended.
+/// Removes a group, with retries: the kernel keeps a group busy for a moment after its last process
+/// has exited.
 fn remove_when_idle(directory: &Path) -> Result<()> {
     let begun = Instant::now();
     loop {
@@ -251,8 +260,8 @@ fn delegate(directory: &Path) {
     }
 }
 
-/// A new cpuset group of cgroup v1 has no processors and accepts no process until it
-/// gets some.
+/// Copies the parent's CPUs and memory nodes. In cgroup v1 a new cpuset group has neither, and
+/// accepts no process until they are set.
 fn inherit_cpus(above: &Path, directory: &Path) -> Result<()> {
     for file in ["cpuset.cpus", "cpuset.mems"] {
         let (from, to) = (above.join(file), directory.join(file));

@@ -13,19 +13,19 @@ use super::startup::Running;
 
 /// Longest line that is read from a caller.
 const REQUEST_LIMIT: u64 = 256;
-/// A request may have to wait for processes to exit.
+/// The timeout for an answer. It is long because a request may have to wait for processes to exit.
 const ANSWER_WITHIN: Duration = Duration::from_mins(1);
 
 /// An action on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum NodeAction {
-    /// Unplugs its network cable; its processes go on.
+    /// Unplugs the node's network cable. Its processes keep running.
     Cut,
     /// Plugs the cable in again.
     Join,
-    /// Switches it off: all its processes end at once, its disk stays.
+    /// Powers the node off: all its processes are killed at once, and its disk is kept.
     Stop,
-    /// Switches it on again.
+    /// Powers the node on again.
     Start,
 }
 
@@ -105,7 +105,7 @@ pub(super) fn ask(layout: &Layout, request: &Request) -> Result<String> {
     }
 }
 
-/// Opens the socket on which [`serve`] takes requests.
+/// Opens the socket on which [`serve`] accepts requests.
 pub(super) fn listen(layout: &Layout) -> Result<UnixListener> {
     let path = layout.control();
     if path.exists() {

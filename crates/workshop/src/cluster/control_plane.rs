@@ -14,7 +14,7 @@ use crate::workspace;
 
 const AUDIT_POLICY: &str = include_str!("../../config/audit-policy.yaml");
 
-/// The component that makes volumes, and its user at the API server.
+/// The name of the volume provisioner, both as a component and as a client of the API server.
 pub(super) const VOLUMES: &str = "local-volumes";
 pub(super) const API_SERVER: &str = "kube-apiserver";
 
@@ -74,7 +74,8 @@ fn issue_clients(authority: &Authority, layout: &Layout) -> Result<()> {
         ),
         ("kube-scheduler", "system:kube-scheduler", None),
         ("kube-proxy", "system:kube-proxy", None),
-        // It writes volumes and the status of claims, as only an administrator may.
+        // The provisioner writes volumes and the status of claims, which needs administrator
+        // permissions.
         (VOLUMES, "dynomite:local-volumes", Some("system:masters")),
     ];
     for (name, common_name, organization) in clients {
@@ -114,7 +115,7 @@ pub(super) fn api(layout: &Layout, programs: &Programs) -> Result<[Component; 2]
     let state = layout.state().display().to_string();
     let etcd = arguments(&[
         ("data-dir", &format!("{state}/etcd")),
-        // The data would not outlive a crash of the machine anyway.
+        // The cluster does not survive a crash of the machine anyway, so etcd need not fsync.
         ("unsafe-no-fsync", "true"),
         ("listen-client-urls", "http://127.0.0.1:2379"),
         ("advertise-client-urls", "http://127.0.0.1:2379"),
@@ -146,10 +147,11 @@ pub(super) fn api(layout: &Layout, programs: &Programs) -> Result<[Component; 2]
         ("kubelet-client-certificate", &format!("{pki}/admin.crt")),
         ("kubelet-client-key", &format!("{pki}/admin.key")),
         ("kubelet-certificate-authority", &format!("{pki}/ca.crt")),
-        // A node's name resolves nowhere; without this logs and exec fail.
+        // Node names are not in DNS, so `kubectl logs` and `kubectl exec` would fail without this.
         ("kubelet-preferred-address-types", "InternalIP"),
         ("allow-privileged", "true"),
-        // Fair queues cost time in every request, and no client here floods the server.
+        // API Priority and Fairness adds latency to every request, and no client here floods the
+        // server.
         ("enable-priority-and-fairness", "false"),
         ("profiling", "false"),
         ("audit-policy-file", &policy.display().to_string()),
@@ -177,7 +179,8 @@ pub(super) fn controllers(layout: &Layout, programs: &Programs) -> Vec<Component
             "kube-controller-manager",
             &[
                 ("cluster-cidr", &layout.family().pods()),
-                // Everything here reads EndpointSlices, so the older Endpoints would only cost time.
+                // Everything here reads EndpointSlices, so maintaining the older Endpoints would
+                // only cost time.
                 ("controllers", "*,-endpoints-controller"),
                 ("allocate-node-cidrs", "false"),
                 ("root-ca-file", &format!("{pki}/ca.crt")),
@@ -188,7 +191,8 @@ pub(super) fn controllers(layout: &Layout, programs: &Programs) -> Vec<Component
                 ("use-service-account-credentials", "true"),
                 ("service-cluster-ip-range", &layout.family().services()),
                 ("leader-elect", "false"),
-                // Together with the kubelet's short lease: a dead node is noticed in 16 s, not 50.
+                // With this and the kubelet's short lease, a dead node is noticed in 16 s instead
+                // of 50 s.
                 ("node-monitor-grace-period", "16s"),
                 ("node-monitor-period", "2s"),
                 ("kube-api-qps", "200"),
@@ -226,7 +230,7 @@ pub(super) fn group(layout: &Layout) -> String {
     format!("{}/control-plane", layout.cgroup())
 }
 
-/// `--name=value` for each.
+/// Formats each pair as `--name=value`.
 pub(super) fn arguments(pairs: &[(&str, &str)]) -> Vec<String> {
     pairs
         .iter()

@@ -1,4 +1,5 @@
-//! A cluster that exists and that the user names; never the one that happens to be configured.
+//! An existing cluster that the user specifies explicitly. kubectl's current context is never used
+//! by default.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -11,7 +12,7 @@ use super::{ClusterOptions, ClusterOrigin, RunningCluster, programs};
 use crate::stage::Stages;
 use crate::{process, workspace};
 
-/// Finds the cluster and asks it for its version.
+/// Finds the cluster, and checks that it is reachable by requesting its version.
 pub(super) fn find(options: &ClusterOptions, stages: &mut Stages) -> Result<RunningCluster> {
     let kubectl = kubectl(stages)?;
     let mut view = Command::new(&kubectl);
@@ -26,7 +27,8 @@ pub(super) fn find(options: &ClusterOptions, stages: &mut Stages) -> Result<Runn
         name = context.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
     }
     let text = process::read(&mut view)?;
-    // One file with only this context: nothing after this can reach another cluster by mistake.
+    // Write a kubeconfig with only this context, so that no later command can reach another cluster
+    // by mistake.
     let directory = workspace::cache().join("existing");
     fs::create_dir_all(&directory)?;
     let kubeconfig = directory.join(format!("{name}.kubeconfig"));
@@ -42,7 +44,8 @@ pub(super) fn find(options: &ClusterOptions, stages: &mut Stages) -> Result<Runn
     Ok(cluster)
 }
 
-/// The user's kubectl, which knows how to sign in; else one of our own.
+/// Returns the user's kubectl, which knows how to authenticate, or our own kubectl if the user has
+/// none.
 pub(super) fn kubectl(stages: &mut Stages) -> Result<PathBuf> {
     match process::find("kubectl") {
         Some(kubectl) => Ok(kubectl),

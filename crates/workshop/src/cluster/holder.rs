@@ -1,5 +1,5 @@
-//! Brings the embedded cluster up and down from outside: one process holds its namespaces, and
-//! ending that process ends everything in them.
+//! Starts and stops the embedded cluster from outside. One process, the holder, owns the cluster's
+//! Linux namespaces, and killing the holder kills every process in them.
 //!
 //! ```text
 //!  down -> clean -> spawn holder -> follow its progress -> up
@@ -29,9 +29,9 @@ use crate::{filesystem, workspace};
 
 /// The polling interval.
 const LOOK: Duration = Duration::from_millis(50);
-/// The whole start may not take longer, whatever its stages do.
+/// The timeout for the whole start, across all its stages.
 const START_LIMIT: Duration = Duration::from_mins(6);
-/// How long the kernel may take to end a killed process.
+/// How long a killed process may take to exit.
 const END_LIMIT: Duration = Duration::from_secs(20);
 
 /// Starts the cluster unless it is up, after removing the leftovers of an earlier
@@ -59,7 +59,7 @@ pub(super) fn up(layout: &Layout, release: KubernetesRelease, stages: &mut Stage
     result.map(|()| true)
 }
 
-/// Ends the cluster and removes every trace of it. Returns whether there was any.
+/// Stops the cluster and removes every trace of it. Returns whether there was anything to remove.
 pub(super) fn down(layout: &Layout) -> Result<bool> {
     let _lock = lock(layout)?;
     let found = has_leftovers(layout)?;
@@ -72,12 +72,12 @@ pub(super) fn is_up(layout: &Layout) -> bool {
     holder(layout).is_some() && control::ask(layout, &Request::Status).is_ok()
 }
 
-/// Whether a start is under way or was left half-done.
+/// Whether the cluster is still starting, or its start was interrupted.
 pub(super) fn is_half_up(layout: &Layout) -> bool {
     holder(layout).is_some() && !is_up(layout)
 }
 
-/// A process inside the cluster, for entering its namespaces.
+/// Returns the id of a process inside the cluster, through which its namespaces can be entered.
 pub(super) fn inside(layout: &Layout) -> Result<u32> {
     let holder = holder(layout).with_context(|| {
         format!(
@@ -88,7 +88,7 @@ pub(super) fn inside(layout: &Layout) -> Result<u32> {
     child_of(holder).context("the cluster is just starting or ending")
 }
 
-/// Two commands that change the same cluster wait for each other.
+/// Takes the cluster's lock, so that two commands that change the same cluster wait for each other.
 fn lock(layout: &Layout) -> Result<File> {
     let path = layout.lock();
     if let Some(directory) = path.parent() {
@@ -106,7 +106,8 @@ fn lock(layout: &Layout) -> Result<File> {
 /// Starts the holder, detached from the terminal and from this process.
 fn spawn(layout: &Layout, release: KubernetesRelease) -> Result<Child> {
     fs::create_dir_all(layout.logs())?;
-    // Made here, on the host's loopback; the cluster accepts on it from within.
+    // The API server's port is opened here, on the host's loopback. The cluster inherits the
+    // socket, and accepts connections on it from inside its own network namespace.
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let log = File::create(layout.logs().join("holder.log"))?;
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -141,14 +142,14 @@ fn spawn(layout: &Layout, release: KubernetesRelease) -> Result<Child> {
     Ok(child)
 }
 
-/// Shows the start's stages as they come, until the cluster is up.
+/// Prints each stage of the start as the holder reports it, until the cluster is up.
 fn follow(layout: &Layout, holder: &mut Child, stages: &mut Stages) -> Result<()> {
     let begun = Instant::now();
     let mut seen = 0;
     let mut next = || -> Result<(String, String)> {
         loop {
             let text = fs::read_to_string(layout.progress()).unwrap_or_default();
-            // A line without its end is still being written.
+            // A line without a newline is still being written.
             let complete = text.rfind('\n').map_or("", |end| &text[..end]);
             if let Some(line) = complete.lines().nth(seen) {
                 seen += 1;
@@ -189,8 +190,8 @@ fn clean(layout: &Layout) -> Result<()> {
     if let Some(pid) = holder(layout) {
         end(pid)?;
     }
-    // A holder that was killed takes its namespaces along a moment later; a start that was
-    // interrupted may have left processes that no file names. Both are in the control group.
+    // The processes in a killed holder's namespaces exit only a moment later, and an interrupted
+    // start may have left processes that no PID file lists. Killing the control group covers both.
     let hierarchies = Hierarchies::find()?;
     hierarchies.kill(&layout.cgroup())?;
     hierarchies.remove(&layout.cgroup())?;
@@ -211,7 +212,7 @@ fn has_leftovers(layout: &Layout) -> Result<bool> {
     Ok(layout.state().exists() || Hierarchies::find()?.exists(&layout.cgroup()))
 }
 
-/// Kills the holder and waits until its namespaces' first process is gone too.
+/// Kills the holder, and waits until process 1 of its PID namespace has exited too.
 fn end(pid: u32) -> Result<()> {
     let first = child_of(pid);
     for pid in std::iter::once(pid).chain(first) {
@@ -232,7 +233,7 @@ fn end(pid: u32) -> Result<()> {
     Ok(())
 }
 
-/// The holder's process id, when it is alive and still the one that was started.
+/// The holder's process id, if that process is alive and the id has not been reused.
 fn holder(layout: &Layout) -> Option<u32> {
     let text = fs::read_to_string(layout.holder()).ok()?;
     let (pid, when) = text.split_once(' ')?;
@@ -241,14 +242,15 @@ fn holder(layout: &Layout) -> Option<u32> {
     (is_alive(pid) && began(pid)?.to_string() == when).then_some(pid)
 }
 
-/// The fields of `/proc/PID/stat` after the program's name, which may hold anything.
+/// The fields of `/proc/PID/stat` after the program's name. The name is skipped because it may
+/// contain any character.
 fn stat(pid: u32) -> Option<Vec<String>> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, rest) = text.rsplit_once(") ")?;
     Some(rest.split_whitespace().map(str::to_owned).collect())
 }
 
-/// When a process began, in the kernel's ticks since the machine started.
+/// A process' start time, in kernel ticks since boot.
 fn began(pid: u32) -> Option<u64> {
     stat(pid)?.get(19)?.parse().ok()
 }
@@ -258,7 +260,7 @@ fn is_alive(pid: u32) -> bool {
     stat(pid).is_some_and(|fields| !matches!(fields.first().map(String::as_str), Some("Z" | "X")))
 }
 
-/// The one child of the holder: process 1 of the cluster.
+/// Returns the holder's only child, which is process 1 of the cluster.
 fn child_of(parent: u32) -> Option<u32> {
     fs::read_dir("/proc")
         .ok()?

@@ -1,4 +1,4 @@
-//! A control group for work that may take only the processor time that clusters leave.
+//! A control group for background work, which gets only the CPU time that clusters leave unused.
 //!
 //! `nice` is not enough, because it ranks a process only within its own session or control group.
 
@@ -8,11 +8,11 @@ use super::cgroups::Hierarchies;
 
 const NAME: &str = "dynomite-idle";
 
-/// The group exists until this is dropped.
+/// A guard: the control group exists until this value is dropped.
 pub struct IdleGroup(Hierarchies);
 
 impl IdleGroup {
-    /// Creates the group, which only root can.
+    /// Creates the group, which requires root.
     pub fn create() -> Option<Self> {
         let hierarchies = Hierarchies::find().ok()?;
         hierarchies.create(NAME).ok()?;
@@ -20,7 +20,7 @@ impl IdleGroup {
         Some(Self(hierarchies))
     }
 
-    /// A process joins the group by writing its id into this file, while the group exists.
+    /// Returns the file into which a process writes its id to join the group, if the group exists.
     pub fn entrance() -> Option<PathBuf> {
         Hierarchies::find().ok()?.processors_entrance(NAME)
     }
@@ -28,7 +28,7 @@ impl IdleGroup {
 
 impl Drop for IdleGroup {
     fn drop(&mut self) {
-        // Another run may still use it.
+        // This fails if another run still uses the group, which is fine.
         let _ = self.0.remove(NAME);
     }
 }

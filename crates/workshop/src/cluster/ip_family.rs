@@ -1,11 +1,11 @@
-//! The addresses of the embedded cluster. They lie in 198.18.0.0/15, which is reserved for tests, or in
-//! a unique local range, so nothing real is shadowed.
+//! The addresses of the embedded cluster. They lie in 198.18.0.0/15, which is reserved for tests,
+//! or in an IPv6 unique local range, so they do not shadow any real address.
 
 use std::net::{IpAddr, Ipv6Addr};
 
 use super::locations::Node;
 
-/// The only family that nodes, pods and Services have.
+/// The IP family of all nodes, pods and Services. The cluster is never dual-stack.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum IpFamily {
     #[default]
@@ -44,7 +44,7 @@ impl IpFamily {
         self.address([18, 0, 10 + node.index])
     }
 
-    /// An address with the prefix of the nodes' network.
+    /// Formats `address` with the prefix length of the nodes' network.
     pub(super) fn among_nodes(self, address: IpAddr) -> String {
         self.with_prefix(address, [24, 64])
     }
@@ -70,7 +70,7 @@ impl IpFamily {
         self.with_prefix(self.address([19, node.index, 0]), [24, 64])
     }
 
-    /// The address that stands for all.
+    /// The wildcard address.
     pub(super) fn any(self) -> &'static str {
         match self {
             Self::V4 => "0.0.0.0",
@@ -78,7 +78,8 @@ impl IpFamily {
         }
     }
 
-    /// A shell command that lets a network namespace forward. New IPv6 addresses then work at once.
+    /// A shell command that enables IP forwarding in a network namespace. For IPv6 it also turns
+    /// off duplicate address detection, so that new addresses work at once.
     pub(super) fn forwarding(self) -> &'static str {
         match self {
             Self::V4 => "echo 1 > /proc/sys/net/ipv4/ip_forward",

@@ -1,4 +1,4 @@
-//! A cluster made by kind, for machines with Docker.
+//! A cluster created by kind, for machines with Docker.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -70,7 +70,7 @@ pub(super) fn kubeconfig(name: &str) -> PathBuf {
     kind.join(format!("{name}.kubeconfig"))
 }
 
-/// Gives all nodes the images of an archive.
+/// Loads the images of an archive into all nodes.
 pub(super) fn load(name: &str, archive: &Path) -> Result<()> {
     process::read(kind(&["load", "image-archive", "--name", name]).arg(archive)).map(drop)
 }

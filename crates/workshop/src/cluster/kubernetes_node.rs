@@ -1,4 +1,5 @@
-//! One node: its network, control groups, containerd, kubelet and kube-proxy; how it dies and comes back.
+//! One node of the embedded cluster: its network, control groups, containerd, kubelet and
+//! kube-proxy, and how it is powered off and on.
 
 use std::fs;
 use std::io::Write;
@@ -60,7 +61,8 @@ pub(super) fn route_services(family: IpFamily, node: Node) -> Result<()> {
 }
 
 impl Host {
-    /// Connects a node and starts its containerd with the images it cannot pull.
+    /// Connects a node to the network, starts its containerd, and imports the images that the node
+    /// cannot pull.
     pub(super) fn power_on(&self, node: Node, archives: &[PathBuf]) -> Result<()> {
         connect(self.layout.family(), node)?;
         self.write_configuration(node)?;
@@ -104,7 +106,8 @@ impl Host {
             ("root-dir", &format!("{directory}/kubelet")),
             ("cert-dir", &format!("{directory}/kubelet/pki")),
             ("node-labels", &labels),
-            // Measuring a container reads dozens of files, and only evictions need the result.
+            // Collecting a container's resource usage reads dozens of files, and only evictions
+            // need the result.
             ("housekeeping-interval", "60s"),
         ]);
         let proxy = arguments(&[("config", &format!("{directory}/kube-proxy.yaml"))]);
@@ -135,7 +138,7 @@ impl Host {
         disconnect(node)
     }
 
-    /// A program in the network and the control group of a node.
+    /// Describes a component that runs `program` in the network and the control group of a node.
     pub(super) fn component(
         &self,
         node: Node,
@@ -157,7 +160,8 @@ impl Host {
         format!("{}/{}", self.layout.cgroup(), node.name)
     }
 
-    /// Beside the pods' groups: containerd, its shims and the kubelet are no part of any pod.
+    /// The control group of containerd, its shims and the kubelet. They belong to no pod, so it is
+    /// a sibling of the pods' groups.
     fn system_group(&self, node: Node) -> String {
         format!("{}/system", self.group(node))
     }
@@ -203,13 +207,14 @@ impl Host {
     }
 }
 
-/// Takes a node off the network, or puts it back: its processes notice nothing but silence.
+/// Disconnects a node from the network, or reconnects it. Its processes get no error: their packets
+/// are simply lost.
 pub(super) fn set_cable(node: Node, connected: bool) -> Result<()> {
     let state = if connected { "up" } else { "down" };
     ip(&format!("link set {} {state}\n", node.cable()))
 }
 
-/// Removes the node's network, if any. The cable is deleted explicitly, because the
+/// Removes the node's network, if any. The cable (a veth pair) is deleted explicitly, because the
 /// kernel cleans up a deleted namespace only later.
 fn disconnect(node: Node) -> Result<()> {
     if has_cable(node)? {
@@ -225,7 +230,8 @@ fn has_cable(node: Node) -> Result<bool> {
     process::succeeds(Command::new("ip").args(["link", "show", &node.cable()]))
 }
 
-/// Makes the node's network: a namespace, a cable to the bridge, routes to everyone's pods.
+/// Creates the node's network: a namespace, a veth pair to the bridge, and routes to the pods of
+/// all nodes.
 fn connect(family: IpFamily, node: Node) -> Result<()> {
     let (name, cable) = (node.name, node.cable());
     disconnect(node)?;
@@ -290,7 +296,8 @@ fn batch(ip: &mut Command, commands: &str) -> Result<()> {
     Ok(())
 }
 
-/// The socket appears before containerd answers on it, so it is asked for its version.
+/// Waits until containerd answers a version request. Its socket appears before it is ready, so the
+/// socket alone proves nothing.
 fn wait_for_containerd(socket: &Path, check: impl Fn() -> Result<()>) -> Result<()> {
     let begun = Instant::now();
     loop {
@@ -311,7 +318,7 @@ fn ctr(socket: &Path) -> Command {
     command
 }
 
-/// Gives a node the images of an archive.
+/// Imports the images of an archive into a node's containerd.
 pub(super) fn import(socket: &Path, archive: &Path) -> Result<()> {
     let import = ["--namespace", "k8s.io", "images", "import"];
     let printed = process::read(ctr(socket).args(import).arg(archive))?;
@@ -330,7 +337,8 @@ fn unmount_below(directory: &Path) -> Result<()> {
     let inside: Vec<_> = mounts
         .lines()
         .filter_map(|line| line.split(' ').nth(1))
-        // The table writes blanks in paths as octal numbers; ours have none.
+        // The mount table escapes spaces in paths as octal numbers, but our paths contain no
+        // spaces.
         .filter(|path| Path::new(path) != directory && Path::new(path).starts_with(directory))
         .collect();
     for path in inside.into_iter().rev() {

@@ -11,7 +11,8 @@ use super::ip_family::IpFamily;
 /// volume in memory would count against that pod's memory limit.
 const STATE: &str = "/var/lib/dynomite-cluster";
 
-/// Longest name of a cluster: it is part of socket paths, which end at 108 bytes.
+/// The maximum length of a cluster's name. The name is part of socket paths, which are limited to
+/// 108 bytes.
 const NAME_LIMIT: usize = 20;
 
 /// The nodes, one per zone.
@@ -35,10 +36,10 @@ pub(super) const NODES: [Node; 3] = [
 
 pub(super) const API_PORT: u16 = 6443;
 
-/// One machine of the cluster, played by a network namespace and a control group.
+/// One machine of the cluster, simulated by a network namespace and a control group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Node {
-    /// From 1; part of its addresses.
+    /// The node's number, starting at 1. It is part of the node's addresses.
     pub(super) index: u8,
     /// Its name in Kubernetes.
     pub(super) name: &'static str,
@@ -57,12 +58,13 @@ impl Node {
             })
     }
 
-    /// Its IPv4 address in the range of its pods. Pods see it as the source of masqueraded packets.
+    /// The node's IPv4 address within its pod range. Pods see it as the source of masqueraded
+    /// packets.
     pub(super) fn gateway(self) -> Ipv4Addr {
         Ipv4Addr::new(198, 19, self.index, 1)
     }
 
-    /// The end of its cable at the bridge.
+    /// The name of the bridge-side end of the node's veth pair.
     pub(super) fn cable(self) -> String {
         format!("ve{}", self.index)
     }
@@ -96,7 +98,8 @@ impl Layout {
         })
     }
 
-    /// Only the start of a cluster, and the processes inside it, need the family.
+    /// Sets the IP family. It is needed only to start a cluster, and by the processes inside the
+    /// cluster.
     pub(super) fn with_family(self, family: IpFamily) -> Self {
         Self { family, ..self }
     }
@@ -114,7 +117,8 @@ impl Layout {
         Path::new(STATE).join(&self.name)
     }
 
-    /// Held while the cluster is brought up or down; outside the state, which is deleted meanwhile.
+    /// The lock file that is held while the cluster starts or stops. It is outside the state
+    /// directory, which is deleted while the lock is held.
     pub(super) fn lock(&self) -> PathBuf {
         Path::new(STATE).join(format!("{}.lock", self.name))
     }
@@ -124,12 +128,12 @@ impl Layout {
         self.state().join("holder")
     }
 
-    /// How far the start has come, one event a line.
+    /// The file that records the progress of the start, one event per line.
     pub(super) fn progress(&self) -> PathBuf {
         self.state().join("progress")
     }
 
-    /// The socket on which the cluster takes orders.
+    /// The socket on which the cluster accepts control requests.
     pub(super) fn control(&self) -> PathBuf {
         self.state().join("control.sock")
     }
@@ -167,7 +171,7 @@ impl Layout {
         self.node(node).join("containerd.sock")
     }
 
-    /// A `resolv.conf` that names the cluster's name server.
+    /// A `resolv.conf` that points to the cluster's DNS server.
     pub(super) fn resolv_conf(&self) -> PathBuf {
         self.state().join("resolv.conf")
     }

@@ -1,4 +1,4 @@
-//! The cluster's certificates, and kubeconfigs made of them.
+//! The cluster's certificates, and the kubeconfigs that embed them.
 
 use std::fs;
 use std::net::IpAddr;
@@ -14,7 +14,8 @@ use rcgen::{
     KeyUsagePurpose, SanType,
 };
 
-/// The certificate authority of one cluster; it lives only while the files are written.
+/// The certificate authority of one cluster. Its private key is kept only in memory, while the
+/// files are written.
 pub(super) struct Authority {
     directory: PathBuf,
     issuer: Issuer<'static, KeyPair>,
@@ -26,9 +27,9 @@ pub(super) struct Subject<'a> {
     pub(super) common_name: &'a str,
     /// The group, for Kubernetes.
     pub(super) organization: Option<&'a str>,
-    /// Names and addresses it serves under; none for clients.
+    /// The DNS names of a server certificate. Empty for a client.
     pub(super) names: &'a [&'a str],
-    /// See `names`.
+    /// The IP addresses of a server certificate. Empty for a client.
     pub(super) addresses: &'a [IpAddr],
 }
 

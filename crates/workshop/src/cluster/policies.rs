@@ -1,8 +1,8 @@
 //! Enforces network policies on a node, with the Kubernetes project's `kube-network-policies`.
 //!
-//! The enforcer judges the first packet of each connection, which it reads from a netfilter queue.
-//! It fills the queue by an nftables rule that some kernels lack (`CONFIG_NFT_QUEUE`), so an
-//! iptables rule does the same here.
+//! That program, the enforcer, reads the first packet of each connection from a netfilter queue,
+//! and allows or drops it. It normally fills the queue with an nftables rule, which some kernels do
+//! not support (`CONFIG_NFT_QUEUE`). So an iptables rule fills the queue here.
 
 use std::process::Command;
 
@@ -16,7 +16,7 @@ use crate::process;
 use crate::stage::Stages;
 use crate::tools::need;
 
-/// The last part of the component's name.
+/// The suffix of the enforcer's component name, as in `node1-policies`.
 const ENFORCER: &str = "policies";
 /// The number of the netfilter queue.
 const QUEUE: &str = "100";
@@ -28,7 +28,7 @@ pub(super) fn prepare(stages: &mut Stages) -> Result<()> {
     programs::build_enforcer(stages)
 }
 
-/// Starts the node's enforcer, unless it runs.
+/// Starts the node's enforcer, unless it is already running.
 pub(super) fn start(host: &Host, node: Node) -> Result<()> {
     let kubeconfig = host.layout.pki().join("admin.kubeconfig");
     let arguments = arguments(&[
@@ -40,10 +40,11 @@ pub(super) fn start(host: &Host, node: Node) -> Result<()> {
     host.supervisor.start(enforcer)
 }
 
-/// Whether the enforcer reads the queue. It does so once it knows all pods and policies.
+/// Whether the enforcer is reading the queue. It starts reading once it has loaded all pods and
+/// policies.
 pub(super) fn is_ready(node: Node) -> bool {
     let queues = process::read(in_node(node).args(["cat", "/proc/net/netfilter/nfnetlink_queue"]));
-    // The file is missing until the enforcer has made the kernel load its module.
+    // The file does not exist until the enforcer causes the kernel to load the queue module.
     queues.is_ok_and(|queues| !queues.is_empty())
 }
 

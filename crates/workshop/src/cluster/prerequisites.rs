@@ -62,7 +62,8 @@ fn missing() -> Vec<NeededProgram> {
     missing
 }
 
-/// Installs what is missing, or says what is missing and how to get it.
+/// Installs the missing packages, or fails with a message that lists them and explains how to get
+/// them.
 pub(super) fn ensure_installed(stages: &mut Stages) -> Result<()> {
     let missing = missing();
     if missing.is_empty() {

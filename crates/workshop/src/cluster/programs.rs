@@ -19,17 +19,19 @@ const SHOWN_LINES: usize = 20;
 
 /// One Go module and what is built from it.
 struct Module {
-    /// Its folder and the name of its program.
+    /// The name of the module's folder, and of the program that is built from it.
     name: &'static str,
-    /// The package, as `go build` takes it.
+    /// The package argument for `go build`.
     package: &'static str,
-    /// The dependency that gives the program its version.
+    /// The dependency whose version in `go.mod` becomes the program's version.
     versioned: Option<&'static str>,
-    /// Makes linker flags of that version.
+    /// Returns the linker flags that embed that version in the program.
     link: fn(&str) -> String,
-    /// A program that has little to do compiles faster without optimisation.
+    /// Whether to compile with optimisation. A program that has little to do is built without,
+    /// which is faster.
     optimised: bool,
-    /// Symbolic links to the program. The name selects the component.
+    /// The names of symbolic links to the program. The name by which it is started selects the
+    /// Kubernetes component.
     names: &'static [&'static str],
     /// Shown to the user during the build.
     purpose: &'static str,
@@ -96,7 +98,8 @@ fn no_version(_version: &str) -> String {
     String::new()
 }
 
-/// Without a version the server calls itself a template that neither helm nor kubectl can parse.
+/// The linker flags for Kubernetes. Without them the API server reports a placeholder as its
+/// version, which neither helm nor kubectl can parse.
 fn kubernetes_version(version: &str) -> String {
     let mut numbers = version.trim_start_matches('v').split('.');
     let (major, minor) = (
@@ -117,7 +120,7 @@ fn helm_version(version: &str) -> String {
     format!(" -X helm.sh/helm/v4/internal/version.version={version}")
 }
 
-/// Which Kubernetes the embedded cluster runs.
+/// The Kubernetes release that the embedded cluster runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum KubernetesRelease {
     /// Prebuilt programs of a supported version, downloaded in seconds.
@@ -150,17 +153,17 @@ impl KubernetesRelease {
 /// Everything that the embedded cluster runs.
 #[derive(Clone, Debug)]
 pub(super) struct Programs {
-    /// Holds the control plane's programs, kubelet and kubectl, each by its name.
+    /// The directory with the control plane's programs, kubelet and kubectl.
     kubernetes: PathBuf,
     pub(super) etcd: PathBuf,
-    /// The program `CoreDNS`, static.
+    /// The statically linked `CoreDNS` binary.
     pub(super) coredns: PathBuf,
-    /// The program that holds a pod's namespaces, static.
+    /// The statically linked pause program, which keeps a pod's namespaces alive.
     pub(super) pause: PathBuf,
 }
 
 impl Programs {
-    /// Downloads or builds the programs that the cache lacks.
+    /// Downloads or builds the programs that are not in the cache yet.
     pub(super) fn ensure(release: KubernetesRelease, stages: &mut Stages) -> Result<Self> {
         let [kubernetes, etcd, coredns] = match release {
             KubernetesRelease::Finished => [
@@ -177,7 +180,7 @@ impl Programs {
         Self::of(kubernetes, &etcd, &coredns)
     }
 
-    /// The programs in the cache; an error says that some are missing.
+    /// Returns the programs in the cache, and fails if some are missing.
     pub(super) fn cached(release: KubernetesRelease) -> Result<Self> {
         let [kubernetes, etcd, coredns] = match release {
             KubernetesRelease::Finished => {
@@ -255,7 +258,7 @@ fn ensure_built(module: &Module, stages: &mut Stages) -> Result<PathBuf> {
     stages.run(&format!("building {}", module.name), |stage| {
         stage.note(module.purpose);
         let _lock = workspace::lock("lock", stage)?;
-        // Another process may have built the program while it held the lock.
+        // Another process may have built the program while we waited for the lock.
         if !directory.is_dir() {
             build(module, &flags, &directory, stage)?;
         }
@@ -264,7 +267,8 @@ fn ensure_built(module: &Module, stages: &mut Stages) -> Result<PathBuf> {
     Ok(directory)
 }
 
-/// Builds beside the destination first, so that an interrupted build leaves nothing that looks whole.
+/// Builds in a temporary directory and then renames it, so that an interrupted build is not
+/// mistaken for a complete one.
 fn build(module: &Module, flags: &[String], directory: &Path, stage: &Stage) -> Result<()> {
     let toolchain = prebuilt::go_compiler(&sources(module), stage)?;
     let partial = directory.with_extension("partial");
@@ -306,7 +310,7 @@ fn build(module: &Module, flags: &[String], directory: &Path, stage: &Stage) -> 
     fs::rename(&partial, directory).with_context(|| format!("naming {}", directory.display()))
 }
 
-/// How many packages the program is made of: the length of the progress bar.
+/// Counts the packages that the program consists of, as the length of the progress bar.
 fn count_packages(compiler: &Path, module: &Module) -> Result<u64> {
     let output = process::go(compiler, &sources(module))
         .args(["list", "-deps", module.package])
@@ -348,7 +352,8 @@ fn required_version(module: &Module, dependency: &str) -> Result<String> {
         .with_context(|| format!("{} does not require {dependency}", path.display()))
 }
 
-/// The directory of exactly this program: its name holds a digest of all that goes into it.
+/// The cache directory for this exact build of the program. Its name contains a digest of all build
+/// inputs.
 fn destination(module: &Module, flags: &[String]) -> Result<PathBuf> {
     let mut inputs = Vec::new();
     for file in filesystem::list(&sources(module))? {

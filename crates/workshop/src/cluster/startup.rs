@@ -33,7 +33,8 @@ const ADDONS: &str = include_str!("../../config/addons.yaml");
 const STAGE_LIMIT: Duration = Duration::from_mins(3);
 /// The polling interval.
 const LOOK: Duration = Duration::from_millis(200);
-/// The magic number of overlayfs, which cannot hold another overlay.
+/// The file system magic number of overlayfs. containerd's overlay mounts cannot be placed on
+/// another overlayfs.
 const OVERLAYFS: i64 = 0x794c_7630;
 
 /// A cluster that has started.
@@ -51,7 +52,8 @@ enum Power {
     Off,
 }
 
-/// Runs as process 1 or, beneath it, as the cluster.
+/// The entry point inside the namespaces. Process 1 only reaps children, and its child starts and
+/// runs the cluster.
 pub(super) fn run(layout: &Layout, release: KubernetesRelease) -> Result<()> {
     if std::process::id() == 1 {
         reap(layout, release)
@@ -64,8 +66,9 @@ pub(super) fn run(layout: &Layout, release: KubernetesRelease) -> Result<()> {
     }
 }
 
-/// Orphans become children of process 1, so it does nothing but wait for children; it ends, and
-/// with it everything in the namespaces, when the cluster's process does.
+/// Runs as process 1: starts the cluster's process, and then reaps children, because orphans become
+/// children of process 1. When the cluster's process exits, process 1 exits too, which kills
+/// everything in the namespaces.
 fn reap(layout: &Layout, release: KubernetesRelease) -> Result<()> {
     let cluster = Command::new("/proc/self/exe")
         .args(["cluster", "--name", layout.name()])
@@ -106,17 +109,20 @@ fn start(layout: &Layout, release: KubernetesRelease) -> Result<()> {
     };
     kubernetes_node::create_network(layout.family())?;
     control_plane::write_credentials(layout, port)?;
-    // For an empty file, containerd would copy the machine's own, which may be a link into the hidden `/run`.
+    // The file must not be empty, or containerd would copy the machine's `resolv.conf` instead.
+    // That may be a link into `/run`, which our own mount hides.
     let nobody = "nameserver 127.0.0.1\n";
     fs::write(layout.state().join("resolv-none.conf"), nobody)?;
     for component in control_plane::api(layout, &host.programs)? {
         host.supervisor.start(component)?;
     }
     forward(outside);
-    // The same port inside, so that one kubeconfig serves on both sides.
+    // Listen on the same port inside the cluster, so that one kubeconfig works both inside and
+    // outside.
     forward(TcpListener::bind((Ipv4Addr::LOCALHOST, port))?);
 
-    // The nodes' first steps need no API server, and the API server takes its time.
+    // The API server is slow to start, and powering on the nodes does not need it, so do both in
+    // parallel.
     thread::scope(|scope| -> Result<()> {
         let nodes = NODES.map(|node| {
             let (host, archives) = (&host, &archives);
@@ -158,7 +164,7 @@ fn start(layout: &Layout, release: KubernetesRelease) -> Result<()> {
 }
 
 impl Running {
-    /// A status text for people: nodes first, then components.
+    /// A human-readable status: nodes first, then components.
     pub(super) fn report(&self) -> String {
         let nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
         let lines: Vec<_> = nodes
@@ -175,7 +181,8 @@ impl Running {
         format!("{}\n{}\n", lines.join("\n"), self.host.supervisor.report())
     }
 
-    /// Switches the enforcement of network policies. A node that is off follows when it starts.
+    /// Turns the enforcement of network policies on or off. A node that is powered off applies the
+    /// setting when it starts.
     pub(super) fn policies(&self, enforcement: PolicyEnforcement) -> Result<()> {
         let nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
         let on = enforcement == PolicyEnforcement::On;
@@ -198,7 +205,8 @@ impl Running {
             policies::start(&self.host, node)?;
         }
         for node in powered {
-            // A queue without a reader drops packets, also those that the policies allow.
+            // Wait for the enforcer first: a queue without a reader drops all packets, even those
+            // that the policies allow.
             wait_until("the enforcer of policies", &self.host, || {
                 Ok(policies::is_ready(node))
             })?;
@@ -225,8 +233,8 @@ impl Running {
             }
             (NodeAction::Stop, Power::Off) => Power::Off,
             (NodeAction::Stop, _) => {
-                // Record this first: a node that is half off counts as off, and starting
-                // it cleans up.
+                // Record this first. If powering off fails halfway, the node then counts as off,
+                // and starting it cleans up the rest.
                 nodes.insert(node.name, Power::Off);
                 self.host.power_off(node)?;
                 Power::Off
@@ -243,7 +251,8 @@ impl Running {
             (NodeAction::Start, other) => other,
         };
         nodes.insert(node.name, next);
-        // Tests reach Services from outside the nodes by way of one that is connected.
+        // Tests reach Services from outside through a route via one node, so that node must be
+        // connected.
         let connected = NODES
             .into_iter()
             .find(|node| nodes.get(node.name) == Some(&Power::On));
@@ -264,7 +273,7 @@ fn host_listener() -> Result<TcpListener> {
     Ok(listener)
 }
 
-/// Hands every connection to the API server, for as long as this process lives.
+/// Forwards every connection to the API server, until this process exits.
 fn forward(listener: TcpListener) {
     thread::spawn(move || {
         for client in listener.incoming().flatten() {
@@ -290,7 +299,8 @@ fn relay(client: &TcpStream, server: &TcpStream) -> std::io::Result<()> {
     Ok(())
 }
 
-/// An error on one side ends the other too, so that nothing waits for ever.
+/// Copies in one direction. An error shuts down both directions, so that the other side does not
+/// wait for ever.
 fn pump(mut from: &TcpStream, mut to: &TcpStream) {
     let how = match std::io::copy(&mut from, &mut to) {
         Ok(_) => std::net::Shutdown::Write,
@@ -304,7 +314,8 @@ fn pump(mut from: &TcpStream, mut to: &TcpStream) {
 fn isolate(layout: &Layout) -> Result<()> {
     let everything = MountPropagationFlags::REC;
     mount_change("/", everything | MountPropagationFlags::PRIVATE)?;
-    // The kubelet asks for mounts that spread into containers; they spread no further than here.
+    // The kubelet needs shared mounts, which propagate into containers. Because of the line above,
+    // they do not propagate to the host.
     mount_change("/", everything | MountPropagationFlags::SHARED)?;
     for directory in [
         "/run",
@@ -336,7 +347,8 @@ fn mount_memory(directory: &Path) -> Result<()> {
     .with_context(|| format!("mounting memory on {}", directory.display()))
 }
 
-/// Adds an event to the file that `cluster up` follows; a line each, whatever is in it.
+/// Appends an event to the progress file that `cluster up` reads. The text is JSON-encoded, so each
+/// event is one line.
 fn report(layout: &Layout, event: &str, text: &str) -> Result<()> {
     let mut file = OpenOptions::new()
         .create(true)
@@ -381,7 +393,8 @@ fn printed(host: &Host, arguments: &[&str]) -> Result<String> {
 }
 
 fn api_ready(host: &Host) -> Result<bool> {
-    // Much cheaper than kubectl, and the server needs the processor now.
+    // Try a TCP connection first: it is much cheaper than kubectl, and the starting server needs
+    // the CPU.
     if TcpStream::connect((Ipv4Addr::LOCALHOST, API_PORT)).is_err() {
         return Ok(false);
     }

@@ -1,10 +1,11 @@
-//! Runs the cluster's components as children: a log for each, a new start for what ends unasked.
+//! Runs the cluster's components as child processes, each with its own log, and restarts a
+//! component that exits unexpectedly.
 //!
 //! ```text
-//!            start            ends unasked, cluster up
+//!            start            exits, cluster is up
 //! (unknown) ------> Running ---------------------------> Waiting --RESTART_AFTER--> Running
-//!                     |  ends unasked, cluster starting
-//!                     |------------------------------> Failed (the start is given up)
+//!                     |  exits, cluster is starting
+//!                     |------------------------------> Failed (the cluster's start fails)
 //!                     | stop              start
 //!                     '------> Stopped ----------> Running
 //! ```
@@ -24,20 +25,20 @@ use super::cgroups::Hierarchies;
 
 /// The polling interval.
 const LOOK: Duration = Duration::from_millis(100);
-/// Before a component that ended is started again.
+/// The delay before a component that has exited is restarted.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
-/// How much of a log's end is looked at, and how many of its lines are shown.
+/// How many bytes are read from the end of a log, and how many of those lines are shown.
 const TAIL_BYTES: u64 = 8 * 1024;
 const TAIL_LINES: usize = 12;
 
 /// How a component is started.
 #[derive(Clone, Debug)]
 pub(super) struct Component {
-    /// Its name, and its log's.
+    /// The name of the component and of its log file.
     pub(super) name: String,
     pub(super) program: PathBuf,
     pub(super) arguments: Vec<String>,
-    /// The network namespace it runs in, when not the cluster's own.
+    /// The network namespace that the component runs in. `None` is the control plane's namespace.
     pub(super) network: Option<PathBuf>,
     /// A hard-coded directory that instances of the program must not share. Each
     /// instance sees an empty directory there; all other mounts are shared.
@@ -60,7 +61,8 @@ struct Supervised {
 
 struct Inner {
     entries: Vec<Supervised>,
-    /// While the cluster starts, a component that ends is an error, not something to heal.
+    /// Whether the cluster is still starting. During the start, a component that exits is an error
+    /// and is not restarted.
     starting: bool,
 }
 
@@ -91,7 +93,7 @@ impl Supervisor {
         Ok(supervisor)
     }
 
-    /// From now on components that end are started again.
+    /// Marks the cluster as started. From then on, components that exit are restarted.
     pub(super) fn started(&self) {
         self.lock().starting = false;
     }
@@ -118,7 +120,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Starts a stopped component as it was started before.
+    /// Restarts a stopped component with its original settings.
     pub(super) fn start_again(&self, name: &str) -> Result<()> {
         let component = self.component(name)?;
         self.start(component)
@@ -146,7 +148,8 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Fails when a component ended while the cluster starts, with the end of its log.
+    /// Fails if a component has exited during the cluster's start. The error includes the tail of
+    /// its log.
     pub(super) fn check(&self) -> Result<()> {
         let inner = self.lock();
         for entry in &inner.entries {
@@ -243,7 +246,8 @@ impl Supervisor {
             words.push(format!("--net={}", network.display()).into());
         }
         if let Some(directory) = component.own_directory {
-            // Private first: a mount on a shared one would appear everywhere.
+            // Make the mount point private first: a mount on a shared mount point would propagate
+            // to all other namespaces.
             let script = format!(
                 "mount --make-private {directory} && mount -t tmpfs tmpfs {directory} && exec \"$0\" \"$@\""
             );

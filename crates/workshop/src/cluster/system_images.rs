@@ -11,12 +11,12 @@ use crate::image::tree::Tree;
 use crate::stage::Stages;
 use crate::{filesystem, workspace};
 
-/// The image that holds a pod's namespaces.
+/// The pause image, which keeps a pod's namespaces alive.
 pub(super) const PAUSE: &str = "localhost/dynomite-cluster-pause:2";
-/// The cluster's name server.
+/// The image of the cluster's DNS server.
 pub(super) const COREDNS: &str = "localhost/dynomite-cluster-coredns:1";
 
-/// Packs the images that the cache lacks.
+/// Packs the images that are not in the cache yet.
 pub(super) fn ensure(programs: &Programs, stages: &mut Stages) -> Result<()> {
     for (reference, program, arguments) in [
         // With `-P`, the program starts nothing and only reaps the pod's orphans.
@@ -33,7 +33,7 @@ pub(super) fn ensure(programs: &Programs, stages: &mut Stages) -> Result<()> {
     Ok(())
 }
 
-/// The archives of all images, packed before.
+/// The archives of both images, which must have been packed already.
 pub(super) fn packed(programs: &Programs) -> Result<Vec<PathBuf>> {
     [&programs.pause, &programs.coredns]
         .into_iter()

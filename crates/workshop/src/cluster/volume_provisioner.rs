@@ -1,8 +1,9 @@
-//! Makes local volumes: a directory on the node that the scheduler chose becomes a `PersistentVolume`.
+//! Provisions local volumes: each `PersistentVolume` is a directory on the node that the scheduler
+//! chose.
 //!
 //! A volume of type `local` gets the pod's fsGroup, unlike a host path, and is lost with its node
-//! like a real local disk. The API server is asked by curl, so that this program needs no HTTP
-//! client, which every command on a fresh machine would have to compile.
+//! like a real local disk. Requests to the API server go through curl, because an HTTP client
+//! library would have to be compiled before any xtask command could run on a fresh machine.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -21,15 +22,15 @@ use super::control_plane::VOLUMES;
 use super::locations::{API_PORT, Layout, Node};
 use crate::filesystem;
 
-/// The provisioner that a `StorageClass` names to have its volumes made here.
+/// The provisioner name that a `StorageClass` sets to get its volumes from here.
 const PROVISIONER: &str = "dynomite.io/local-volumes";
-/// The mark of our volumes: Kubernetes expects it of every provisioner.
+/// The annotation that identifies our volumes. Kubernetes expects every provisioner to set it.
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// The delay before a failed operation is retried or a watch is restarted.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// Follows claims and volumes for as long as the cluster lives.
+/// Watches claims and volumes for as long as the cluster runs.
 pub(super) fn run(layout: &Layout) -> Result<()> {
     let (sender, changes) = mpsc::channel();
     for objects in ["persistentvolumeclaims", "persistentvolumes"] {
@@ -82,11 +83,13 @@ fn provision(api: &Api, layout: &Layout, claim: &Value) -> Result<()> {
     if text(&class, "/provisioner") != PROVISIONER {
         return Ok(());
     }
-    // The claim's UID in the name makes a second try find the volume of the first.
+    // The name contains the claim's UID, so a retry finds the volume that the first attempt
+    // created.
     let name = format!("local-{}", text(claim, "/metadata/uid"));
     let directory = directory(layout, node, &name)?;
     fs::create_dir_all(&directory)?;
-    // Like a new disk of most clouds: a pod without fsGroup may write, too.
+    // Make the directory world-writable, like a new disk in most clouds, so that a pod without
+    // fsGroup can write too.
     fs::set_permissions(&directory, Permissions::from_mode(0o777))?;
     let volume = volume(claim, &class, &name, node, &directory);
     api.ask("POST", "/api/v1/persistentvolumes", Some(&volume))
@@ -120,7 +123,8 @@ fn volume(claim: &Value, class: &Value, name: &str, node: &str, directory: &Path
     })
 }
 
-/// A directory has no size of its own, so a volume grows when its object says so.
+/// Expands a claim's volume. A directory has no size limit, so only the capacity in the volume and
+/// the claim needs updating.
 fn grow(api: &Api, claim: &Value) -> Result<()> {
     let wanted = &claim["spec"]["resources"]["requests"]["storage"];
     // The API server normalises quantities, so their text can be compared.
@@ -160,7 +164,8 @@ fn release(api: &Api, layout: &Layout, volume: &Value) -> Result<()> {
     }
     let name = text(volume, "/metadata/name");
     let node = "/spec/nodeAffinity/required/nodeSelectorTerms/0/matchExpressions/0/values/0";
-    // Anybody may have edited the object: only the directory that `provision` makes is deleted.
+    // Anybody may have edited the volume's path, so delete only a directory that `provision` would
+    // have created.
     ensure!(
         Path::new(path) == directory(layout, text(volume, node), name)?,
         "{path} is not a directory that was made for this volume"
@@ -193,7 +198,7 @@ fn is_leaving(object: &Value) -> bool {
     !text(object, "/metadata/deletionTimestamp").is_empty()
 }
 
-/// The API server, asked by curl with this component's certificate.
+/// A client of the API server, which runs curl with this component's certificate.
 struct Api {
     pki: PathBuf,
 }
@@ -216,8 +221,8 @@ impl Api {
         curl
     }
 
-    /// Forwards all objects and their changes. Restarts the watch when the API server
-    /// ends it.
+    /// Sends all objects and their changes to `changes`. Restarts the watch when the API server
+    /// closes it.
     fn watch(&self, objects: &str, changes: &Sender<Value>) {
         loop {
             if let Err(error) = self.watch_once(objects, changes) {
@@ -228,8 +233,9 @@ impl Api {
     }
 
     fn watch_once(&self, objects: &str, changes: &Sender<Value>) -> Result<()> {
-        // Version 0 begins with the server's cache as it is. Without a version the server waits for
-        // etcd to confirm the cache, which etcd 3.4 cannot do: the watch fails until a change comes.
+        // `resourceVersion=0` starts from whatever the API server has cached. Without a version,
+        // the server waits for etcd to confirm that the cache is current. etcd 3.4 cannot do that,
+        // so the watch would fail until something changes.
         let mut child = self
             .curl(&format!("/api/v1/{objects}?watch=true&resourceVersion=0"))
             .args(["--fail", "--no-buffer"])
@@ -260,7 +266,7 @@ impl Api {
         let mut curl = self.curl(path);
         curl.args(["--max-time", "20", "--request", method])
             .args(["--header", &format!("content-type: {kind}")])
-            // The status follows the answer on a line of its own.
+            // Append the HTTP status code to the response body, on a line of its own.
             .args(["--write-out", "\n%{http_code}"])
             .stdout(Stdio::piped());
         if body.is_some() {

@@ -1,4 +1,5 @@
-//! Files out of Debian packages without installing them: download, unpack, find what they link.
+//! Gets files out of Debian packages without installing them: downloads and unpacks the packages,
+//! and finds the libraries that their programs link.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,16 +13,18 @@ use super::tree::Tree;
 use crate::stage::Stage;
 use crate::{filesystem, process, tools, workspace};
 
-/// How deep a chain of library packages may be before we call it a mistake.
+/// The maximum depth of dependencies between library packages. A deeper chain is treated as an
+/// error.
 const MAX_DEPTH: usize = 12;
 
-/// The public key with which Debian signs the package lists of its release 13, until 2033. Other
-/// distributions lack it. Its fingerprint is `4158 7F7D B8C7 74BC CF13 1416 762F 67A0 B2C3 9DE4`.
+/// The public key with which Debian signs the package lists of Debian 13, valid until 2033. Other
+/// distributions do not ship it. Its fingerprint is `4158 7F7D B8C7 74BC CF13 1416 762F 67A0 B2C3
+/// 9DE4`.
 const RELEASE_KEY: &str = include_str!("../../config/debian-13-release-key.asc");
 
 pub const DEBIAN_13: &str = "trixie";
 
-/// The first needed tool that this machine lacks.
+/// The first required tool that is not installed on this machine.
 pub fn missing() -> Option<&'static str> {
     ["apt-get", "dpkg-deb"]
         .into_iter()
@@ -42,8 +45,9 @@ impl DebianPackages {
         Self::fetch(&Apt::of_machine()?, packages, scratch, stage)
     }
 
-    /// Like [`new`](Self::new), from Debian 13, which this machine need not run.
-    /// No file is pinned, because each point release removes the files that it replaces.
+    /// Like [`new`](Self::new), but takes the packages from Debian 13, whatever distribution this
+    /// machine runs. Versions are not pinned, because each point release removes the files that it
+    /// replaces.
     pub fn of_debian_13(packages: &[&str], scratch: &Path, stage: &Stage) -> Result<Self> {
         let keys = scratch.join("keys");
         filesystem::empty_directory(scratch)?;
@@ -51,7 +55,7 @@ impl DebianPackages {
         fs::write(keys.join("release.asc"), RELEASE_KEY)?;
         let trust = vec![
             option("Dir::Etc::TrustedParts", &keys),
-            // apt's own user may be unable to enter the checkout.
+            // Download as root, because apt's sandbox user may have no access to the checkout.
             "--option=APT::Sandbox::User=root".to_owned(),
         ];
         let entry =
@@ -81,7 +85,7 @@ impl DebianPackages {
         bail!("the packages {packages:?} depend on each other too deeply");
     }
 
-    /// Unpacks one file and tells which libraries its package depends on.
+    /// Unpacks one package file, and returns the library packages that it depends on.
     fn unpack(&mut self, package: &str, file: &Path) -> Result<Vec<String>> {
         process::read(
             Command::new("dpkg-deb")
@@ -194,13 +198,15 @@ impl Apt {
         let options = vec![
             option("Dir::State::Lists", &own.join("lists")),
             option("Dir::Cache", &own),
-            // An installed package may be newer than any that the sources have.
+            // Ignore the installed packages: one of them may be newer than any version that the
+            // sources offer.
             option("Dir::State::status", "/dev/null".as_ref()),
         ];
         Ok(Self { options })
     }
 
-    /// Reads the lists of one source into `scratch`, so the machine's configuration stays as it is.
+    /// Uses `entry` as the only source, with its package lists in `scratch`, so that the machine's
+    /// apt configuration stays unchanged.
     fn with_source(mut self, entry: &str, scratch: &Path, stage: &Stage) -> Result<Self> {
         let own = scratch.join("apt");
         fs::create_dir_all(own.join("lists/partial"))?;
@@ -242,7 +248,7 @@ fn source_entry(listing: &str) -> Option<String> {
     Some(format!("deb-src {address} {release} {component}\n"))
 }
 
-/// Downloads `packages` into the cache and gives the file of each.
+/// Downloads `packages` into the cache, and returns each package with its file.
 fn download(
     apt: &Apt,
     packages: &BTreeSet<String>,
@@ -284,7 +290,8 @@ fn archives(listing: &str) -> Vec<(String, String)> {
         .collect()
 }
 
-/// The shared libraries among a `Depends` field; of alternatives the first.
+/// The library packages in a `Depends` field. Where the field lists alternatives, only the first is
+/// considered.
 fn library_packages(depends: &str) -> Vec<String> {
     depends
         .split(',')

@@ -1,4 +1,5 @@
-//! Our image: the three static binaries, built so that neither checkout nor machine shows in them.
+//! Our image: three static binaries, built reproducibly, without paths of the checkout or the
+//! machine in them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,11 +22,11 @@ pub const BINARIES: [(&str, &str); 3] = [
     ("dynomite-server", "dynomite"),
 ];
 
-/// The user of all our processes; no name service knows it, which restricted pods need.
+/// The user id of all our processes. It is numeric and not root, as restricted pods require.
 const USER: u32 = 65_532;
 
-/// Where Debian and Ubuntu keep the public authorities. The machine's own bundle is not copied,
-/// because it also has the authorities that its administrator added.
+/// Where Debian and Ubuntu keep the public CA certificates. The machine's own bundle is not copied,
+/// because it also has the CAs that its administrator added.
 pub const PUBLIC_AUTHORITIES: &str = "/usr/share/ca-certificates/mozilla";
 
 /// Builds the binaries and packs them, if they changed.
@@ -94,9 +95,10 @@ pub fn earlier_checkout(commit: &str) -> PathBuf {
     workspace::target().join("earlier").join(commit)
 }
 
-/// Builds the image of an earlier commit in the same way.
+/// Builds the image of an earlier commit from a development build, like [`build_quick`].
 pub fn build_earlier(commit: &str, stage: &Stage) -> Result<()> {
-    // In our own directory, its programs would replace those that tests run.
+    // Use a separate target directory: in ours, the earlier commit's programs would overwrite those
+    // that tests run.
     let target = earlier_checkout(commit).join("target");
     compile(&check_out(commit, stage)?, &target, stage)?;
     let tree = development_tree(&target)?;
@@ -151,7 +153,8 @@ fn development_tree(target: &Path) -> Result<Tree> {
     let mut tree = base();
     for (_, name) in BINARIES {
         let stripped = elf::stripped(&target.join("debug").join(name), &scratch)?;
-        // `.cargo/development-rustc` says why the engine is not static here.
+        // `.cargo/development-rustc` explains why the engine is dynamically linked in a development
+        // build.
         if name == "dynomite" {
             elf::add_libraries(&mut tree, &stripped)?;
         } else {

@@ -8,10 +8,12 @@ use anyhow::{Context, Result, bail, ensure};
 use super::tree::Tree;
 use crate::{filesystem, process};
 
-/// Program header type of the loader's name; only dynamic programs have one.
+/// The type of the ELF program header that holds the loader's path. Only dynamically linked
+/// programs have it.
 const PT_INTERP: u32 = 3;
 
-/// The path of the loader that the 64-bit little-endian ELF file asks for, if it asks for one.
+/// The path of the dynamic loader of a 64-bit little-endian ELF file, or `None` if it is statically
+/// linked.
 pub fn interpreter(content: &[u8]) -> Result<Option<String>> {
     ensure!(
         content.starts_with(b"\x7fELF\x02\x01"),
@@ -76,7 +78,7 @@ pub(super) fn stripped(program: &Path, directory: &Path) -> Result<PathBuf> {
     Ok(copy)
 }
 
-/// Fails unless `path` runs in an empty image.
+/// Fails unless the program at `path` is statically linked, so that it can run in an empty image.
 pub fn ensure_static(path: &Path) -> Result<()> {
     let content = filesystem::read(path)?;
     match interpreter(&content).with_context(|| path.display().to_string())? {
@@ -88,8 +90,9 @@ pub fn ensure_static(path: &Path) -> Result<()> {
     }
 }
 
-/// Adds the libraries and the loader of the host's `binary` to `tree`. All libraries go beside the C library,
-/// because the image has no `ld.so.cache` that would name other folders, such as that of a newer GCC.
+/// Adds the libraries and the loader of the host's `binary` to `tree`. All libraries go into the C
+/// library's directory, because the image has no `ld.so.cache` that would point to other
+/// directories, such as that of a newer GCC.
 pub fn add_libraries(tree: &mut Tree, binary: &Path) -> Result<()> {
     let content = filesystem::read(binary)?;
     let Some(loader) = interpreter(&content)? else {
@@ -106,7 +109,8 @@ pub fn add_libraries(tree: &mut Tree, binary: &Path) -> Result<()> {
     tree.add_copy(&loader, Path::new(&loader))
 }
 
-/// The files named by a loader's `--list`, without the loader and the kernel's own.
+/// The libraries in the output of a loader's `--list`, without the loader itself and the kernel's
+/// vDSO.
 pub fn libraries(listing: &str) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for line in listing.lines() {

@@ -1,6 +1,7 @@
 //! The image of Kvrocks, from conda-forge.
 //!
-//! It also has the vendor's name, so that manifests run unchanged without a registry.
+//! The image is also tagged with the vendor's image name, so that manifests run unchanged without a
+//! registry.
 
 use anyhow::Result;
 
@@ -9,7 +10,8 @@ use super::{redis, store, unchanged};
 use crate::prebuilt::KVROCKS;
 use crate::stage::Stage;
 
-/// Raise it when the recipe changes: kept archives are then packed again.
+/// The version of this build recipe. Increase it when the recipe changes, so that cached archives
+/// are rebuilt.
 const RECIPE: u32 = 1;
 
 /// Packs the server with Debian's libraries, and with Redis' client, as the vendor does.

@@ -1,6 +1,7 @@
 //! The image of memcached, from the distribution's packages.
 //!
-//! It also has the official image's name, so that manifests run unchanged without a registry.
+//! The image is also tagged with the official image's name, so that manifests run unchanged without
+//! a registry.
 
 use anyhow::{Context, Result};
 
@@ -8,7 +9,8 @@ use super::debian::DebianPackages;
 use super::{directory, redis, store, unchanged};
 use crate::stage::Stage;
 
-/// Raise it when the recipe changes: kept archives are then packed again.
+/// The version of this build recipe. Increase it when the recipe changes, so that cached archives
+/// are rebuilt.
 const RECIPE: u32 = 1;
 
 /// Packs the server, and `memccapable`, which tests its protocol.
@@ -17,7 +19,8 @@ pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
     if !fresh && unchanged("memcached", &inputs).is_some() {
         return Ok(());
     }
-    // Newer builds of OpenSSL link zlib, and the name of that package does not mark it as a library.
+    // Newer builds of OpenSSL link zlib. Only dependencies named `lib*` are fetched automatically,
+    // so `zlib1g` must be listed.
     let packages = ["memcached", "libmemcached-tools", "zlib1g"];
     let debian = DebianPackages::new(&packages, &directory().join("memcached"), stage)?;
     let version = debian

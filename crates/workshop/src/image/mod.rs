@@ -33,16 +33,18 @@ pub use oci::{architecture, sha256_digits};
 pub use seaweedfs::program as seaweedfs;
 pub use static_build::{BuildDirectories, rustc};
 
-/// Our image: operator, sidecar and engine, as the tests and the demo name it.
+/// The name by which the tests and the demo refer to our image, which has the operator, sidecar and
+/// engine.
 pub const OURS: &str = "localhost/dynomite-operator:dev";
 
-/// The image of another build of the engine, made by `--engine PATH`.
+/// The image of another build of the engine, created by `--engine PATH`.
 pub const OTHER_ENGINE: &str = "localhost/dynomite-other:dev";
 
 /// The image of an earlier commit, from which rings are upgraded.
 pub const EARLIER: &str = "localhost/dynomite-earlier:dev";
 
-/// The limit on our image's compressed size: nodes pull the image while a ring waits.
+/// The limit on our image's compressed size. A ring waits while its nodes pull the image, so it
+/// must stay small.
 const OURS_LIMIT: u64 = 25 * 1024 * 1024;
 
 /// Which images to build.
@@ -67,17 +69,18 @@ pub enum Name {
 /// The arguments of `cargo xtask images`.
 #[derive(clap::Args, Default)]
 pub struct Arguments {
-    /// Builds only these images; without it, all of them.
+    /// Builds only these images. By default all images are built.
     #[arg(value_enum)]
     pub names: Vec<Name>,
-    /// Packs our image from the development build, in a fraction of the time: for trying things and
-    /// for tests, not for a registry.
+    /// Packs our image from the development build, which is much faster. Use it for experiments and
+    /// tests, not for a registry.
     #[arg(long)]
     pub quick: bool,
-    /// Packs this `dynomite` binary with its libraries into a second image, for interoperability.
+    /// Packs this `dynomite` binary with its libraries into a second image, for interoperability
+    /// tests.
     #[arg(long, value_name = "PATH")]
     pub engine: Option<PathBuf>,
-    /// Packs the store images again from what the package sources offer now.
+    /// Rebuilds the store images from the latest packages, even if they are cached.
     #[arg(long)]
     pub fresh: bool,
 }
@@ -88,14 +91,14 @@ pub struct ImageRecord {
     pub references: Vec<String>,
     /// Digest of the image's manifest.
     pub digest: String,
-    /// Bytes a registry would store.
+    /// The compressed size in bytes, as a registry would store the image.
     pub compressed: u64,
     /// Digest of the archive's inputs. The archive is rebuilt when this changes.
     inputs: String,
 }
 
-/// A program out of a package of the distribution, which is not installed. The program runs with
-/// this machine's own libraries.
+/// Unpacks a program from a package of the distribution, without installing the package. The
+/// program runs with this machine's own libraries.
 pub fn debian_program(package: &str, name: &str, stage: &Stage) -> Result<PathBuf> {
     let scratch = workspace::target().join("images").join(package);
     let program = scratch.join("usr/bin").join(name);
@@ -139,7 +142,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     result
 }
 
-/// Packs one image, if this machine has none yet or fresh packages are asked for.
+/// Packs one image, if it is not cached yet or the `bool` asks for fresh packages.
 type Build = fn(&Stage, bool) -> Result<()>;
 
 /// Builds the images as stages of a longer command.
@@ -171,7 +174,7 @@ pub fn build(arguments: &Arguments, stages: &mut Stages) -> Result<()> {
         if !wanted(name) {
             continue;
         }
-        // All of them take their libraries from Debian's packages.
+        // All these images take their libraries from Debian's packages.
         if let Some(tool) = debian::missing() {
             stages.skip(stage, &format!("{tool} is missing"));
         } else if is_prebuilt && !prebuilt::run_here() {
@@ -188,8 +191,8 @@ pub fn build(arguments: &Arguments, stages: &mut Stages) -> Result<()> {
     Ok(())
 }
 
-/// The archives built so far, sorted by name; each is taken by `ctr images import`,
-/// `kind load image-archive` and `docker load`.
+/// The archives built so far, sorted by name. Each is accepted by `ctr images import`, `kind load
+/// image-archive` and `docker load`.
 pub fn built() -> Vec<PathBuf> {
     records().keys().map(|name| archive(name)).collect()
 }
@@ -205,7 +208,8 @@ pub fn server(name: Name, server: &str, stages: &mut Stages) -> Result<PathBuf> 
     unpack(name.get_name(), server).context("this machine cannot build the image")?
 }
 
-/// The server of the image `name` as a program of this machine, once the image was built.
+/// Unpacks the program `server` from the image `name`, so that it runs on this machine. Returns
+/// `None` if the image has not been built.
 pub fn unpack(name: &str, server: &str) -> Option<Result<PathBuf>> {
     let digest = record(name)?.digest.replace(':', "-");
     let directory = directory().join("unpacked").join(digest);
@@ -254,12 +258,12 @@ fn record(name: &str) -> Option<ImageRecord> {
         .then(|| serde_json::from_slice(&text).ok())?
 }
 
-/// The record of `name` when it was made from `inputs` already.
+/// The record of the image `name`, if the image was already built from the same `inputs`.
 fn unchanged(name: &str, inputs: &str) -> Option<ImageRecord> {
     record(name).filter(|record| record.inputs == inputs)
 }
 
-/// Writes `spec` as the archive `name` and remembers what it was made from.
+/// Writes `spec` as the archive `name`, and records the digest of its inputs.
 fn store(name: &str, spec: &ImageSpec, inputs: String, stage: &Stage) -> Result<ImageRecord> {
     stage.note(&format!("packing {}", spec.references.join(", ")));
     let out = archive(name);
@@ -278,7 +282,7 @@ fn store(name: &str, spec: &ImageSpec, inputs: String, stage: &Stage) -> Result<
     Ok(record)
 }
 
-/// A size for people.
+/// Converts bytes to mebibytes, for display.
 #[expect(
     clippy::cast_precision_loss,
     reason = "no image comes near the 52 bits that a float keeps exactly"

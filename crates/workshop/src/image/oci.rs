@@ -16,17 +16,18 @@ use super::tree::{LayerEntry, Tree};
 pub struct ImageSpec {
     /// Full references with registry and tag, for example `localhost/redis:7`.
     pub references: Vec<String>,
-    /// Its one layer.
+    /// The files of the image's only layer.
     pub tree: Tree,
     /// `uid:gid` of its processes.
     pub user: String,
     /// Environment, `NAME=value` each.
     pub environment: Vec<String>,
-    /// Default command; empty when the pod always names one.
+    /// The default command. Empty if the pod always specifies a command.
     pub command: Vec<String>,
     /// `org.opencontainers.image.*` labels.
     pub labels: BTreeMap<String, String>,
-    /// Only an image that may reach a registry is worth more than the fastest level.
+    /// The gzip level. Only an image that may be pushed to a registry is worth a slower level than
+    /// the fastest.
     pub compression: Compression,
 }
 
@@ -34,7 +35,7 @@ pub struct ImageSpec {
 pub struct Written {
     /// Digest of the image's manifest, `sha256:…`: the same input gives the same digest.
     pub digest: String,
-    /// Bytes a registry would store and a node would pull.
+    /// The compressed size in bytes, which a registry would store and a node would pull.
     pub compressed: u64,
 }
 
@@ -100,7 +101,7 @@ pub fn write(spec: &ImageSpec, out: &Path) -> Result<Written> {
     Ok(Written { digest, compressed })
 }
 
-/// This machine's kind of processor, as images name it.
+/// This machine's CPU architecture, by the name that images use.
 pub fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -109,7 +110,8 @@ pub fn architecture() -> &'static str {
     }
 }
 
-/// The image configuration: `os` and `architecture` are required, containerd drops images without.
+/// The image configuration. `os` and `architecture` are required: containerd ignores an image
+/// without them.
 fn config(spec: &ImageSpec, diff_id: &str) -> Value {
     json!({
         "created": "1970-01-01T00:00:00Z",
@@ -127,7 +129,8 @@ fn config(spec: &ImageSpec, diff_id: &str) -> Value {
     })
 }
 
-/// Writes beside `out` first: an interrupted build must not leave half an archive behind.
+/// Writes a temporary file and renames it to `out`, so that an interrupted build leaves no partial
+/// archive.
 fn save(files: &Tree, out: &Path) -> Result<()> {
     let bytes = files.to_tar()?;
     if let Some(directory) = out.parent() {
@@ -188,7 +191,8 @@ pub fn sha256_digits(bytes: &[u8]) -> String {
         })
 }
 
-/// The tag of a full reference; a port's colon stands before the last slash.
+/// The tag of a full reference. Only the part after the last slash is searched, because a
+/// registry's port also follows a colon.
 fn tag(reference: &str) -> &str {
     let name = reference.rsplit('/').next().unwrap_or(reference);
     name.split_once(':').map_or("latest", |(_, tag)| tag)

@@ -1,4 +1,4 @@
-//! A Redis image from the distribution's packages, for clusters that reach no registry.
+//! A Redis image from the distribution's packages, for clusters that cannot reach a registry.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,14 @@ use super::{store, unchanged};
 use crate::stage::Stage;
 use crate::workspace;
 
-/// Raise it when the recipe changes: kept archives are then packed again.
+/// The version of this build recipe. Increase it when the recipe changes, so that cached archives
+/// are rebuilt.
 const RECIPE: u32 = 1;
 
-/// The programs that tests, demo and people use.
+/// The programs in the image, for tests, the demo and manual use.
 pub const PROGRAMS: [&str; 3] = ["redis-server", "redis-cli", "redis-benchmark"];
 
-/// The user of the upstream image, so that volumes fit both.
+/// The same user id as in the official image, so that a volume works with both images.
 pub const USER: u32 = 999;
 
 /// Packs the image, if this machine has none yet or `fresh` packages are asked for.
@@ -35,8 +36,8 @@ pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
     for program in PROGRAMS {
         unpacked.add_program(&mut tree, program)?;
     }
-    // Upstream's server looks at its own name to become a sentinel or a checker; only the server
-    // is of use here.
+    // Redis' server binary also acts as Sentinel or as a file checker, depending on its file name.
+    // Only the server is needed here.
     let spec = spec(
         vec![
             format!("localhost/redis:{major}"),

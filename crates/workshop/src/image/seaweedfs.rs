@@ -8,10 +8,11 @@ use super::{directory, elf, redis, store, unchanged};
 use crate::prebuilt::SEAWEEDFS;
 use crate::stage::Stage;
 
-/// Raise it when the recipe changes: kept archives are then packed again.
+/// The version of this build recipe. Increase it when the recipe changes, so that cached archives
+/// are rebuilt.
 const RECIPE: u32 = 4;
 
-/// The server itself, from the cache once it was fetched.
+/// The path of the server program, which is downloaded into the cache on first use.
 pub fn program(stage: &Stage) -> Result<PathBuf> {
     Ok(SEAWEEDFS.fetch(stage)?.join("weed"))
 }

@@ -1,4 +1,5 @@
-//! Compiles static, optimised binaries in which no directory of this machine shows.
+//! Compiles static, optimised binaries that contain no path of this machine, so that builds are
+//! reproducible.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -14,7 +15,7 @@ pub struct BuildDirectories {
     pub source: PathBuf,
     /// Cargo's output.
     pub target: PathBuf,
-    /// Has the sources of the dependencies.
+    /// Cargo's home directory, which holds the sources of the dependencies.
     pub cargo_home: PathBuf,
 }
 
@@ -43,7 +44,7 @@ impl BuildDirectories {
         let mut rust_flags: Vec<_> = RUST_FLAGS.map(OsString::from).into();
         rust_flags.extend(renaming("--remap-path-prefix="));
         rust_flags.extend(more_flags.iter().map(OsString::from));
-        // Some dependencies bring C code.
+        // Some dependencies contain C code, whose paths must be remapped too.
         let c_flags: Vec<_> = renaming("-ffile-prefix-map=").collect();
         let mut command = process::cargo();
         command
@@ -55,7 +56,8 @@ impl BuildDirectories {
             .env("CARGO_ENCODED_RUSTFLAGS", rust_flags.join(&OsString::from("\u{1f}")))
             .env("CFLAGS", c_flags.join(&OsString::from(" ")));
         for (package, binary) in binaries {
-            // In earlier commits, the sidecar's program is in the package of its own name.
+            // In earlier commits, the sidecar binary is built by a package with the binary's own
+            // name.
             let exists = self.source.join("crates").join(package).exists();
             command.args(["--package", if exists { package } else { binary }]);
         }
@@ -67,7 +69,8 @@ impl BuildDirectories {
         self.target.join(triple()).join("release").join(name)
     }
 
-    /// Each directory with its name in panics and debug data; the last match counts.
+    /// Each directory with the path that replaces it in panic messages and debug data. If several
+    /// match, the last one wins.
     fn renamed(&self) -> Result<[(PathBuf, &'static str); 4]> {
         Ok([
             (PathBuf::from(rustc(&["--print", "sysroot"])?), "/rust"),
@@ -80,7 +83,8 @@ impl BuildDirectories {
 
 const RUST_FLAGS: [&str; 3] = [
     "-Ctarget-feature=+crt-static",
-    // The profile's own `strip` is lost for packages with settings of their own.
+    // The profile's `strip` setting does not apply to packages that have their own profile
+    // settings.
     "-Cstrip=symbols",
     // A position-independent program reads its relocations at start and keeps them
     // in memory. Packed, they are 40 times smaller.

@@ -1,4 +1,5 @@
-//! The files of one image layer, in memory and in order, so that the same input makes the same bytes.
+//! The files of one image layer, kept in memory and sorted, so that the same input produces the
+//! same bytes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -37,7 +38,7 @@ impl Tree {
         self.entries.insert(path.to_owned(), entry);
     }
 
-    /// Adds a regular file made here.
+    /// Adds a regular file with the given text.
     pub fn add_text(&mut self, path: &str, text: &str) {
         self.add(
             path,
@@ -48,11 +49,12 @@ impl Tree {
         );
     }
 
-    /// Adds a copy of the host's file `from` (links are followed), executable when it is there.
+    /// Adds a copy of the host's file `from`, following links. The copy is executable if the
+    /// original is.
     pub fn add_copy(&mut self, path: &str, from: &Path) -> Result<()> {
         let content = filesystem::read(from)?;
         let executable = fs::metadata(from)?.permissions().mode() & 0o111 != 0;
-        // The host's umask must not reach the image's digest.
+        // Use fixed modes, so that the image's digest does not depend on the host's umask.
         let mode = if executable { 0o755 } else { 0o644 };
         self.add(path, LayerEntry::File { mode, content });
         Ok(())
@@ -76,7 +78,7 @@ impl Tree {
     }
 }
 
-/// Appends one entry with the fixed owner and time that make archives comparable.
+/// Appends one entry, with a fixed owner and time so that archives are reproducible.
 fn append(archive: &mut tar::Builder<Vec<u8>>, path: &str, entry: &LayerEntry) -> Result<()> {
     ensure!(!path.is_empty(), "an entry needs a name");
     let mut header = tar::Header::new_gnu();

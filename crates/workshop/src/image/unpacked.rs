@@ -1,4 +1,4 @@
-//! The stores of the images as programs of this machine, for tests that need no cluster.
+//! Unpacks the stores from their images to run on this machine, for tests that need no cluster.
 
 use std::fs;
 use std::io::Read;

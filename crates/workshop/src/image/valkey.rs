@@ -1,6 +1,7 @@
 //! The images of Valkey 9, from conda-forge, and of Valkey 8, which only Debian 13 has.
 //!
-//! They also have the vendor's names, so that manifests run unchanged without a registry.
+//! The images are also tagged with the vendor's image names, so that manifests run unchanged
+//! without a registry.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -15,10 +16,11 @@ use crate::prebuilt::VALKEY;
 use crate::stage::Stage;
 use crate::{filesystem, process, workspace};
 
-/// Raise it when the recipe changes: kept archives are then packed again.
+/// The version of this build recipe. Increase it when the recipe changes, so that cached archives
+/// are rebuilt.
 const RECIPE: u32 = 4;
 
-/// Packs the newest Valkey with Debian's libraries, and with the module of the tests.
+/// Packs the newest Valkey with Debian's libraries, and with the Redis module that the tests load.
 pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
     let version = VALKEY.version();
     let source = workspace::root().join("crates/dynomite-rig/src/module.c");
@@ -56,13 +58,14 @@ pub fn build_8(stage: &Stage, fresh: bool) -> Result<()> {
     if !fresh && unchanged("valkey8", &inputs).is_some() {
         return Ok(());
     }
-    // OpenSSL links zlib, and the name of that package does not mark it as a library.
+    // OpenSSL links zlib. Only dependencies named `lib*` are fetched automatically, so `zlib1g`
+    // must be listed.
     let packages = ["valkey-tools", "zlib1g"];
     let debian = DebianPackages::of_debian_13(&packages, &directory().join(DEBIAN_13), stage)?;
     let version = debian
         .version("valkey-tools")
         .context("the package valkey-tools was not unpacked")?;
-    // Server and checker are one binary. Its file name selects the program.
+    // The server and `valkey-check-rdb` are the same binary, whose file name selects its mode.
     let spec = spec(version, redis::base("valkey"), &debian, |name| {
         debian.program(&name.replace("server", "check-rdb"))
     })?;
@@ -80,7 +83,7 @@ fn spec(
         let program = locate(&target);
         tree.add_copy(&format!("usr/local/bin/{target}"), &program)?;
         libraries.add_libraries(&mut tree, &program)?;
-        // The official image has these names as well; pods start whichever they know.
+        // The official image has these `redis-*` links too, and pods may use either name.
         let link = format!("usr/local/bin/redis-{name}");
         tree.add(&link, LayerEntry::Link { target });
     }

@@ -1,4 +1,5 @@
-//! A connection to the ring: redis-cli on this machine, or in a pod, which works on every kind of cluster.
+//! A connection to the ring through redis-cli, which runs on this machine or in a pod. Running it
+//! in a pod works on every kind of cluster.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};
@@ -16,12 +17,12 @@ use crate::process;
 pub(super) const PORT: u16 = 8102;
 /// Where a node's containers find the ring's CA.
 pub(super) const CA_IN_POD: &str = "/run/dynomite/ca.crt";
-/// Makes kubectl print the password in the Secret for applications.
+/// The kubectl output format that prints the password from the ring's Secret for applications.
 pub(super) const PASSWORD: &str = "go-template={{.data.password | base64decode}}";
 /// The answer that acknowledges a write.
 pub(super) const OK: &str = r#""OK""#;
 
-/// The engine answers with an error long before this limit.
+/// The timeout for an answer. The engine's own timeouts return an error long before this.
 const ANSWERS_WITHIN: Duration = Duration::from_mins(1);
 
 pub(super) struct Client {
@@ -46,7 +47,7 @@ impl Client {
                 .args(["--container", "store", "--", "redis-cli", "--csv"])
                 .args(["-p", &PORT.to_string(), "--tls", "--cacert", CA_IN_POD]),
         )?;
-        // In the input, because everybody can read a process's arguments.
+        // Send the password on standard input, because every user can read a process's arguments.
         let answer = client.ask(&format!("AUTH {}", password.trim()))?;
         ensure!(answer == OK, "{} refused the password: {answer}", node.name);
         Ok(client)
@@ -83,7 +84,7 @@ impl Client {
 
 impl Drop for Client {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -1,4 +1,5 @@
-//! The demo's measurement: writes before and during the faults, and reads of every key after them.
+//! The demo's measurement: it writes before and during the faults, and reads every key back
+//! afterwards.
 
 use std::collections::BTreeSet;
 
@@ -9,33 +10,33 @@ use super::load::{Load, Writes};
 use super::sample_data::SampleData;
 use crate::stage::{Stages, say};
 
-/// A ring that serves, on a cluster or on this machine.
+/// The running ring that the demo tests, on a cluster or on this machine.
 pub(super) trait Subject {
     fn racks(&self) -> Vec<String>;
 
     fn connect(&self, rack: &str) -> Result<Client>;
 
-    /// Strikes one of `racks`, and returns when the ring has healed.
+    /// Injects faults into one of `racks`, and returns when the ring has healed.
     fn harm(&mut self, racks: &[String], load: &Load, stages: &mut Stages) -> Result<()>;
 
-    /// The ring's state for people.
+    /// The ring's state, as text for the user.
     fn view(&self) -> Result<String>;
 }
 
-/// What became of the ring and of the writes.
+/// The demo's result: the final state of the ring, and the counts of the writes.
 pub(super) struct Count {
     /// The view of the healed ring.
     view: String,
     loaded: u32,
     writes: Writes,
-    /// The acknowledged writes that at least one rack lacks.
+    /// The number of acknowledged writes that are missing in at least one rack.
     lost: usize,
 }
 
 impl Count {
     pub(super) fn take(ring: &mut impl Subject, keys: u32, stages: &mut Stages) -> Result<Self> {
         let racks = ring.racks();
-        // The client uses the first rack, so the faults strike the other racks.
+        // The client connects to the first rack, so the faults are injected into the other racks.
         let (home, others) = racks.split_first().context("the ring has no rack")?;
         let data = SampleData::new();
         let mut client = ring.connect(home)?;

@@ -10,10 +10,10 @@ use crate::cluster::{ClusterOrigin, RunningCluster};
 use crate::process;
 use crate::stage::{Stage, Stages, say};
 
-/// The ring must acknowledge so many writes after each fault, before the demo goes on.
+/// After each fault, the ring must acknowledge this many writes before the demo continues.
 pub(super) const WRITES: usize = 200;
 
-/// Strikes one of `racks`, and returns the healed ring.
+/// Injects faults into one of `racks`, and returns the healed ring.
 pub(super) fn inject(
     cluster: &RunningCluster,
     ring: &Ring,
@@ -94,14 +94,14 @@ pub(super) fn inject(
         say(&format!("\n{}\n", ring_status::view(cluster)?));
         Ok(ring)
     });
-    // The power returns after a failure too, because the cluster stays in use.
+    // Switch the zone back on even if the previous stage failed, because the cluster stays in use.
     announce(stages, &format!("switch {} on", victim.zone), |stage| {
         cluster.node(&victim.machine, NodeAction::Start)?;
         heal(&degraded?, stage)
     })
 }
 
-/// Runs a stage whose name stays on the terminal, above the changes of the nodes.
+/// Runs a stage whose name stays on the terminal, as a heading for the nodes' status changes.
 pub(super) fn announce<T>(
     stages: &mut Stages,
     name: &str,
@@ -113,8 +113,8 @@ pub(super) fn announce<T>(
     })
 }
 
-/// A node on another machine than the operator. The ring would serve without the operator, but
-/// nobody would write the status that the demo shows.
+/// Picks a node that is not on the operator's machine. The ring would serve without the operator,
+/// but the status that the demo shows would not be updated.
 fn victim<'a>(cluster: &RunningCluster, ring: &'a Ring, racks: &[String]) -> Result<&'a Node> {
     let get = ["--namespace", OPERATOR_NAMESPACE, "get", "pods"];
     let operator = process::read(

@@ -17,7 +17,7 @@ pub(super) const RELEASE: &str = "dynomite-operator";
 
 pub(super) const NAMESPACE: &str = "demo";
 
-/// The ring, and its name there.
+/// The example ring's manifest, and the ring's name in it.
 const EXAMPLE: &str = "deploy/examples/three-zones.yaml";
 pub(super) const RING: &str = "ring";
 
@@ -42,7 +42,7 @@ pub(super) fn install_operator(
     })
 }
 
-/// Whether the cluster has the definition of rings.
+/// Whether the `DynomiteCluster` CRD is installed in the cluster.
 pub(crate) fn exists(cluster: &RunningCluster) -> Result<bool> {
     let get = [
         "get",
@@ -52,7 +52,7 @@ pub(crate) fn exists(cluster: &RunningCluster) -> Result<bool> {
     Ok(!process::read(cluster.kubectl().args(get))?.is_empty())
 }
 
-/// Removes the rings of the demo and the guides with their data, the operator and the definitions.
+/// Removes the rings of the demo and the guides with their data, then the operator and the CRDs.
 pub(crate) fn remove(cluster: &RunningCluster, helm: &Path, stage: &Stage) -> Result<()> {
     if !exists(cluster)? {
         return Ok(());
@@ -64,7 +64,7 @@ pub(crate) fn remove(cluster: &RunningCluster, helm: &Path, stage: &Stage) -> Re
             .args(["delete", "--timeout=3m"]);
         process::run(kubectl.args(what), stage).map(drop)
     };
-    // The operator has to be there while the ring goes.
+    // Delete the rings first, because the operator must be running to finish their deletion.
     for namespace in ["default", NAMESPACE] {
         delete(&["dyn", "--all", "--namespace", namespace])?;
         let ours = "--selector=app.kubernetes.io/name=dynomite";
@@ -77,7 +77,7 @@ pub(crate) fn remove(cluster: &RunningCluster, helm: &Path, stage: &Stage) -> Re
     delete(&["--filename", "crds"])
 }
 
-/// Makes a namespace in which only pods of the restricted level may run.
+/// Creates a namespace that enforces the `restricted` Pod Security level.
 fn ensure_namespace(cluster: &RunningCluster, name: &str, stage: &Stage) -> Result<()> {
     let mut get = cluster.kubectl();
     if !process::capture(get.args(["get", "namespace", name]), stage)?.success {
@@ -113,8 +113,8 @@ fn by_helm(
         &format!("image.repository={repository},image.tag={tag}"),
     ]);
     if let (None, Some(digest)) = (image, image::digest("dynomite-operator")) {
-        // The tag of a local image stays when its content changes; only another annotation makes
-        // the pod template differ then, so that an operator that already runs is replaced.
+        // A rebuilt local image keeps its tag, so the pod template would not change. Put the
+        // image's digest into an annotation, so that a running operator is replaced.
         command.args([
             "--set-string",
             &format!("podAnnotations.dynomite\\.io/image={digest}"),
@@ -166,7 +166,7 @@ fn zones(cluster: &RunningCluster) -> Result<BTreeSet<String>> {
     Ok(said.split_whitespace().map(str::to_owned).collect())
 }
 
-/// The example with its racks in a cluster's own zones.
+/// Rewrites the example so that its racks use the zones of this cluster.
 fn in_zones(example: &str, zones: &BTreeSet<String>) -> Result<String> {
     const OURS: [&str; 3] = ["zone-a", "zone-b", "zone-c"];
     ensure!(

@@ -22,7 +22,7 @@ pub(super) struct Writes {
 }
 
 pub(super) struct Load {
-    /// Dropping it ends the writer.
+    /// Dropping this sender stops the writer thread.
     running: Sender<()>,
     acknowledged: Arc<AtomicUsize>,
     writer: JoinHandle<Result<Writes>>,

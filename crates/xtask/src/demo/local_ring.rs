@@ -16,12 +16,12 @@ use super::load::Load;
 use crate::stage::{Stage, Stages, say};
 use crate::{filesystem, process, workspace};
 
-/// The packages of the programs.
+/// The packages that build the programs of a local ring.
 const PACKAGES: [&str; 3] = ["dynomite-local", "dynomite-recovery", "dynomite-server"];
 const PROGRAM: &str = "dynomite-local";
-/// Their nodes have the addresses from 127.0.0.1 on.
+/// The racks. Their nodes listen on 127.0.0.1, 127.0.0.2 and 127.0.0.3, in this order.
 const RACKS: [&str; 3] = ["dc1-a", "dc1-b", "dc1-c"];
-/// The time limit for each change of the ring, and how often it is looked at meanwhile.
+/// The timeout for each change of the ring, and the polling interval.
 const CHANGES_WITHIN: Duration = Duration::from_mins(2);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
@@ -75,7 +75,8 @@ impl LocalRing {
         let (program, dir) = (programs.join(PROGRAM), workspace::target().join(name));
         stages.run("ring", |stage| {
             let mut status = Command::new(&program);
-            // It prints a table whenever the ring runs, but succeeds only if all nodes serve.
+            // `status` succeeds only if all nodes serve, but it prints a table whenever the ring is
+            // running. So check the output.
             let table = status.args(["status", "--dir"]).arg(&dir).output()?.stdout;
             ensure!(
                 table.is_empty(),
@@ -83,7 +84,7 @@ impl LocalRing {
                 dir.display()
             );
             filesystem::empty_directory(&dir)?;
-            // The default ports may belong to a ring of the user.
+            // Use free ports, because the user's own ring may be using the default ports.
             let port = workshop::ports::free(4)?.start;
             let mut start = Command::new(&program);
             start.args(["start", "--port", &port.to_string(), "--store"]);
@@ -196,7 +197,8 @@ impl Subject for LocalRing {
         })
     }
 
-    /// The exit code of `status` tells the ring's health, and is no failure.
+    /// Ignores the exit code of `status`, which reports the ring's health and not a failure of the
+    /// command.
     fn view(&self) -> Result<String> {
         let status = self.command(&["status"]).output()?;
         Ok(String::from_utf8(status.stdout)?.trim_end().to_owned())

@@ -35,7 +35,8 @@ pub(crate) struct Arguments {
     /// How many keys are loaded before the faults.
     #[arg(long, default_value_t = KEYS)]
     keys: u32,
-    /// Uses a local ring instead of a cluster. That is the default where no cluster can be had.
+    /// Uses a local ring instead of a Kubernetes cluster. This is the default on a machine that
+    /// cannot run a cluster.
     #[arg(long, conflicts_with_all = ["image", "context", "kubeconfig"])]
     local: bool,
     /// Uses this image from a registry instead of building and loading one; needed with
@@ -88,7 +89,7 @@ pub(crate) fn archives() -> [PathBuf; 2] {
     ["dynomite-operator", "valkey8"].map(image::archive)
 }
 
-/// Fails at once for what would otherwise fail after minutes of compiling.
+/// Checks up front for problems that would otherwise show only after minutes of compiling.
 fn check_prerequisites(arguments: &Arguments) -> Result<()> {
     ensure!(
         arguments.image.is_some() || !arguments.cluster.is_existing(),
@@ -140,7 +141,7 @@ impl Subject for ClusterRing<'_> {
     }
 }
 
-/// How to go on from here.
+/// The closing message, which shows how to use the ring and how to remove it.
 fn farewell(cluster: &RunningCluster, options: &cluster::ClusterOptions) -> String {
     let kubectl = cluster.kubectl.display();
     let remove = match (&cluster.origin, &options.name) {

@@ -11,11 +11,12 @@ use crate::cluster::RunningCluster;
 use crate::stage::{Stage, say};
 use crate::{plugin, process};
 
-/// The time limit for each change of the ring, and how often the status is read meanwhile.
+/// The timeout for each change of the ring, and the interval at which the status is polled.
 const CHANGES_WITHIN: Duration = Duration::from_mins(5);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// What `kubectl dynomite status` prints. Its exit code tells the ring's health, and is no failure.
+/// Returns what `kubectl dynomite status` prints. Its exit code is ignored, because it reports the
+/// ring's health and not a failure of the command.
 pub(super) fn view(cluster: &RunningCluster) -> Result<String> {
     let mut status = Command::new(plugin::program());
     status
@@ -40,7 +41,7 @@ pub(crate) struct Ring {
     pub(crate) message: String,
     /// How many nodes the spec asks for.
     pub(crate) size: usize,
-    /// The nodes that the status knows, rack by rack.
+    /// The nodes that the status lists, rack by rack.
     pub(crate) nodes: Vec<Node>,
 }
 
@@ -90,7 +91,8 @@ impl Ring {
         }
     }
 
-    /// Prints each change of a node since this status, until the ring has reached a `goal`.
+    /// Polls the status until `is_reached` is true, and prints each change of a node since `self`.
+    /// `goal` describes the awaited state, for the timeout error.
     pub(crate) fn follow(
         &self,
         cluster: &RunningCluster,
@@ -103,7 +105,7 @@ impl Ring {
         loop {
             let ring = Self::read(cluster)?;
             let lines = ring.lines();
-            // A new ring would print a line for every phase of every node.
+            // Print nothing for a new ring, where every phase of every node would be a line.
             if !self.nodes.is_empty() {
                 for line in lines.iter().filter(|line| !known.contains(line)) {
                     say(&format!("      {line}"));

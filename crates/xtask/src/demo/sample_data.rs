@@ -39,7 +39,7 @@ impl SampleData {
         Ok(())
     }
 
-    /// The keys that the client's rack lacks, or has with another value.
+    /// The keys that are missing in the client's rack, or have a wrong value there.
     pub(super) fn missing(self, client: &mut Client, keys: &[u32]) -> Result<Vec<u32>> {
         let begun = Instant::now();
         loop {
@@ -78,7 +78,7 @@ impl SampleData {
         format!("{} {}", name(key), self.value(key))
     }
 
-    /// Different for every key, so that a mixed-up answer is seen.
+    /// A key's value. It differs for every key, so that an answer for the wrong key is detected.
     fn value(self, key: u32) -> String {
         format!("value-{key}-{}", self.run)
     }

@@ -1,9 +1,9 @@
 //! `cargo xtask redis-suite`: Redis' own tests against a bare server and against rings.
 //!
-//! - `servers`: the processes that one unit of the suite talks to
+//! - `servers`: the processes that one unit (a test file of the suite) talks to
 //! - `unit`, `driver.tcl`: one unit's run, with time limits
 //! - `outcomes`: what a unit's log says about each test
-//! - `pass_rate`: a ring's share of the tests that the bare server passes
+//! - `pass_rate`: how many of the tests that the bare server passes also pass against a ring
 
 mod outcomes;
 mod pass_rate;
@@ -43,7 +43,7 @@ pub struct RedisSuiteArguments {
     jobs: u8,
 }
 
-/// A ring of one rack, and the share of the tests that it must pass.
+/// A ring of one rack, and the percentage of the tests that it must pass.
 struct Goal {
     name: &'static str,
     nodes: u8,
@@ -75,16 +75,16 @@ struct Setup {
     output: PathBuf,
 }
 
-/// All units against one kind of server.
+/// One run of all units against one kind of server.
 struct Pass {
-    /// The ring's nodes; 0 is a bare server.
+    /// The number of nodes in the ring, or 0 for a bare server.
     nodes: u8,
     tags: String,
     logs: PathBuf,
     reuse: bool,
 }
 
-/// Runs the suite, prints each ring's share and failures, and fails if a share is too low.
+/// Runs the suite, prints each ring's pass rate and failures, and fails if a pass rate is too low.
 pub fn run(arguments: &RedisSuiteArguments) -> Result<()> {
     let mut stages = Stages::new();
     let output = workspace::target().join("redis-suite");
@@ -146,7 +146,7 @@ fn prepare(output: PathBuf, stages: &mut Stages) -> Result<Setup> {
         let build = ["build", "--package", "dynomite-server"];
         process::run(process::cargo().args(build), stage)
     })?;
-    // A build during the run must not change the engine under test.
+    // Copy the engine, so that a build during the run cannot change the binary under test.
     let engine = output.join("dynomite");
     fs::copy(workspace::target().join("debug/dynomite"), &engine)?;
     fs::write(output.join("driver.tcl"), include_str!("driver.tcl"))?;

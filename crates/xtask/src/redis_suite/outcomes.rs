@@ -13,7 +13,7 @@ pub(super) enum Loss {
     TimeLimit,
     /// An assertion failed.
     OtherAnswer,
-    /// The unit, or a block of it, ended before the test.
+    /// The unit, or one of its blocks of tests, was aborted before it reached this test.
     NotRun,
 }
 
@@ -21,7 +21,7 @@ pub(super) enum Loss {
 pub(super) struct UnitOutcomes {
     /// Every test that has begun; a failed test has its reason and message.
     tests: BTreeMap<TestName, Option<(Loss, String)>>,
-    /// The errors that ended a block outside a test.
+    /// The errors that occurred outside a test and aborted a block of tests.
     aborts: Vec<String>,
     complete: bool,
 }

@@ -1,4 +1,4 @@
-//! A ring's share of the tests that the bare server passes.
+//! A ring's pass rate: the percentage that it passes of those tests that the bare server passes.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 
 use super::outcomes::{Loss, UnitOutcomes};
 
-/// The characters of a refusal that name its kind.
+/// How many leading characters of an error reply are used to group failures.
 const KIND_LENGTH: usize = 70;
 
 pub(super) struct PassRate {
@@ -16,7 +16,7 @@ pub(super) struct PassRate {
     not_counted: usize,
     /// The units in which the bare server hangs, so that their later tests are not counted.
     incomplete: Vec<String>,
-    /// Each kind of failure with one line for each test, the largest kind first.
+    /// Each kind of failure with one line for each test, the most frequent kind first.
     lost: Vec<(String, Vec<String>)>,
 }
 
@@ -56,7 +56,8 @@ impl PassRate {
             && self.passed() * 100 >= self.expected * percent
     }
 
-    /// The share in words. It is rounded down, so that a miss never looks like the goal.
+    /// The pass rate as text. It is rounded down, so that a narrow miss never looks as if it met
+    /// the goal.
     pub(super) fn share(&self) -> String {
         let (passed, expected) = (self.passed(), self.expected);
         let tenths = passed * 1000 / expected.max(1);
@@ -94,7 +95,8 @@ impl PassRate {
 fn kind(unit: &str, loss: &Loss) -> String {
     match loss {
         Loss::Refused(error) => {
-            // Keys, arguments and digests would make each failure a kind of its own.
+            // Cut off keys, arguments and digests, which would put each failure into a group of its
+            // own.
             let general = error.split(['"', ',']).next().unwrap_or(error);
             let general: String = general.chars().take(KIND_LENGTH).collect();
             format!("refused: {}", general.trim())

@@ -16,7 +16,8 @@ use crate::process::BackgroundProcess;
 
 const START_LIMIT: Duration = Duration::from_secs(30);
 
-/// Below the ports of outgoing connections, and below those that the suite takes for itself.
+/// The servers' ports. They lie below the ephemeral range, and below the ports that Redis' suite
+/// uses itself.
 const PORTS: Range<u16> = 12_000..20_000;
 
 pub(super) struct Servers {
@@ -128,7 +129,8 @@ fn engine_settings(ring: &[NodeAddresses], node: usize) -> String {
     )
 }
 
-/// `DBSIZE` succeeds only when a node reaches every store of its ring.
+/// Waits until `server` answers `DBSIZE`, which succeeds only once a node can reach every store of
+/// its ring.
 fn wait_until_it_serves(
     server: SocketAddr,
     processes: &mut [BackgroundProcess],

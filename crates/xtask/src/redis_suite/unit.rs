@@ -1,4 +1,5 @@
-//! One unit of the suite against new servers, so that no unit inherits the damage of another.
+//! Runs one unit of the suite against fresh servers, so that no unit is affected by the state that
+//! another left behind.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -13,7 +14,8 @@ use super::{Pass, Setup};
 use crate::filesystem;
 use crate::process::BackgroundProcess;
 
-/// Ends a unit that hangs where the driver's own, shorter limits do not reach.
+/// A unit whose log has not grown for this long is killed. This catches hangs that the driver's
+/// own, shorter timeouts miss.
 const SILENCE_LIMIT: Duration = Duration::from_mins(6);
 
 const LOG: &str = "suite.log";

@@ -7,7 +7,8 @@ use serde_json::Value;
 
 use super::{GENERATED, cell};
 
-/// Fields with parts that the documentation of Kubernetes, the engine or the store explains.
+/// Fields whose subfields are not listed, because the documentation of Kubernetes, the engine or
+/// the store explains them.
 const FOREIGN: [&str; 12] = [
     "affinity",
     "clientsFrom",
@@ -64,7 +65,7 @@ fn tables(page: &mut String, path: &str, schema: &Value) -> Result<()> {
         let default = match &field["default"] {
             Value::Null if required.any(|it| it == name) => "required".to_owned(),
             Value::Null => String::new(),
-            // The table of that object has the default of each part.
+            // Leave the cell empty: the object's own table shows the default of each subfield.
             Value::Object(_) if field.get("properties").is_some() && !is_foreign(name) => {
                 String::new()
             }

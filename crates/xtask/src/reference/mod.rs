@@ -29,7 +29,7 @@ pub(crate) fn pages(definitions: &str) -> Result<[(PathBuf, String); 2]> {
     ])
 }
 
-/// Text as one line of Markdown, fit for the cell of a table.
+/// Converts text to one line of Markdown that can be put into a table cell.
 fn cell(text: &str) -> String {
     text.split_whitespace()
         .collect::<Vec<_>>()

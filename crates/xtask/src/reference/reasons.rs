@@ -1,4 +1,5 @@
-//! The page of reasons, from the doc comments of the constants and variants that name them.
+//! The page of reasons, generated from the doc comments of the constants and enum variants that
+//! define them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -75,7 +76,8 @@ pub(super) fn page(root: &Path) -> Result<String> {
     Ok(page)
 }
 
-/// The reason of an Event or a notice that is written as a literal, and so would miss the page.
+/// Finds a reason of an Event or a notice that is written as a string literal instead of a
+/// constant, and so would be missing from the page.
 fn unlisted(source: &str) -> Option<&str> {
     let calls = [
         "Action::normal(",
@@ -93,8 +95,8 @@ fn unlisted(source: &str) -> Option<&str> {
     arguments.find_map(|rest| rest.trim_start().strip_prefix('"')?.split('"').next())
 }
 
-/// The public text constants and enum variants of a formatted file, each with its doc comment.
-/// A constant may name another constant in `contract`.
+/// The public string constants and enum variants of a rustfmt-formatted file, each with its doc
+/// comment. A constant may be defined as another constant, which is then looked up in `contract`.
 fn meanings(source: &str, contract: &str) -> Result<BTreeMap<String, String>> {
     let mut found = BTreeMap::new();
     let mut comment = String::new();

@@ -1,4 +1,5 @@
-//! Joins the architectures' images into one, and writes the files that name it by its digest.
+//! Combines the images of all architectures into one multi-architecture image, and writes the files
+//! that refer to it by digest.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +17,7 @@ use crate::{filesystem, image, manifests, process, workspace};
 pub(super) const LAYOUT: &str = "image";
 /// The file with the joined image's repository and digest.
 pub(super) const REFERENCE: &str = "image.txt";
-/// The file with the definitions and the operator, for people without Helm.
+/// The file with the CRDs and the operator, for users without Helm.
 pub(super) const MANIFESTS: &str = "install.yaml";
 
 const ARCHITECTURES: [&str; 2] = ["amd64", "arm64"];
@@ -73,7 +74,7 @@ fn check_repository(repository: &str) -> Result<()> {
     Ok(())
 }
 
-/// The entry of the joined index for the archive that was unpacked last.
+/// The entry in the multi-architecture index for the archive that was unpacked last.
 fn descriptor(layout: &Path, architecture: &str) -> Result<Value> {
     let index: Value = serde_json::from_slice(&fs::read(layout.join("index.json"))?)?;
     let manifest = &index["manifests"][0];
@@ -97,7 +98,7 @@ fn write_index(layout: &Path, images: &[Value]) -> Result<String> {
         "annotations": {"org.opencontainers.image.ref.name": VERSION},
     });
     fs::write(layout.join("index.json"), index(&[named]))?;
-    // Docker's index, which names only the last architecture.
+    // Remove Docker's index, which lists only the architecture that was unpacked last.
     fs::remove_file(layout.join("manifest.json"))?;
     Ok(digest)
 }
@@ -107,7 +108,7 @@ fn install_manifests(reference: &str) -> Result<String> {
     let mut text = format!("# kubectl apply --server-side -f {MANIFESTS}\n");
     for file in definitions.into_iter().chain([manifests::path()]) {
         text.push_str("---\n");
-        // Each file begins with a comment for the readers of this repository.
+        // Drop each file's leading comment, which is meant for readers of this repository.
         let content = fs::read_to_string(file)?;
         let lines = content.split_inclusive('\n');
         text.extend(lines.skip_while(|line| line.starts_with('#') || line.starts_with("---")));

@@ -11,7 +11,7 @@ use crate::stage::Stage;
 use crate::{image, process, workspace};
 
 const PROGRAM: &str = "cargo-auditable";
-/// [`wrap`] depends on how this version calls itself.
+/// The version is pinned, because [`wrap`] imitates how this version invokes itself.
 const VERSION: &str = "0.7.7";
 
 #[derive(Deserialize)]
@@ -22,7 +22,7 @@ pub(super) struct ListedCrate {
     pub(super) source: String,
     /// `build` for a crate that only runs while compiling.
     pub(super) kind: Option<String>,
-    /// Positions in the same list.
+    /// The crate's dependencies, as indexes into the same list.
     #[serde(default)]
     pub(super) dependencies: Vec<usize>,
     /// Whether this is the binary's own package.
@@ -36,7 +36,8 @@ pub(super) fn install(stage: &Stage) -> Result<PathBuf> {
     let program = root.join("bin").join(PROGRAM);
     if !program.is_file() {
         let mut cargo = process::cargo();
-        // The program runs once for each binary: optimising it would never pay back.
+        // Build in debug mode: the program runs only once for each binary, so optimising it is not
+        // worth the time.
         cargo
             .args(["install", "--locked", "--debug", "--root"])
             .arg(&root);
@@ -47,8 +48,9 @@ pub(super) fn install(stage: &Stage) -> Result<PathBuf> {
 
 /// Makes `cargo` do what `cargo auditable` does, with a copy of `program` below `place`.
 ///
-/// `cargo auditable` names itself to cargo by its full path, and cargo hashes that path into every
-/// symbol. Two users would get different binaries. A name on the search path is the same for all.
+/// `cargo auditable` registers itself as the compiler wrapper by its full path, and cargo hashes
+/// that path into every symbol. So two users would get different binaries. This function registers
+/// a bare name on the search path, which is the same for every user.
 pub(super) fn wrap(cargo: &mut Command, program: &Path, place: &Path) -> Result<()> {
     let directory = place.join("bin");
     fs::create_dir_all(&directory)?;
@@ -65,7 +67,7 @@ pub(super) fn wrap(cargo: &mut Command, program: &Path, place: &Path) -> Result<
     Ok(())
 }
 
-/// The list inside a binary.
+/// Reads the list of crates that is embedded in a binary.
 pub(super) fn read(binary: &[u8]) -> Result<Vec<ListedCrate>> {
     #[derive(Deserialize)]
     struct List {

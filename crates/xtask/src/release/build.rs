@@ -1,4 +1,5 @@
-//! Builds a commit's image in fresh directories, and proves by a second build that they do not matter.
+//! Builds a commit's image in fresh directories. A second build in other directories proves that
+//! the result is reproducible.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,18 +13,19 @@ use crate::image::{self, BuildDirectories};
 use crate::process;
 use crate::stage::{Stage, Stages, say};
 
-/// The names differ in length and depth, so that a path that leaks also moves what follows it.
+/// The directories of the two builds. They differ in length and depth, so a path that leaks into a
+/// binary also shifts all bytes after it.
 const PLACES: [&str; 2] = ["first", "second/with-a-longer-path"];
 
 /// The sources and binaries of a release.
 pub(super) struct ReleaseRecipe {
-    /// Begins the names of the files.
+    /// The prefix of the release's file names.
     pub(super) name: &'static str,
     /// A git repository. Its `HEAD` is built.
     pub(super) repository: PathBuf,
     /// Package and name of each binary.
     pub(super) binaries: Vec<(&'static str, &'static str)>,
-    /// Holds the builds. It is kept after a failure.
+    /// The directory in which the builds run. It is kept after a failure.
     pub(super) scratch: PathBuf,
 }
 
@@ -87,7 +89,8 @@ impl ReleaseRecipe {
             cargo_home: place.join("cargo"),
         };
         fs::create_dir_all(&directories.source)?;
-        // The same downloads by another path, as on another machine.
+        // Reuse the downloaded crates through a symbolic link, so that their path differs, as it
+        // would on another machine.
         let downloads = BuildDirectories::of_checkout().cargo_home;
         std::os::unix::fs::symlink(downloads, &directories.cargo_home)?;
         let sources = place.join("source.tar");
@@ -136,8 +139,8 @@ impl ReleaseRecipe {
     }
 }
 
-/// With the component `rust-src` installed, panics name the standard library by its local path.
-/// This flag gives them the path that they have without the component.
+/// If the component `rust-src` is installed, panic messages refer to the standard library by its
+/// local path. This flag remaps that to the path that they have without the component.
 fn standard_library_path() -> Result<String> {
     let sysroot = image::rustc(&["--print", "sysroot"])?;
     let version = image::rustc(&["--version", "--verbose"])?;

@@ -3,7 +3,7 @@
 //! - `build`: one architecture's image from the commit, once or twice
 //! - `auditable`: the list of crates inside each binary
 //! - `sbom`: the image's bill of materials, from those lists
-//! - `assembly`: one image for all architectures, and the chart and manifests that name it
+//! - `assembly`: one image for all architectures, and the chart and manifests that refer to it
 //! - `checksums`, `signature`: what a user verifies
 //! - `rehearsal`: all of that with a tiny program, as a test
 
@@ -32,7 +32,7 @@ const CHART: &str = "charts/dynomite-operator";
 /// The arguments of `cargo xtask release`.
 #[derive(clap::Args)]
 pub(crate) struct ReleaseArguments {
-    /// Where the release's files are; without it, `target/release-files`.
+    /// The directory of the release's files. The default is `target/release-files`.
     #[arg(long, global = true, value_name = "PATH")]
     directory: Option<PathBuf>,
     #[command(subcommand)]
@@ -41,7 +41,8 @@ pub(crate) struct ReleaseArguments {
 
 #[derive(clap::Subcommand)]
 enum ReleaseStep {
-    /// Checks that tag, crates and chart have one version, and that no dependency has an advisory.
+    /// Checks that the tag, the crates and the chart have the same version, and that no dependency
+    /// has a security advisory.
     Check {
         /// The tag of the release, such as v0.5.0.
         #[arg(long)]
@@ -52,13 +53,16 @@ enum ReleaseStep {
         /// Builds again in other directories, and fails unless all bytes are the same.
         #[arg(long)]
         twice: bool,
-        /// Leaves operator and sidecar out: a quicker trial, which `assemble` ignores.
+        /// Builds only the engine, without the operator and the sidecar. This is a quicker test
+        /// build, which `assemble` ignores.
         #[arg(long)]
         engine_only: bool,
     },
-    /// Joins the architectures, and writes chart, manifests and checksums.
+    /// Combines the architectures into one image, and writes the chart, the manifests and the
+    /// checksums.
     Assemble {
-        /// Where the image will be, without a tag: registry.example.com/dynomite-operator.
+        /// The repository to which the image will be pushed, without a tag, such as
+        /// registry.example.com/dynomite-operator.
         #[arg(long)]
         repository: String,
     },
@@ -127,7 +131,7 @@ fn push(directory: &Path, key: &signature::SigningKey, stage: &Stage) -> Result<
     let mut skopeo = Command::new("skopeo");
     skopeo
         .current_dir(directory)
-        // Chart and manifests already name the digest.
+        // The chart and the manifests already refer to the digest, so it must not change.
         .args(["copy", "--all", "--preserve-digests"])
         .arg(format!("oci:{}:{VERSION}", assembly::LAYOUT))
         .arg(format!("docker://{repository}:{VERSION}"));

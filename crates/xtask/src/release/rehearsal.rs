@@ -1,4 +1,4 @@
-//! Every step of a release that needs no registry, with a program that compiles in seconds.
+//! A dry run of every release step that needs no registry, with a program that compiles in seconds.
 
 use std::fs;
 use std::path::Path;
@@ -14,8 +14,9 @@ use crate::filesystem::empty_directory;
 use crate::stage::{Stage, Stages};
 use crate::{cluster, image, process, workspace};
 
-/// Like the real programs, it contains its own path, a dependency's panics, and the identifier of
-/// a type, which depends on cargo's hash of the package.
+/// The source of the tiny program. Like the real programs, its binary contains things that could
+/// make a build irreproducible: its own source path, a dependency's panic messages, and a `TypeId`,
+/// which depends on cargo's hash of the package.
 const REPRODUCIBLE: &str = r#"struct Own;
 fn main() {
     let version = semver::Version::parse(env!("CARGO_PKG_VERSION")).unwrap();
@@ -25,7 +26,8 @@ const LEAKS_ITS_DIRECTORY: &str =
     r#"fn main() { println!("{} {}", env!("CARGO_PKG_VERSION"), env!("CARGO_MANIFEST_DIR")); }"#;
 const DEPENDENCY_VERSION: &str = "1.0.27";
 
-/// Releases the tiny program, and shows that each check refuses what it must.
+/// Releases the tiny program, and verifies that each check rejects the bad input that it is meant
+/// to catch.
 pub(crate) fn rehearse(stages: &mut Stages) -> Result<()> {
     let scratch = workspace::target().join("release-rehearsal");
     empty_directory(&scratch)?;

@@ -1,4 +1,5 @@
-//! The image's bill of materials, as `CycloneDX` 1.6. It has no time in it, so it is reproducible.
+//! The image's software bill of materials (SBOM), as `CycloneDX` 1.6. It contains no timestamp, so
+//! it is reproducible.
 //!
 //! A scanner of the finished image cannot see the C library and the standard library, because the
 //! binaries are static. Only the build knows their versions.
@@ -85,11 +86,13 @@ impl Inventory {
                     "version": listed.version, "scope": "excluded",
                 })
             });
-            // One binary may link a crate that another needs only to compile.
+            // A crate is required if any binary links it, even if another binary uses it only at
+            // build time.
             if listed.kind.as_deref() != Some("build") {
                 component["scope"] = json!("required");
             }
-            // For a crate of ours, the URL could name a stranger's crate on crates.io.
+            // Our own crates get no package URL, because it could refer to somebody else's crate of
+            // the same name on crates.io.
             if listed.source == "crates.io" {
                 component["purl"] = json!(url);
             }
@@ -157,7 +160,7 @@ fn crate_url(name: &str, version: &str) -> String {
     format!("pkg:cargo/{name}@{}", encoded(version))
 }
 
-/// A version as package URLs write it.
+/// Percent-encodes a version for a package URL.
 fn encoded(version: &str) -> String {
     version.replace('+', "%2B").replace(':', "%3A")
 }
@@ -171,7 +174,7 @@ fn licences(source: &Path) -> Result<ByCrate> {
     let packages = metadata["packages"].as_array().into_iter().flatten();
     let licences = packages.filter_map(|package| {
         let url = crate_url(package["name"].as_str()?, package["version"].as_str()?);
-        // Old crates write `MIT/Apache-2.0`, which is no SPDX expression.
+        // Old crates write `MIT/Apache-2.0`, which is not a valid SPDX expression.
         let choices: Vec<_> = package["license"]
             .as_str()?
             .split('/')
@@ -215,7 +218,8 @@ fn c_library(name: &str) -> Result<Value> {
     debian_package(&fs::canonicalize(file.trim())?, "library")
 }
 
-/// A GCC that is newer than the distribution's is in no package, so only its version names its library.
+/// The component for libgcc. A GCC that is newer than the distribution's belongs to no package, so
+/// its library is then identified by version alone.
 fn gcc_library() -> Result<Value> {
     c_library("libgcc.a").or_else(|_| {
         let said = process::read(Command::new("cc").arg("-dumpfullversion"))?;

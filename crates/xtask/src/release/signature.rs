@@ -24,7 +24,8 @@ pub(super) struct SigningKey {
     /// A private key of `cosign generate-key-pair`, with its password in `COSIGN_PASSWORD`.
     #[arg(long, value_name = "PATH")]
     pub(super) key: Option<PathBuf>,
-    /// Signs as the running workflow. Sigstore's public log records the repository's name for ever.
+    /// Signs with the identity of the running GitHub workflow. Sigstore's public log then records
+    /// the repository's name for ever.
     #[arg(long)]
     pub(super) keyless: bool,
 }
@@ -55,7 +56,7 @@ impl SigningKey {
         process::run(cosign.arg(list), stage).map(drop)
     }
 
-    /// Puts signatures beside the image in its registry, also for each architecture.
+    /// Signs the image in its registry, including the image of each architecture.
     pub(super) fn sign_image(&self, image: &str, stage: &Stage) -> Result<()> {
         process::run(
             self.command("sign", stage)?.args(["--recursive", image]),
@@ -84,7 +85,8 @@ impl ExpectedSigner {
             .args(["verify-blob", "--bundle"])
             .arg(directory.join(SIGNATURE));
         if let Some(key) = &self.key {
-            // A signature by a key is in no public log.
+            // We do not upload key-based signatures to the public transparency log, so there is no
+            // entry to check.
             cosign.args(["--insecure-ignore-tlog", "--key"]).arg(key);
         }
         if let Some(repository) = &self.github {
@@ -106,7 +108,8 @@ impl ExpectedSigner {
 /// The pinned cosign.
 pub(super) fn cosign(stage: &Stage) -> Result<Command> {
     let mut cosign = Command::new(COSIGN.fetch(stage)?.join("cosign"));
-    // Without the variable cosign asks for the password, and here it has no terminal.
+    // Always set the variable. Otherwise cosign prompts for the password, and it has no terminal
+    // here.
     cosign.env(PASSWORD, std::env::var_os(PASSWORD).unwrap_or_default());
     Ok(cosign)
 }

@@ -19,11 +19,12 @@ pub(crate) enum Part {
     Unit,
     /// The charts, rendered.
     Chart,
-    /// The commands of README and of the first guides, as they stand in the pages, and the local demo.
+    /// The commands in the README and the introductory guides, exactly as they are written there,
+    /// and the local demo.
     Guides,
     /// Rings on a real cluster; includes `api` and `demo`. Without `--long` or a filter, only the jobs of CI.
     E2e,
-    /// The definitions at a real API server.
+    /// The CRDs, against a real API server.
     Api,
     /// The demo, with its faults.
     Demo,
@@ -35,11 +36,13 @@ pub(crate) enum Part {
     Hardening,
     /// The workflows, and a release of a tiny program.
     Release,
-    /// `cargo package`, which compiles each crate from its archive.
+    /// `cargo package`, which compiles each crate from its packaged archive.
     Package,
-    /// `cargo install --git` of the last commit, and the guides without Kubernetes with its programs.
+    /// `cargo install --git` of the last commit, and then the guides that need no Kubernetes, with
+    /// the installed programs.
     Install,
-    /// The image's programs, cross-compiled for arm64 and emulated: the local demo, and a ring with x86-64.
+    /// The image's programs, cross-compiled for arm64 and emulated: the local demo, and a ring that
+    /// mixes arm64 and x86-64 nodes.
     Arm64,
 }
 
@@ -67,13 +70,13 @@ pub(crate) struct Arguments {
     /// Runs the jobs of the release check that cover the changes of these commits, such as `main..HEAD`.
     #[arg(long, value_name = "RANGE", conflicts_with_all = ["parts", "filter", "from"])]
     pub(super) changed: Option<String>,
-    /// Lists the jobs with their minutes, and runs none.
+    /// Lists the selected jobs with their estimated minutes, without running them.
     #[arg(long)]
     pub(super) list: bool,
-    /// Repeats the seeds that a long run has printed.
+    /// Uses this first seed, to repeat a long run that has printed it.
     #[arg(long)]
     pub(super) seed: Option<u64>,
-    /// Runs each chosen cluster test so many times, to hunt for a rare failure.
+    /// Runs each selected cluster test this many times, to find a rare failure.
     #[arg(long, value_name = "TIMES", requires = "filter")]
     pub(super) repeat: Option<usize>,
     /// Tests the optimised image of a release, which compiles everything again.
@@ -82,13 +85,15 @@ pub(crate) struct Arguments {
     /// Runs the end-to-end tests with this `dynomite` binary as the engine.
     #[arg(long, value_name = "PATH")]
     pub(super) engine: Option<PathBuf>,
-    /// Builds the operator of this earlier commit too, and upgrades a ring that it has made.
+    /// Also builds the operator of this earlier commit, and tests the upgrade of a ring that it has
+    /// created.
     #[arg(long, value_name = "COMMIT")]
     pub(super) from: Option<String>,
-    /// Whether a missing cluster or linter is no failure. A part that is named must run, so CI misses nothing.
+    /// Whether checks may be skipped when a cluster or a linter is unavailable. A part that is
+    /// named on the command line must always run, so CI misses nothing.
     #[arg(skip)]
     pub(super) may_leave_out: bool,
-    /// Leaves out all that needs a cluster, because this machine cannot run one.
+    /// Skips everything that needs a cluster, because this machine cannot run one.
     #[arg(skip)]
     pub(super) lacks_cluster: bool,
     /// The jobs of this run. Outside a shard, these are only cluster jobs.
@@ -116,7 +121,7 @@ impl Arguments {
         }
     }
 
-    /// Whether the pages that install the operator are followed.
+    /// Whether this run executes the guides that install the operator on a cluster.
     pub(super) fn wants_cluster_guides(&self) -> bool {
         self.wants(Part::Guides) && !self.lacks_cluster
     }
@@ -129,7 +134,8 @@ impl Arguments {
         self.wants_cluster_guides() || self.wants(Part::Demo) || self.wants_cluster_tests()
     }
 
-    /// Whether the jobs of the table say what runs, and not parts or a filter.
+    /// Whether this run is a shard. Then the jobs in `tests/jobs.txt` decide what runs, instead of
+    /// parts or a filter.
     pub(super) fn is_shard(&self) -> bool {
         self.shard.is_some()
     }
@@ -139,7 +145,7 @@ impl Arguments {
         self.filter.as_ref().is_none_or(|it| test.contains(it))
     }
 
-    /// The runs that the command line stands for: one for each shard, or else one.
+    /// Expands the command line into runs: one for each selected shard, or else a single run.
     pub(super) fn runs(&self) -> Result<Vec<Self>> {
         let (mut run, mut jobs) = (self.clone(), jobs::all()?);
         run.cluster = self.cluster.for_tests();
@@ -148,11 +154,12 @@ impl Arguments {
         if run.long {
             run.seed.get_or_insert_with(new_seed);
         }
-        // The shards have every cluster test.
+        // Use either CI's jobs or the shards' jobs. The shards alone cover every cluster test.
         let is_ci = !run.long && self.filter.is_none() && self.from.is_none();
         jobs.retain(|job| job.shard.number.is_none() == is_ci);
         if !run.long || !self.parts.is_empty() || self.filter.is_some() {
-            // A commit that is no release gets the tests of the oldest release, which need no later feature.
+            // If the commit is not one of the releases in the table, run the upgrade tests of the
+            // oldest release, which need no later feature.
             let upgrade = self.from.as_deref().and_then(|from| {
                 let mut releases = jobs.iter().filter_map(|it| it.shard.from);
                 let own = releases.clone().find(|it| from.starts_with(it));
@@ -191,8 +198,8 @@ impl Arguments {
         }
     }
 
-    /// The environment variables that tell all tests how long they run and with which seeds, and
-    /// that none may skip.
+    /// The environment variables that tell all tests whether this is a long run, which seeds to
+    /// use, and that no test may be skipped.
     pub(super) fn tier(&self) -> Vec<(&'static str, String)> {
         let mut variables = vec![(test_tier::STRICT, "1".to_owned())];
         variables.extend(self.long.then(|| (test_tier::LONG, "1".to_owned())));
@@ -218,7 +225,8 @@ fn changed_paths(range: &str) -> Result<String> {
         .with_context(|| format!("`{range}` must name commits, as in `main..HEAD`"))
 }
 
-/// The time in seconds. Tests count up from it, so runs that are hours apart share no seed.
+/// Returns the Unix time in seconds as a seed. Tests count up from it, so runs that are hours apart
+/// share no seed.
 pub(crate) fn new_seed() -> u64 {
     let now = SystemTime::UNIX_EPOCH.elapsed();
     now.unwrap_or_default().as_secs()

@@ -11,7 +11,7 @@ use workshop::tools::{self, need};
 use crate::stage::Stage;
 use crate::{filesystem, process, workspace};
 
-/// Names the directory of the programs to the tests.
+/// The environment variable that gives the tests the directory of the arm64 programs.
 pub(super) const VARIABLE: &str = "DYNOMITE_ARM64";
 
 const TARGET: &str = "aarch64-unknown-linux-gnu";
@@ -22,8 +22,9 @@ const PROGRAMS: [(&str, &str); 4] = [
     ("dynomite-local", "dynomite-local"),
 ];
 
-/// Our programs start each other, so the kernel must know the emulator. From Linux 6.7 on, a user
-/// namespace can have a table of emulators of its own, which leaves the machine as it is.
+/// The wrapper script for an arm64 program. Our programs start each other, so the emulator must be
+/// registered with the kernel (`binfmt_misc`). From Linux 6.7 on, a user namespace can have its own
+/// registrations, which leaves the machine unchanged.
 const SCRIPT: &str = r#"#!/bin/sh
 exec unshare --user --map-root-user --mount sh -ec '
 cd /proc/sys/fs

@@ -10,10 +10,11 @@ use crate::{crds, manifests, process, workspace};
 
 /// The directory of value files with which a chart is rendered, besides its defaults.
 const CASES: &str = "ci";
-/// The longest name that every kind of object may have; helm does not look.
+/// The maximum name length that is valid for every kind of object. Helm does not check it.
 const NAME_MAX: usize = 63;
 
-/// A line that marks an object, and a text that another platform needs in that object.
+/// Pairs of a line that identifies an object, and a text that the object must contain to work on
+/// other platforms.
 const PLATFORMS: [(&str, &str); 4] = [
     ("kind: ServiceMonitor", "honorLabels: true"),
     ("kind: PodMonitor", "honorLabels: true"),

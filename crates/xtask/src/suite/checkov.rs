@@ -12,12 +12,13 @@ use crate::stage::{Stage, Stages};
 use crate::{cluster, filesystem, process, workspace};
 
 const VERSION: &str = "3.4.20";
-/// Has a table row for each check that may fail.
+/// The page that has a table row, with a justification, for each check that is allowed to fail.
 const PAGE: &str = "docs/reference/hardening.md";
 /// The chart's value files that are checked besides its defaults.
 const VALUES: [&str; 2] = ["everything", "namespaced"];
 
-/// Fails on a failed check without a reason, and on a reason that no check needs.
+/// Fails if a check fails that the page does not justify, or if the page justifies a check that
+/// passes.
 pub(crate) fn check(stages: &mut Stages) -> Result<()> {
     let helm = cluster::helm(stages)?;
     stages.run("checkov", |stage| {
@@ -28,7 +29,8 @@ pub(crate) fn check(stages: &mut Stages) -> Result<()> {
             .args(["-m", "checkov.main", "--framework", "kubernetes"])
             .args(["--soft-fail", "--output", "json", "--directory"])
             .arg(&directory)
-            // Without these two, checkov calls its maker's service and the package index.
+            // Without these two settings, checkov contacts its vendor's service and the package
+            // index.
             .arg("--skip-download")
             .env("CKV_SKIP_PACKAGE_UPDATE_CHECK", "true");
         let report: Value = serde_json::from_str(&process::read(&mut checkov)?)?;
@@ -54,7 +56,8 @@ fn render(helm: &Path, directory: &Path) -> Result<()> {
     process::read(Command::new("cp").arg("-R").arg(deploy).arg(directory))?;
     let chart = workspace::root().join("charts/dynomite-operator");
     for values in VALUES.map(Some).into_iter().chain([None]) {
-        // checkov relates objects across files: one rendering's policy must not cover another's pod.
+        // checkov relates objects across files. So each rendering gets its own namespace, or one
+        // rendering's policy would cover another rendering's pod.
         let name = values.unwrap_or("defaults");
         let mut template = Command::new(helm);
         template
@@ -71,7 +74,7 @@ fn render(helm: &Path, directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The Python of an environment in the cache that has checkov.
+/// Installs checkov into a cached virtual environment, and returns that environment's Python.
 fn install(stage: &Stage) -> Result<PathBuf> {
     let environment = workspace::cache().join(format!("tools/checkov-{VERSION}"));
     let (python, complete) = (environment.join("bin/python"), environment.join("complete"));

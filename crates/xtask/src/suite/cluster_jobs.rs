@@ -1,4 +1,4 @@
-//! Runs the pages, the demo and the jobs on one cluster, one after the other.
+//! Runs the guides, the demo and the test jobs on one cluster, one after the other.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -41,7 +41,8 @@ impl Run<'_> {
         }
     }
 
-    /// Runs all that needs a cluster. The cluster is ended only if this run started it.
+    /// Runs everything that needs a cluster. The cluster is stopped afterwards only if this run
+    /// started it.
     pub(super) fn on_cluster(&mut self) {
         let (arguments, programs) = (self.arguments, self.programs_of(Level::Cluster));
         let mut jobs = Vec::new();
@@ -77,7 +78,8 @@ impl Run<'_> {
                     self.job(job, program, tests, &cluster, &variables);
                 }
             }
-            // Only whole jobs that pass have used their rights.
+            // Check for unused RBAC permissions only after complete, successful jobs. A filtered or
+            // failed job may not have used all its permissions.
             let is_whole = self.wants(Part::E2e) && arguments.filter.is_none();
             if let Some(log) = cluster
                 .audit_log()
@@ -149,7 +151,7 @@ impl Run<'_> {
         variables: &Variables,
     ) {
         let label = job.name().replace("::", ".");
-        // Without an operator there are no rings, so the API server has room for several tests.
+        // The API tests run no operator and no rings, so several of them can run in parallel.
         let threads = if job.part == Part::Api { "4" } else { "1" };
         let failures = self.failures.len();
         let own = format!("--selector=dynomite.io/test={label}");
@@ -168,22 +170,24 @@ impl Run<'_> {
             program.run(tests, prepare, keep, tally, stage)
         });
         if self.failures.len() > failures {
-            // The cause may be the operator or Kubernetes itself.
+            // Save the logs of all namespaces, because the cause may be the operator or Kubernetes
+            // itself.
             self.note(
                 "evidence",
                 keep_evidence(cluster, "--all-namespaces", &label),
             );
             self.note("operator", forget_operator(&self.arguments.cluster));
         }
-        // Its rings would take processor time from all later tests.
+        // Delete the job's namespaces, because its rings would take CPU time from all later tests.
         let delete = ["delete", "namespace", "--wait=false", &own];
         let deleted = process::read(cluster.kubectl().args(delete));
         self.note("remove the rings of a job", deleted);
     }
 }
 
-/// Saves the namespaces of a job before its next test changes them. The failed test may have deleted
-/// its own, but Kubernetes waits five seconds before it empties a namespace.
+/// Saves the objects and logs of a job's namespaces before its next test changes them. The failed
+/// test may already have deleted its namespace, but Kubernetes waits five seconds before it empties
+/// a namespace.
 fn keep_own_evidence(cluster: &RunningCluster, selector: &str, test: &str) -> Result<()> {
     let get = [
         "get",
@@ -202,7 +206,8 @@ fn keep_evidence(cluster: &RunningCluster, namespaces: &str, label: &str) -> Res
     filesystem::empty_directory(&directory)?;
     let mut dump = cluster.kubectl();
     dump.args(["cluster-info", "dump", namespaces, "--output-directory"]);
-    // A pod that ends meanwhile fails the command, and the rest is still worth having.
+    // Ignore a failure: the command fails if a pod disappears meanwhile, but the rest of the dump
+    // is still useful.
     process::succeeds(dump.arg(&directory))?;
     let rings = ["get", "dyn,dynb,dynr", "--all-namespaces", "--output=yaml"];
     if let Ok(rings) = process::read(cluster.kubectl().args(rings)) {

@@ -1,7 +1,7 @@
 //! Builds our crates as users get them: from their archives, and from the repository.
 //!
-//! Cargo takes such a crate for unchanged as long as its version is. So each build first removes our own
-//! crates from its caches, and keeps only the dependencies.
+//! Cargo assumes that such a crate is unchanged as long as its version is. So each build first
+//! removes our own crates from cargo's caches, and keeps only the dependencies.
 
 use std::path::{Path, PathBuf};
 
@@ -12,16 +12,18 @@ use crate::stage::Stage;
 use crate::{filesystem, process, workspace};
 
 pub(super) fn package(stage: &Stage) -> Result<()> {
-    // Verifying would otherwise replace the programs that other tests run.
+    // Use a separate target directory, or the verification build would overwrite the programs that
+    // other tests run.
     let target = workspace::target().join("packaged");
     clean(&target, "dev")?;
     remove_unpacked_archives()?;
     let mut cargo = process::cargo();
     cargo.args(["package", "--workspace", "--allow-dirty"]);
-    // It depends on crates that are never published.
+    // `dynomite-bench` depends on crates that are never published.
     cargo.args(["--exclude", "dynomite-bench"]);
     cargo.env("CARGO_TARGET_DIR", target);
-    // An archive lacks the workspace's profiles, and Cargo's defaults would write 13 GiB.
+    // A packaged crate does not have the workspace's profiles, and with Cargo's defaults the build
+    // would write 13 GiB.
     cargo.env("CARGO_PROFILE_DEV_DEBUG", "false");
     cargo.env("CARGO_INCREMENTAL", "0");
     process::run(&mut cargo, stage).map(drop)
@@ -50,7 +52,9 @@ fn clean(target: &Path, profile: &str) -> Result<()> {
     process::read(cargo.env("CARGO_TARGET_DIR", target)).map(drop)
 }
 
-/// Cargo unpacks the archives from a registry on the disk, whose folder has no host before its dash.
+/// Removes the copies of our archives that cargo unpacked in an earlier run. They come from a
+/// temporary local registry, whose folder name starts with a dash because the registry has no host
+/// name.
 fn remove_unpacked_archives() -> Result<()> {
     let home = BuildDirectories::of_checkout().cargo_home;
     let ours = concat!("dynomite-protocol-", env!("CARGO_PKG_VERSION"));

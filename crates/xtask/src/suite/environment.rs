@@ -53,7 +53,7 @@ pub(super) fn environment(
     if arguments.jobs.iter().any(|job| job.shard.number.is_some()) {
         environment.extend(further_tools(stages)?);
     }
-    // kubectl runs thousands of times.
+    // Reduce the CPU use of Go programs, because the tests run kubectl thousands of times.
     environment.extend(process::go_settings().map(|(name, value)| (name, value.into())));
     environment.push((
         "DYNOMITE_E2E_OPERATOR_MARK",
@@ -82,7 +82,7 @@ pub(super) fn promtool(stages: &mut Stages) -> Result<PathBuf> {
     })
 }
 
-/// The tools that no job of CI needs.
+/// Fetches the tools that only the shards of the release check need, and CI's jobs do not.
 fn further_tools(stages: &mut Stages) -> Result<Variables> {
     let helm_3 = workshop::prebuilt::HELM_3.ensure(stages)?.join("helm");
     let promtool = promtool(stages)?;
@@ -99,8 +99,8 @@ fn further_tools(stages: &mut Stages) -> Result<Variables> {
     ])
 }
 
-/// Empties the file in which tests mark that the operator is installed with the usual values, so that
-/// the next test installs it. Returns the file's path.
+/// Empties the marker file in which tests record that the operator is installed with the usual Helm
+/// values, so that the next test reinstalls the operator. Returns the file's path.
 pub(super) fn forget_operator(options: &cluster::ClusterOptions) -> Result<PathBuf> {
     let mark = workspace::target().join(format!("operator-of-{}", options.name()));
     std::fs::write(&mark, "")?;
@@ -117,7 +117,7 @@ fn same_cluster(options: &cluster::ClusterOptions) -> Variables {
     provider.into_iter().chain(release).chain([name]).collect()
 }
 
-/// Ends the cluster by our own command line.
+/// Stops the cluster by running `xtask cluster down`.
 pub(crate) fn down(options: &cluster::ClusterOptions, stage: &Stage) -> Result<()> {
     let mut command = Command::new(workspace::this_program()?);
     command

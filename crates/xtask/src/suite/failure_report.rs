@@ -1,8 +1,9 @@
-//! Reports a failed test program with its causes first: a ring's description can be hundreds of lines long.
+//! Reports a failed test program with the causes first, because the output can contain hundreds of
+//! lines that describe a ring.
 
-/// A cause that quotes a whole status is cut after so many characters.
+/// Each line of a cause is truncated to this many characters, because it may quote a whole status.
 const LINE_CHARS: usize = 600;
-/// Follows the causes in a report.
+/// The heading between the causes and the program's output in a report.
 const OUTPUT_HEADING: &str = "\nThe end of its output:\n";
 
 /// The causes in a test program's `output`, then the `tail` of that output.

@@ -1,5 +1,5 @@
-//! Follows the first pages of the manual as a reader would: outside the checkout, and with only the
-//! packaged chart, the image archive or the installed programs.
+//! Runs the commands of the manual's introductory pages as a reader would: outside the checkout,
+//! and with only the packaged chart, the image archive or the installed programs.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -18,18 +18,19 @@ const KUBERNETES_PAGES: [&str; 2] = ["README.md", "docs/guides/first-ring.md"];
 pub(super) const PLAIN_PAGES: [&str; 2] =
     ["docs/guides/local-ring.md", "docs/guides/plain-machines.md"];
 
-/// The time limit of a page. Its loops would otherwise wait for ever for a ring that fails.
+/// The timeout for one page. Without it, the page's wait loops would run for ever if a ring fails.
 const PAGE_LIMIT: &str = "6m";
 
-/// The kernel ends a page's background jobs together with their process namespace.
+/// Runs a page in its own PID namespace, so that the kernel kills the page's background jobs when
+/// it exits.
 const OWN_PROCESSES: [&str; 5] = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"];
 
-/// README, and in a long run the first guide too.
+/// The pages that are run on a cluster: the README, and in a long run the first guide too.
 pub(super) fn kubernetes_pages(is_long: bool) -> &'static [&'static str] {
     &KUBERNETES_PAGES[..=usize::from(is_long)]
 }
 
-/// Follows a page on a cluster that has our image and no operator.
+/// Runs a page's commands on a cluster that has our image and no operator.
 pub(super) fn on_kubernetes(
     page: &str,
     cluster: &RunningCluster,
@@ -61,7 +62,8 @@ pub(super) fn on_kubernetes(
     reader.follow(network, &OWN_PROCESSES, stage)
 }
 
-/// Follows a page without Kubernetes, with our programs in the directory `programs`.
+/// Runs the commands of a page that needs no Kubernetes, with our programs from the directory
+/// `programs`.
 pub(super) fn on_plain_machine(page: &str, programs: &Path, stages: &mut Stages) -> Result<()> {
     let store = stores::plain(stages)?;
     let reader = Reader::new(page)?;
@@ -79,7 +81,8 @@ pub(super) fn on_plain_machine(page: &str, programs: &Path, stages: &mut Stages)
     })
 }
 
-/// Runs its arguments where no port is taken. Most distributions allow that to every user.
+/// A command that runs its arguments in a new network namespace, where all ports are free. Most
+/// distributions let every user create one.
 fn own_network() -> Command {
     let mut network = Command::new("unshare");
     network.args(["--map-root-user", "--net", "sh", "-c"]);
@@ -88,7 +91,7 @@ fn own_network() -> Command {
     network
 }
 
-/// The reader of one page, with a temporary home directory.
+/// A simulated reader of one page, with a temporary home directory.
 struct Reader {
     script: PageScript,
     home: PathBuf,
@@ -114,7 +117,8 @@ impl Reader {
             .with_context(|| format!("linking to {}", program.display()))
     }
 
-    /// Runs the page through `network` and `processes`, commands that run their arguments in a namespace.
+    /// Runs the page's script. `network` and `processes` are wrapper commands, which put the script
+    /// into a network namespace and a PID namespace.
     fn follow(self, mut network: Command, processes: &[&str], stage: &Stage) -> Result<()> {
         let script = self.home.join("page.sh");
         fs::write(&script, self.script.text())?;

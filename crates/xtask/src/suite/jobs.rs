@@ -7,19 +7,20 @@ use super::Part;
 use crate::{filesystem, workspace};
 
 pub(super) const TABLE: &str = "tests/jobs.txt";
-/// The module that needs an API server with our definitions, and no operator.
+/// The test module that needs an API server with our CRDs, but no operator.
 const API: &str = "api::";
 
-/// Jobs that run one after the other, with the same programs.
+/// One part of the release check: a group of jobs that run one after the other, with the same
+/// programs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Shard {
-    /// `None` for the jobs of CI.
+    /// The shard's number, or `None` for the jobs of CI.
     pub(super) number: Option<u8>,
-    /// Whether it takes the image of a release and the newest Kubernetes.
+    /// Whether the shard uses the optimised release image and the newest Kubernetes.
     pub(super) is_release: bool,
-    /// Whether its cluster has IPv6 only.
+    /// Whether the shard's cluster is IPv6-only.
     pub(super) is_ipv6: bool,
-    /// The commit from which it upgrades rings.
+    /// The earlier commit from which the shard's tests upgrade rings.
     pub(super) from: Option<&'static str>,
 }
 
@@ -27,14 +28,15 @@ pub(super) struct Shard {
 pub(super) struct Job {
     pub(super) shard: Shard,
     pub(super) part: Part,
-    /// The time on a slow machine with two processors.
+    /// The job's duration on a slow machine with two CPUs.
     pub(super) minutes: u32,
-    /// The beginnings of its tests' names. Only `unit`, `api` and `e2e` have any.
+    /// The name prefixes of the job's tests. Only the parts `unit`, `api` and `e2e` have any.
     pub(super) tests: Vec<&'static str>,
-    /// The beginnings that earlier jobs have taken.
+    /// The name prefixes of earlier jobs. A test that matches one of them belongs to that earlier
+    /// job.
     taken: Vec<&'static str>,
     paths: Vec<&'static str>,
-    /// The operator's rights that this job uses, and CI does not.
+    /// The operator's RBAC permissions that this job uses, and CI does not.
     pub(super) rights: Vec<&'static str>,
 }
 
@@ -44,7 +46,8 @@ impl Job {
         fits(&self.tests) && !fits(&self.taken)
     }
 
-    /// Whether a change of this file calls for the job. A cluster job covers its own modules.
+    /// Whether a change to the file at `path` requires this job to run. A cluster job also covers
+    /// the files of its own test modules.
     pub(super) fn covers(&self, path: &str) -> bool {
         let own = path.strip_prefix("tests/e2e/tests/cluster/");
         let module = own.and_then(|it| it.split(['/', '.']).next());
@@ -60,7 +63,8 @@ impl Job {
 }
 
 pub(super) fn all() -> Result<Vec<Job>> {
-    // The table is outside this crate's archive, so it cannot be compiled in.
+    // The table is not part of this crate's package, so it is read at run time instead of being
+    // compiled in.
     parse(filesystem::read_text(&workspace::root().join(TABLE))?.leak())
 }
 
@@ -135,7 +139,8 @@ pub(super) fn list<'a>(jobs: impl Iterator<Item = &'a Job> + Clone) -> String {
     format!("{lines}That is {minutes} minutes on a slow machine, once everything is compiled.")
 }
 
-/// Fails unless each of the `tests` of these parts is in a shard, and each beginning finds a test.
+/// Fails unless each of the `tests` of these parts belongs to a shard, and each name prefix in the
+/// table matches a test.
 pub(super) fn check(jobs: &[Job], parts: &[Part], tests: &[String]) -> Result<()> {
     let jobs: Vec<_> = jobs.iter().filter(|it| parts.contains(&it.part)).collect();
     for test in tests {

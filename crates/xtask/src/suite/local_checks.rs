@@ -19,12 +19,13 @@ use crate::{
     book, cluster, demo, downloads, process, release, simulate, storage_services, tidy, workspace,
 };
 
-/// The programs and modules of the tests that a long run repeats with the three ends of the range.
+/// The test programs and modules that a long run repeats with three more stores: the newest and the
+/// oldest Redis, and the newest Valkey.
 const WITH_EACH_STORE: [(&str, &str); 2] = [
     ("dynomite-sidecar dynomite_sidecar", "snapshot::tests::"),
     ("dynomite-recovery dynomite_recovery", "tests::"),
 ];
-/// These choose their stores themselves.
+/// Tests with one of these texts in their name choose their own stores, and so are not repeated.
 const WITH_OWN_STORES: [&str; 5] = [
     "::large::",
     "::matrix::",
@@ -33,9 +34,10 @@ const WITH_OWN_STORES: [&str; 5] = [
     "::a_ring_without_keys_",
 ];
 const STORES: &str = "DYNOMITE_STORES";
-/// The end of the names of tests that need the programs for arm64.
+/// The name suffix of tests that need the programs for arm64.
 const WITH_ARM64: &str = "_with_arm64";
-/// Names Netflix's engine, of which there is no package to fetch.
+/// The environment variable with the path of Netflix's Dynomite binary, which cannot be fetched as
+/// a package.
 const NETFLIX: &str = "DYNOMITE_C";
 
 impl Run<'_> {
@@ -58,7 +60,8 @@ impl Run<'_> {
             let xfs = workshop::tools::need("mkfs.xfs", "xfsprogs", "makes a volume with XFS");
             stages.run("xfsprogs", |stage| workshop::tools::ensure(&[xfs], stage))?;
         }
-        // The caller's own programs come first, as for a new release of a store.
+        // A variable that the caller has already set wins, for example to test a new release of a
+        // store.
         let tools = tools.into_iter().filter(|it| env::var_os(it.0).is_none());
         self.inputs.tools = tools.map(|(name, path)| (name, path.into())).collect();
         self.inputs.stores = servers.releases;
@@ -113,7 +116,8 @@ impl Run<'_> {
         }
     }
 
-    /// The tests of a program that this run has. Those of other runs are neither run nor counted.
+    /// Selects the tests of a program that belong to this run. The other tests are neither run nor
+    /// counted.
     fn choose<'p>(&mut self, program: &'p Program) -> Vec<&'p String> {
         let arguments = self.arguments;
         let mut tests: Vec<_> = program.tests.iter().collect();
@@ -153,7 +157,8 @@ impl Run<'_> {
             return;
         }
         let (tier, tools) = (self.arguments.tier(), self.inputs.tools.clone());
-        // The part `simulate` gives these tests their time for new seeds.
+        // These tests get no time for extra seeds here, because the part `simulate` runs them with
+        // new seeds.
         let is_simulated =
             ["dynomite-sim ", "dynomite-order "].map(|it| program.name.starts_with(it));
         let seconds = is_simulated
@@ -171,7 +176,8 @@ impl Run<'_> {
         });
     }
 
-    /// The checks of sources and charts. Those that call cargo would wait for each other anyway.
+    /// Runs the checks of sources and charts one after the other. The checks that call cargo would
+    /// wait for its build lock anyway.
     pub(super) fn static_checks(&mut self) {
         if self.wants(Part::Lint) {
             self.lint();
@@ -215,7 +221,7 @@ impl Run<'_> {
         }
     }
 
-    /// Follows the guides without Kubernetes, and runs the local demo, with the development build.
+    /// Runs the guides that need no Kubernetes, and the local demo, with the development build.
     fn without_kubernetes(&mut self) {
         let (begun, programs) = (Instant::now(), workspace::target().join("debug"));
         let shown = demo::local_ring::rehearse(&programs, &mut self.stages);
@@ -287,7 +293,7 @@ impl Run<'_> {
 
     /// Runs the tests against third-party object storage.
     fn services(&mut self) {
-        // What another lane has built is not known here.
+        // Build the test program here, because this run does not know what other runs have built.
         if self.build_test_programs(&["--test=services"]).is_none() {
             return;
         }

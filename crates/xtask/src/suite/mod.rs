@@ -1,12 +1,13 @@
-//! `cargo xtask test`: builds what a cluster needs, and then runs the chosen parts side by side.
+//! `cargo xtask test`: builds what a cluster needs, and then runs the chosen parts in parallel.
 //!
 //! - `arguments`, `jobs`: what runs
 //! - `test_programs`: builds and runs the test programs
-//! - `urgency`: their share of the processors
+//! - `urgency`: their CPU priority
 //! - `local_checks`: lints and unit tests, with `deny`, `luacheck`, `chart`, `checkov` and `workflows`
 //! - `distribution`: `cargo package` and `cargo install`
-//! - `guides`: the first pages of the manual, each as a `page_script`
-//! - `cluster_jobs`: the cluster tests, with their `environment`; `rights` reads the audit log
+//! - `guides`: the introductory pages of the manual, each run as a `page_script`
+//! - `cluster_jobs`: the cluster tests, with their `environment`
+//! - `rights`: finds unused RBAC permissions in the audit log
 //! - `tally`, `times`, `failure_report`: the results
 
 mod arguments;
@@ -67,9 +68,9 @@ pub(crate) struct Chaos {
     cluster: cluster::ClusterOptions,
 }
 
-/// The test that harms a ring at random.
+/// The test that injects random faults into a ring.
 const CHAOS: &str = "ring_survives_chaos";
-/// The same without one order.
+/// The same test for the classical mode, which has no leaders.
 const CLASSICAL_CHAOS: &str = "classical_mode_survives_chaos";
 
 /// Injects random faults into a ring under a recorded load, then checks the data.
@@ -91,8 +92,8 @@ pub(crate) fn chaos(chaos: &Chaos) -> Result<()> {
     })
 }
 
-/// Runs a program of the end-to-end package on a cluster with the images of this
-/// checkout, and gives back what it prints.
+/// Runs a program of the end-to-end package on a cluster with the images of this checkout, and
+/// returns its output.
 pub(crate) fn program(
     options: &cluster::ClusterOptions,
     quick: bool,
@@ -121,7 +122,7 @@ pub(crate) fn program(
     printed
 }
 
-/// Runs the parts, prints times and counts, fails if anything did.
+/// Runs the parts, and prints times and counts. Fails if any part failed.
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let mut runs = arguments.runs()?;
     if runs.is_empty() {
@@ -193,7 +194,8 @@ fn check_for_cluster(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-/// A run under way. A part that fails does not stop the next, so that one run tells everything.
+/// A test run in progress. A part that fails does not stop the next, so that one run reports all
+/// failures.
 struct Run<'a> {
     arguments: &'a Arguments,
     stages: Stages,
@@ -208,7 +210,7 @@ struct Inputs {
     programs: Vec<Program>,
     /// The releases of Redis and Valkey.
     stores: Vec<PathBuf>,
-    /// The environment variables that name stores and tools for the unit tests.
+    /// The environment variables that give the unit tests the paths of stores and tools.
     tools: Variables,
 }
 
@@ -265,7 +267,7 @@ impl<'a> Run<'a> {
             .ok()
     }
 
-    /// Leaves out a stage whose tool is missing, unless the run must be whole.
+    /// Skips a stage whose tool is missing, or records a failure if this run may not skip anything.
     fn leave_out(&mut self, name: &str, why: &str) {
         if self.arguments.may_leave_out {
             self.stages.skip(name, why);
@@ -285,15 +287,17 @@ impl<'a> Run<'a> {
         result
     }
 
-    /// The cluster tests start first, because they mostly wait. Work without a time limit takes the
-    /// processor time that they leave, and the other tests with time limits follow them.
+    /// Runs all parts. The cluster tests start first, because they mostly wait. Meanwhile, work
+    /// without timeouts uses the CPU time that they leave. The other tests with timeouts run after
+    /// the cluster tests.
     fn all(&mut self) {
         if self.phase("build for the cluster", Self::prepare).is_none() {
             // After a compile error or without the stores, all later messages would be noise.
             self.tally.failed += 1;
             return;
         }
-        // Without a cluster, the group would only make this run yield to other people's programs.
+        // Create the low-priority cgroup only for cluster tests. Otherwise it would merely make
+        // this run yield the CPU to unrelated programs.
         let idle_group = self.wants(Part::E2e).then(cluster::IdleGroup::create);
         thread::scope(|scope| {
             let cluster = self.beside(scope, "tests on the cluster", Self::on_cluster);
@@ -354,7 +358,7 @@ impl<'a> Run<'a> {
         self.note("jobs", checked)
     }
 
-    /// A run for another thread, which [`Self::absorb`] takes back.
+    /// Creates a run for another thread. [`Self::absorb`] merges its results back.
     fn fork(&self) -> Self {
         Self::new(self.arguments, self.inputs.clone())
     }
@@ -392,7 +396,8 @@ impl<'a> Run<'a> {
     }
 }
 
-/// Builds all that runs on a cluster or beside it. Later, cargo is busy with the unit tests.
+/// Builds all programs that the cluster tests and the guides need. This happens first, because
+/// later cargo is busy building the unit tests.
 fn build_for_cluster(arguments: &Arguments, stage: &Stage) -> Result<Vec<Program>> {
     let has_tests = arguments.wants_cluster_tests();
     if !(arguments.needs_cluster() || arguments.wants(Part::Guides)) {

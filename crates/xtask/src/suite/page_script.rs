@@ -49,7 +49,8 @@ impl PageScript {
         Ok(Self { blocks })
     }
 
-    /// A script for bash that stops at the first command that fails, and ends its background jobs.
+    /// A bash script that stops at the first failing command, and kills its background jobs on
+    /// exit.
     pub(super) fn text(&self) -> String {
         let marked = |block: &Block| format!("echo '{MARKER}{}'\n{}\n", block.line, block.commands);
         let blocks: Vec<_> = self.blocks.iter().map(marked).collect();

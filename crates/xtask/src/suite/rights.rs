@@ -1,4 +1,5 @@
-//! Checks that the operator has used every right that it is granted, by the API server's audit log.
+//! Uses the API server's audit log to check that the operator has used every RBAC permission that
+//! it is granted.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -11,12 +12,12 @@ use serde_json::Value;
 use super::jobs::{self, Job, TABLE};
 use crate::workspace;
 
-/// Rights, each as `verb resource`.
+/// RBAC permissions, each as `verb resource`.
 pub(super) type Rights = BTreeSet<String>;
 
 const OPERATOR: &str = "system:serviceaccount:dynomite-system:";
 const PAGE: &str = "docs/reference/security.md";
-/// The head of the table of rights that an ordinary run may leave unused.
+/// The header of the table that lists the permissions that an ordinary run may leave unused.
 const EXCUSED: &str = "| right | used only |";
 
 pub(super) fn used(audit_log: &Path) -> Result<Rights> {
@@ -41,10 +42,11 @@ fn used_by(event: &Value) -> Vec<String> {
         .collect()
 }
 
-/// The operator's rights in a manifest. Each list of a rule must be on one line.
+/// The operator's permissions in a manifest. Each list of a rule must be on one line.
 fn granted(manifest: &str) -> Rights {
     let (mut rights, mut resources) = (Rights::new(), Vec::new());
-    // Aggregated roles are for people, and for controllers of ServiceBindings.
+    // Skip the aggregated roles, which are for users and for controllers of ServiceBindings, not
+    // for the operator.
     let documents = manifest.split("\n---\n").filter(|it| {
         !it.contains("/aggregate-to-") && !it.contains("servicebinding.io/controller")
     });
@@ -64,7 +66,7 @@ fn granted(manifest: &str) -> Rights {
     rights
 }
 
-/// The rights in the first column of the page's table.
+/// The permissions in the first column of the page's table.
 fn excused(page: &str) -> Rights {
     let rows = page.lines().skip_while(|line| *line != EXCUSED);
     let cells = rows
@@ -74,8 +76,8 @@ fn excused(page: &str) -> Rights {
     rights.map(str::to_owned).collect()
 }
 
-/// Fails for a right that the jobs `ran` should have used. CI must use all rights that are neither
-/// explained nor named by a job of a shard.
+/// Fails if the jobs in `ran` left a permission unused that they should have used. CI must use
+/// every granted permission, except those that the page explains or that a shard's job lists.
 pub(super) fn check(used: &Rights, ran: &[Job]) -> Result<()> {
     let of = |jobs: &[Job]| -> Rights {
         let rights = jobs.iter().flat_map(|job| &job.rights);

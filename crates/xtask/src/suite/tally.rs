@@ -18,7 +18,8 @@ impl Tally {
         self.failed += other.failed;
     }
 
-    /// Adds what one program reported; a program that ended badly without a report failed once.
+    /// Adds the counts that one program reported. A program that failed without reporting a failed
+    /// test counts as one failure.
     pub(crate) fn add(&mut self, output: &str, success: bool) {
         let mut reported = 0;
         for line in output.lines() {

@@ -1,4 +1,5 @@
-//! Builds every test program once and runs them itself, so that all suites share one build.
+//! Builds every test program once and runs the programs directly, without cargo, so that all suites
+//! share one build.
 
 use std::fs;
 use std::path::PathBuf;
@@ -18,7 +19,7 @@ use crate::workspace;
 /// The package with the integration tests that need a cluster.
 const CLUSTER_PACKAGE: &str = "dynomite-e2e";
 
-/// The folders of the packages whose tests read no clock.
+/// The folders of the packages whose tests do not depend on real time.
 const PURE: [&str; 8] = [
     "dynomite-api",
     "dynomite-engine",
@@ -47,17 +48,17 @@ pub(crate) enum Level {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
-    /// Package and target, for people.
+    /// The package and the target, for display.
     pub(crate) name: String,
     pub(crate) level: Level,
-    /// The names of its tests, as the program takes them.
+    /// The names of the program's tests, as it accepts them on its command line.
     pub(super) tests: Vec<String>,
     executable: PathBuf,
-    /// Where `cargo test` would run it.
+    /// The working directory in which `cargo test` would run the program.
     directory: PathBuf,
 }
 
-/// The part of cargo's messages that names test programs.
+/// The fields of cargo's JSON messages that identify test programs.
 #[derive(Deserialize)]
 struct Message {
     reason: String,
@@ -143,7 +144,8 @@ impl Program {
         Ok(self)
     }
 
-    /// The name by which the table of jobs knows a test. Only a cluster test needs no package.
+    /// The test's name in the table of jobs. It is prefixed with the package, except for cluster
+    /// tests.
     pub(super) fn full_name(&self, test: &str) -> String {
         match self.name.split_once(' ') {
             Some((package, _)) if self.level != Level::Cluster => format!("{package}::{test}"),
@@ -151,8 +153,8 @@ impl Program {
         }
     }
 
-    /// Runs these tests and counts them. The error reports the tests that failed.
-    /// `on_failure` gets the name of each of them as soon as it has ended.
+    /// Runs these tests and counts them. The error lists the tests that failed. `on_failure` is
+    /// called with the name of each failed test as soon as that test has finished.
     pub(super) fn run(
         &self,
         tests: &[&String],
@@ -166,10 +168,11 @@ impl Program {
         let mut command = Command::new(&self.executable);
         command
             .current_dir(&self.directory)
-            // The message says what failed, and backtraces push it out of the end that is shown.
+            // The panic message says what failed, and a backtrace would push it out of the last
+            // lines, which are all that is shown.
             .env("RUST_BACKTRACE", "0")
             .env("CARGO_MANIFEST_DIR", &self.directory)
-            // The test harness tells the time of each test only as an unstable feature.
+            // The test harness reports the duration of each test only as an unstable feature.
             .env("RUSTC_BOOTSTRAP", "1")
             .args(["-Zunstable-options", "--report-time", "--exact"])
             .args(tests);
@@ -221,7 +224,7 @@ fn timed(line: &str) -> Option<(&str, Duration)> {
     ))
 }
 
-/// Runs the examples in documentation, which only cargo can.
+/// Runs the doc tests, which only cargo can run.
 pub(super) fn run_documentation(tally: &mut Tally, stage: &Stage) -> Result<()> {
     let mut cargo = Urgency::Idle.command(process::development_cargo("test"));
     let output = process::capture(cargo.args(["--doc", "--no-fail-fast"]), stage)?;

@@ -7,7 +7,7 @@ use workshop::processor_time::MachineTime;
 
 use crate::stage::seconds;
 
-/// How many tests the report names.
+/// How many of the slowest tests the report lists.
 const SLOWEST: usize = 15;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,7 +44,8 @@ impl Times {
         self.tests.extend(other.tests);
     }
 
-    /// The tables for a run that began at `begun`, and in which the machine has used `machine`.
+    /// The tables for a run that began at `begun`. `machine` is the CPU time that the whole machine
+    /// has used since then.
     pub(super) fn report(mut self, begun: Instant, machine: MachineTime) -> String {
         let mut text = String::from("The slowest tests:\n");
         self.tests.sort_by(|a, b| b.cmp(a));
@@ -61,7 +62,8 @@ impl Times {
             let times = [phase.begun - begun, phase.took, phase.processor];
             row(phase.name, times.map(seconds));
         }
-        // No program of ours waits for a cluster's processes, so only the machine counts their time.
+        // A cluster's processes are not our children, so their CPU time shows only in the machine's
+        // total.
         let used = machine.busy;
         let rest = used.saturating_sub(self.phases.iter().map(|it| it.processor).sum());
         let none = String::new;

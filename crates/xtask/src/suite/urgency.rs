@@ -1,15 +1,15 @@
-//! The share of the processors that a test program gets.
+//! The CPU priority of a test program.
 
 use std::process::Command;
 
 use crate::cluster::IdleGroup;
 use crate::process;
 
-/// Whether work yields to the tests that have time limits.
+/// Whether work yields the CPU to the tests that have timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Urgency {
     Normal,
-    /// Work without a time limit takes only the processor time that other work leaves.
+    /// For work without a timeout, which gets only the CPU time that other work leaves unused.
     Idle,
 }
 
@@ -22,7 +22,8 @@ impl Urgency {
         let mut nice = Command::new("nice");
         nice.args(["-n", "19"]);
         if let Some(entrance) = IdleGroup::entrance() {
-            // dash would drop variables such as CARGO_BIN_EXE_dynomite-sidecar.
+            // Use bash, because dash drops environment variables with a hyphen, such as
+            // CARGO_BIN_EXE_dynomite-sidecar.
             nice.args(["bash", "-c", r#"echo $$ > "$0"; exec "$@""#])
                 .arg(entrance);
         }

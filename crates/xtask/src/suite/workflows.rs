@@ -40,7 +40,8 @@ mod tests {
         }
     }
 
-    /// A workflow runs only on a tag, when a renamed option would stop a release.
+    /// The release workflow runs only on a tag, so a renamed option would otherwise be noticed only
+    /// when it stops a release.
     #[test]
     fn the_workflows_call_commands_that_exist() {
         let mut calls = 0;

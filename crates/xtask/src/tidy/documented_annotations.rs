@@ -5,7 +5,7 @@ use super::Findings;
 /// The file that defines the annotations.
 pub(crate) const SOURCE: &str = "crates/dynomite-api/src/annotations.rs";
 
-/// Every annotation of `source` that none of the pages names.
+/// Finds every annotation of `source` that none of the pages mentions.
 pub(crate) fn check(source: &str, pages: &[String]) -> Findings {
     let missing = |name: &&str| !pages.iter().any(|page| names(page, name));
     values(source)
@@ -20,7 +20,7 @@ fn values(source: &str) -> impl Iterator<Item = &str> {
     constants.filter_map(|constant| constant.split('"').nth(1))
 }
 
-/// Whether a page has a name, and not only a longer one that begins like it.
+/// Whether a page mentions `name` itself, and not just a longer name that starts with it.
 fn names(page: &str, name: &str) -> bool {
     let goes_on = |next: char| next.is_ascii_alphanumeric() || next == '-';
     let mut found = page.match_indices(name);

@@ -1,4 +1,5 @@
-//! The table of faults names tests: each of them must exist, and each fault must have one or say that it has none.
+//! Checks the table of faults. Each test that it cites must exist, and each fault must cite a test
+//! or state that it has none.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ pub(crate) const PAGES: [&str; 2] = [
 /// Marks a fault that no test covers.
 const NOT_SHOWN: &str = "not shown";
 
-/// Every row of the page that names a test that is not there, or none at all.
+/// Finds every row of the page that cites a test that does not exist, or no test at all.
 pub(crate) fn check(path: &str, page: &str, sources: &[Source]) -> Findings {
     let tests: BTreeSet<String> = sources.iter().flat_map(tests_of).collect();
     let mut findings = Vec::new();
@@ -38,7 +39,7 @@ fn fault(row: &str) -> Option<&str> {
     (matches!(letter, "A" | "F" | "K") && numbered).then_some(first)
 }
 
-/// The tests a row names, as `crate::function` in backticks.
+/// The tests that a row cites, as `crate::function` in backticks.
 fn named(row: &str) -> impl Iterator<Item = &str> {
     let inside = row.split('`').skip(1).step_by(2);
     inside.filter(|text| text.starts_with("dynomite-") && text.contains("::"))

@@ -1,16 +1,17 @@
-//! A module uses only the modules below it, and owns its fields.
+//! Checks that a module uses only the layers below it, and that other layers cannot access its
+//! fields.
 //!
-//! The layers of a crate or a folder stand in its documentation, in the table after the heading `# Layers`.
-//! So the table that people read is the table that is checked.
+//! The layers of a crate or a folder are listed in its documentation, in the table after the
+//! heading `# Layers`. So the table that people read is the table that is checked.
 
 use std::path::Path;
 
 use super::Findings;
 use super::rust_source::{Source, outside_tests};
 
-/// The crates whose layers are parts with private state.
+/// The crates in which each layer must also keep its fields private from the other layers.
 const WITH_PARTS: [&str; 3] = ["dynomite-engine", "dynomite-lifecycle", "dynomite-order"];
-/// These crates have layers too, but their layers share plain values.
+/// These crates have layers too, but their layers share plain data, whose fields may be visible.
 const WITH_LAYERS: [&str; 5] = [
     "dynomite-operator",
     "dynomite-planner",
@@ -47,7 +48,8 @@ pub(crate) fn check(sources: &[Source]) -> Findings {
                 .shipped_names()
                 .filter(|it| matches!(&*it.segments[0], "crate" | "super"));
             for path in outward {
-                // A re-export of the parent is refused too, because it would hide its layer.
+                // Using a re-export of the parent module is rejected too, because it would hide
+                // which layer the item belongs to.
                 if let Some(name) = child(&folder, &source.resolve(path))
                     && !layers[rank..].contains(&&*name)
                 {
@@ -78,7 +80,7 @@ fn layers_of(source: &Source) -> Vec<&str> {
         .collect()
 }
 
-/// The entry of `folder` in which `path` lies.
+/// The name of the direct child of `folder` that contains `path`.
 fn child(folder: &Path, path: &Path) -> Option<String> {
     let name = path.strip_prefix(folder).ok()?.iter().next()?;
     Some(name.to_str()?.to_owned())

@@ -1,4 +1,5 @@
-//! Comments that mark unfinished work. Clippy finds the macros that do so.
+//! Finds comments that mark unfinished work. Clippy finds the macros that mark it, such as
+//! `unimplemented!`.
 
 use super::Findings;
 use super::rust_source::Source;

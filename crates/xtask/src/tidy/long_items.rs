@@ -1,4 +1,4 @@
-//! Lists what is long: places to look at, never a failure.
+//! Lists long functions and files, as a hint for review. They never fail the check.
 
 use super::rust_source::Source;
 

@@ -39,7 +39,7 @@ pub(crate) fn run() -> Result<()> {
     result
 }
 
-/// The checks as stages of a longer command; all of them run before the first failure counts.
+/// Runs the checks as stages of a longer command. All checks run, even after one has failed.
 pub(crate) fn check(stages: &mut Stages) -> Result<()> {
     let root = workspace::root();
     let sources = rust_source::read_all(&root)?;
@@ -113,7 +113,7 @@ fn stale(generated: BTreeMap<PathBuf, String>, root: &Path, command: &str) -> Fi
         .collect()
 }
 
-/// Lists long functions and files: places to look at, not limits.
+/// Lists long functions and files. This is a hint for review, not a limit.
 fn print_sizes(sources: &[Source]) {
     let long = long_items::long(sources);
     if long.is_empty() {

@@ -1,4 +1,5 @@
-//! `.clippy.toml` lists the calls that do IO, but clippy refuses them only in a crate that asks for that.
+//! Checks that each crate without IO enables the lints that forbid IO. `.clippy.toml` lists the
+//! calls that do IO, but clippy rejects them only in a crate that enables those lints.
 
 use super::rust_source::Source;
 use super::{Findings, dependencies};

@@ -1,5 +1,6 @@
-//! Keys, values and stores' answers travel as bytes, which have no `Display`. So a log or a report can
-//! quote them only after a conversion, and this check lists the files that may have one.
+//! Keeps users' data out of logs and reports. Keys, values and stores' answers are passed around as
+//! bytes, which have no `Display`, so a message can quote them only after a conversion to text.
+//! This check allows such conversions only in the listed files.
 
 use super::Findings;
 use super::rust_source::Source;
@@ -11,17 +12,18 @@ const CRATES: [&str; 7] = [
     "engine", "order", "protocol", "recovery", "server", "sidecar", "snapshot",
 ];
 
-/// By what they convert, the files or folders as `crate/path below src`.
+/// The files or folders that may convert bytes to text, as `crate/path below src`, grouped by what
+/// they convert.
 #[rustfmt::skip]
 const ALLOWED: [&str; 6] = [
-    // A request or an answer, for the client that it belongs to.
+    // A request or an answer, which is sent only to the client that it belongs to.
     "engine/answer/ engine/command/ engine/error_text.rs engine/feature/blocking/attempt.rs \
      engine/feature/client_list/ engine/feature/connection.rs engine/feature/description.rs \
      engine/feature/separable.rs engine/feature/tracking/options.rs engine/session/client_line.rs \
      engine/store/kvrocks/scripts.rs",
-    // A request, for a monitor whose user may read all keys.
+    // A request, which is sent to a `MONITOR` client whose user may read all keys.
     "engine/feature/pubsub/monitor.rs",
-    // Keys, for the person who has asked for them through `kubectl exec`.
+    // Keys, which are shown to the administrator who asked for them through `kubectl exec`.
     "recovery/key_tools/",
     // A store's statistics and settings, and numbers in its answers.
     "engine/feature/census.rs engine/feature/used_keys.rs engine/replicate/classical/cuts.rs \
@@ -34,7 +36,7 @@ const ALLOWED: [&str; 6] = [
      server/netflix_cipher/shared_key.rs server/seeds_provider.rs sidecar/certificates.rs \
      sidecar/engine_rest.rs sidecar/plain_port/forwarded_metrics.rs sidecar/run/engine_task.rs \
      snapshot/tar_stream.rs",
-    // A store's text, for its gist.
+    // A store's reply or log line, which becomes a `Gist`: the same text with users' data redacted.
     "protocol/hidden/ sidecar/launch/exit.rs",
 ];
 

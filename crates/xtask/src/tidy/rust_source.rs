@@ -20,7 +20,7 @@ pub(crate) struct Source {
     pub(crate) functions: Vec<Function>,
     /// Imports, other paths, and the names of called methods.
     names: Vec<Mention>,
-    /// The scope of each field that is visible in a part of its crate, such as `super`.
+    /// The scope of each field with restricted visibility, such as the `super` of `pub(super)`.
     field_scopes: Vec<Mention>,
     inline_modules: Vec<(String, RangeInclusive<usize>)>,
     test_modules: Vec<String>,
@@ -83,7 +83,7 @@ impl Source {
             .any(|part| part == "tests" || part == "tests.rs" || part == "benches")
     }
 
-    /// Whether a line lies outside the items that only tests see.
+    /// Whether a line is product code, and not inside a `#[cfg(test)]` item.
     pub(crate) fn ships(&self, line: usize) -> bool {
         !self.test_lines.iter().any(|it| it.contains(&line))
     }
@@ -104,7 +104,7 @@ impl Source {
         }
     }
 
-    /// What a path names, in the form of [`Self::module_path`].
+    /// Resolves a mentioned path to an absolute path, in the form of [`Self::module_path`].
     pub(crate) fn resolve(&self, mention: &Mention) -> PathBuf {
         let mut path = self.module_path();
         let around = self
@@ -147,7 +147,7 @@ impl Source {
         }
     }
 
-    /// Returns whether only tests see the item.
+    /// Records the item's lines if it has `#[cfg(test)]`, and returns whether it has.
     fn note_test_item(&mut self, attributes: &[Attribute], item: &impl Spanned) -> bool {
         let is_test = attributes.iter().any(|it| {
             matches!(&it.meta, Meta::List(it) if it.path.is_ident("cfg") && it.tokens.to_string() == "test")
@@ -203,7 +203,7 @@ impl Visit<'_> for Source {
         visit::visit_field(self, field);
     }
 
-    /// The path in `pub(in ...)` is no use of that module.
+    /// Skips visibilities: the path in `pub(in ...)` does not count as a use of that module.
     fn visit_visibility(&mut self, _: &Visibility) {}
 
     fn visit_path(&mut self, path: &syn::Path) {
@@ -237,7 +237,7 @@ impl Visit<'_> for Source {
         visit::visit_macro(self, call);
     }
 
-    /// The arguments of a macro have no known syntax, so names that `::` joins count as a path.
+    /// A macro's arguments cannot be parsed, so any names that are joined by `::` count as a path.
     fn visit_token_stream(&mut self, tokens: &TokenStream) {
         let mut colons = 0;
         for token in tokens.clone() {
@@ -255,7 +255,7 @@ impl Visit<'_> for Source {
     }
 }
 
-/// The sources below a `src` folder, without the files of modules that only tests see.
+/// The sources below a `src` folder, without the files of `#[cfg(test)]` modules.
 pub(crate) fn outside_tests(sources: &[Source]) -> impl Iterator<Item = &Source> {
     let mut test_modules = BTreeSet::new();
     for source in sources {
