@@ -1,5 +1,5 @@
-//! Reads from the API server without kubectl. Each kubectl costs 0.1 s of processor
-//! time, and waiting tests poll twice a second.
+//! Reads from the API server without kubectl. Each run of kubectl costs 0.1 s of CPU time, and
+//! waiting tests poll twice a second.
 
 use std::fs;
 use std::path::Path;
@@ -71,7 +71,8 @@ impl Api {
     }
 }
 
-/// The path that these arguments of kubectl read, if they name one of our own resources or all of a kind.
+/// The API path that these kubectl arguments would read, if they get one of our own resources or
+/// list all of one kind.
 pub(crate) fn own_path(args: &[&str]) -> Option<String> {
     let (["get", what @ .., "-n", namespace] | ["-n", namespace, "get", what @ ..]) = args else {
         return None;

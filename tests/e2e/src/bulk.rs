@@ -1,4 +1,5 @@
-//! Much data that no store can compress. Each value follows from its key, so a reader needs no copy.
+//! A large amount of incompressible data. Each value is derived from its key, so a reader can
+//! verify it without a copy.
 
 use anyhow::{Context as _, Result, ensure};
 use redis::ConnectionLike;
@@ -20,7 +21,7 @@ fn entries(mebibyte: u64) -> impl Iterator<Item = (String, Vec<u8>)> {
     })
 }
 
-/// Writes so many mebibytes, with keys in random order.
+/// Writes `mebibytes` of data, with keys in random order.
 pub fn write(connection: &mut dyn ConnectionLike, mebibytes: u64) -> Result<()> {
     (0..mebibytes).try_for_each(|mebibyte| {
         let mut requests = redis::pipe();

@@ -1,4 +1,5 @@
-//! Looks for marked keys, values and passwords in the places that need no credentials for the data.
+//! Checks for leaks: searches for marked keys, values and passwords in all places that can be read
+//! without the ring's credentials.
 
 use std::fs;
 use std::process::Command;
@@ -9,12 +10,13 @@ use serde_json::Value;
 use crate::cluster::run;
 use crate::{TestCluster, harm, operator};
 
-/// Tests begin a key, a value or a password with this text, if no open place may show it.
+/// Tests put this prefix on a key, a value or a password that must not show up in logs, statuses or
+/// similar places.
 pub const MARK: &str = "canary-";
 
 /// The label that the operator's pods and the nodes have.
 const LABEL: &str = "app.kubernetes.io/name";
-/// Everything that the view role reads.
+/// The kinds of objects that a user with the `view` role can read.
 const KINDS: &str = "dyn,dynb,dynr,events,pods,configmaps,statefulsets,services";
 const STORE_LOG: &str = "the store's log of";
 /// The routes of port 8080 that have content.
@@ -31,9 +33,9 @@ const ROUTES: [&str; 10] = [
     "/REST/v1/admin/info",
 ];
 
-/// Checks that neither [`MARK`] nor one of the `secrets` is in an open place: a readable object of
-/// the namespace, the plugin's report, or the port 8080, a log, an environment or a command line of
-/// the operator or a node.
+/// Checks that neither [`MARK`] nor one of the `secrets` has leaked. It searches the namespace's
+/// readable objects and the plugin's report. For the operator and each node, it also searches the
+/// pages of port 8080, the logs, the environments and the command lines.
 pub fn check(cluster: &TestCluster, namespace: &str, secrets: &[&str]) -> Result<()> {
     let mut places = vec![(KINDS.to_owned(), objects(cluster, namespace)?)];
     for namespace in [namespace, operator::NAMESPACE] {
@@ -59,7 +61,8 @@ pub fn check(cluster: &TestCluster, namespace: &str, secrets: &[&str]) -> Result
     }
     for (place, text) in places {
         ensure!(!text.is_empty(), "nothing was read of {place}");
-        // The store's own log may quote data, but its launcher is one of our programs.
+        // The store's own log lines may quote data. But our launcher writes to the same log, and
+        // its lines must not.
         let is_open =
             |line: &str| !place.starts_with(STORE_LOG) || line.contains("dynomite_sidecar");
         let line = text
@@ -74,7 +77,8 @@ pub fn check(cluster: &TestCluster, namespace: &str, secrets: &[&str]) -> Result
     Ok(())
 }
 
-/// The objects, without what people have written into the resources themselves.
+/// The namespace's objects. Of a `DynomiteCluster` only the status is included, because the user
+/// wrote the rest.
 fn objects(cluster: &TestCluster, namespace: &str) -> Result<String> {
     let mut all = cluster.json(&["get", KINDS, "-n", namespace])?;
     for object in all["items"].as_array_mut().into_iter().flatten() {
@@ -112,7 +116,8 @@ fn places_of_pod(
     };
     for route in routes {
         let path = format!("/api/v1/namespaces/{namespace}/pods/{name}:8080/proxy{route}");
-        // The text of a refusal or a failed probe comes as an error.
+        // kubectl prints the body of a rejected request or a failed probe on standard error, so
+        // search both outputs.
         let said = cluster.try_kubectl(&["get", "--raw", &path], None)?;
         answers.extend([said.stdout, said.stderr]);
     }
@@ -130,7 +135,7 @@ fn processes(pod_uid: &str) -> Result<String> {
     let mut all = Vec::new();
     for pid in harm::all_processes(pod_uid)? {
         for file in ["environ", "cmdline"] {
-            // A process may end while it is looked at.
+            // A process may exit while it is being read.
             all.extend(fs::read(format!("/proc/{pid}/{file}")).unwrap_or_default());
         }
     }

@@ -1,4 +1,4 @@
-//! A Redis client as an application has it.
+//! A Redis client, set up as an application would use it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +20,8 @@ pub const PATIENCE: Duration = Duration::from_secs(6);
 
 /// A connection to `host:port`.
 pub fn connect(target: &str) -> Result<Connection> {
-    // Netflix's engine closes the connection on CLIENT SETINFO, which this client begins with.
+    // Skip `CLIENT SETINFO`, which this library sends first. Netflix's engine closes the connection
+    // on that command.
     let greeting = RedisConnectionInfo::default().set_skip_set_lib_name();
     let info = format!("redis://{target}").into_connection_info()?;
     let client = Client::open(info.set_redis_settings(greeting))?;
@@ -30,13 +31,14 @@ pub fn connect(target: &str) -> Result<Connection> {
     Ok(connection)
 }
 
-/// Retries a first connection. The rules of a Service follow its endpoints a moment later, so it may
-/// refuse connections while the ring is Ready.
+/// Retries a first connection. kube-proxy updates a Service's rules a moment after its endpoints
+/// change, so the Service may still refuse connections when the ring is Ready.
 pub fn once_routed<T>(target: &str, connect: impl Fn(&str) -> Result<T>) -> Result<T> {
     wait_for(target, 3 * PATIENCE, || connect(target).map(Ok))
 }
 
-/// A connection to `host:port`, with the TLS and the password of a closed ring's Secret.
+/// A connection to `host:port`. With a `binding`, it uses the TLS settings and the password in that
+/// Secret.
 pub fn connect_by(
     target: &str,
     binding: Option<&Binding>,
@@ -58,7 +60,8 @@ pub fn connect_by(
     Ok(Box::new(connection))
 }
 
-/// The library's own TLS cannot dial an address and check the certificate for another name.
+/// A connection over our own TLS stream. The Redis library's TLS cannot connect to one address and
+/// verify the certificate against a different name.
 struct Dialled {
     stream: Box<dyn Stream>,
     parser: Parser,

@@ -45,14 +45,14 @@ impl TestCluster {
         &self.kubeconfig
     }
 
-    /// kubectl, not started yet.
+    /// A kubectl command for this cluster, which the caller runs.
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(&self.kubectl);
         command.arg("--kubeconfig").arg(&self.kubeconfig).args(args);
         command
     }
 
-    /// The plugin, set to a namespace of this cluster.
+    /// A command that runs our kubectl plugin against a namespace of this cluster.
     pub fn plugin(&self, namespace: &str) -> Result<Command> {
         let mut command = Command::new(variable("DYNOMITE_E2E_PLUGIN")?);
         command.env("KUBECTL_PATH", variable("DYNOMITE_E2E_KUBECTL")?);
@@ -61,7 +61,7 @@ impl TestCluster {
         Ok(command)
     }
 
-    /// Runs kubectl and gives back what it said, whether it succeeded or not.
+    /// Runs kubectl and returns its output, whether it succeeded or not.
     pub fn try_kubectl(&self, args: &[&str], stdin: Option<&str>) -> Result<CommandOutput> {
         let direct = match args {
             ["get", "--raw", path] => api::get(&self.kubeconfig, path),
@@ -72,8 +72,8 @@ impl TestCluster {
             .with_context(|| format!("kubectl {}", args.join(" ")))
     }
 
-    /// Deletes pods and waits until they are gone. kubectl's own wait goes by name, and may wait for
-    /// ever for the successor of a pod.
+    /// Deletes pods and waits until they are gone. kubectl's own wait matches pods by name, so it
+    /// may wait for ever once a replacement with the same name exists.
     fn delete_pods(&self, args: &[&str]) -> Result<String> {
         let namespace = args.windows(2).find(|pair| pair[0] == "-n");
         let namespace = namespace.context("name the pods' namespace with -n")?[1];
@@ -94,7 +94,7 @@ impl TestCluster {
         Ok(deleted)
     }
 
-    /// Runs kubectl, which must succeed, and gives back its standard output.
+    /// Runs kubectl, which must succeed, and returns its standard output.
     pub fn kubectl(&self, args: &[&str]) -> Result<String> {
         if args.windows(2).any(|pair| pair == ["delete", "pod"]) && !args.contains(&"--wait=false")
         {
@@ -141,7 +141,7 @@ pub fn variable(name: &str) -> Result<String> {
         .with_context(|| format!("{name} is not set: run these tests by `cargo xtask test`"))
 }
 
-/// Runs a command to its end.
+/// Runs a command until it exits.
 pub fn run(mut command: Command, stdin: Option<&str>) -> Result<CommandOutput> {
     command
         .stdin(if stdin.is_some() {

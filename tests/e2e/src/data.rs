@@ -1,4 +1,4 @@
-//! Data of every type a store has, and a digest that says whether it is still the same.
+//! Test data of every Redis type, and a digest that shows whether the data is still the same.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -9,15 +9,15 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::{TestCluster, TestRing, wait_for};
 
-/// The time limit for replicas without a backlog to become equal.
+/// How long replicas may take to get in sync when no writes are waiting to be replicated.
 const IN_SYNC_WITHIN: Duration = Duration::from_mins(1);
 
 /// An expiry time far after the end of the test.
 const FAR: u64 = 4_102_444_800_000;
 
-/// Digests every key with its type, content and expiry, whatever its encoding. The
-/// digests are summed in words of 40 bits, which Lua's numbers hold exactly. So the sums
-/// of several shards equal the sums of one store with all keys.
+/// A Lua script that hashes every key with its type, content and expiry time, regardless of its
+/// encoding. The hashes are added up in 40-bit parts, which Lua's numbers represent exactly. So the
+/// sums of several shards together equal the sums of one store that has all keys.
 const DIGEST: &str = r"
 local content = {
   string = function(key) return {redis.call('GET', key)} end,
@@ -188,7 +188,8 @@ pub fn foreign(
         "no RDB: {}",
         String::from_utf8_lossy(&output.stderr)
     );
-    // When writing to a pipe, redis-cli appends the 40-byte end mark.
+    // When writing to a pipe, redis-cli appends the 40-byte EOF marker of the RDB transfer. Remove
+    // it.
     file.truncate(file.len() - 40);
     cluster.kubectl(&["delete", "pod", pod, "-n", namespace, "--wait=false"])?;
     Ok(file)
@@ -246,7 +247,7 @@ fn commands(seed: &str, keys: usize) -> String {
             i + 1
         ));
     }
-    // Large enough to leave the packed encodings.
+    // Collections that are too large for Redis' compact encodings, such as listpack.
     for (command, key) in [
         ("RPUSH", "list"),
         ("SADD", "set"),
@@ -292,7 +293,7 @@ pub fn in_sync(ring: &TestRing<'_>) -> Result<Vec<DataDigest>> {
     in_sync_for(ring, "*")
 }
 
-/// Like [`level`], for the keys that match a pattern.
+/// Like [`in_sync`], for the keys that match a pattern.
 pub fn in_sync_for(ring: &TestRing<'_>, pattern: &str) -> Result<Vec<DataDigest>> {
     wait_for("all racks to hold the same", IN_SYNC_WITHIN, || {
         let all = held_of(ring, pattern)?;

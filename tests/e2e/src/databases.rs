@@ -8,9 +8,11 @@ use dynomite_protocol::database::StoreDatabase;
 use crate::data::ask_engine;
 use crate::{TestCluster, TestRing, holds, wait_for};
 
-/// Database 1 has another number in a store, and database 3 keeps its number.
+/// The databases that get keys. They cover both cases: a store keeps database 1 under another
+/// number, and database 3 under the same number.
 const FILLED: [u32; 2] = [1, 3];
-/// If a ring spread these keys by token, some would leave the first group.
+/// All keys of these databases must stay on the ring's first token. There are enough keys that some
+/// would land on another token if the ring sharded them.
 const KEYS: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
 const WITHIN: Duration = Duration::from_mins(1);
 
@@ -30,7 +32,7 @@ pub fn wait_on(cluster: &TestCluster, ring: &TestRing<'_>, pod: &str) -> Result<
     })
 }
 
-/// Gives the keys values that name the seed and their database.
+/// Sets each key to a value that contains the seed and the database number.
 pub fn fill(cluster: &TestCluster, ring: &TestRing<'_>, seed: &str) -> Result<()> {
     wait_on(cluster, ring, &last_pod(ring)?)?;
     let write = |number| {
@@ -40,7 +42,8 @@ pub fn fill(cluster: &TestCluster, ring: &TestRing<'_>, seed: &str) -> Result<()
     ask_each(cluster, ring, write).map(drop)
 }
 
-/// Waits until clients read the values of [`fill`], and exactly the first group's stores have the keys.
+/// Waits until clients read the values of [`fill`], and the keys are in the first token's stores
+/// and no others.
 pub fn check(cluster: &TestCluster, ring: &TestRing<'_>, seed: &str) -> Result<()> {
     let values = |number| vec![format!("{seed}-{number}"); KEYS.len()].join("\n");
     let expected = FILLED.map(|it| format!("OK\n{}", values(it))).join("\n");
@@ -81,7 +84,8 @@ fn ask_each(
     ask_engine(cluster, ring, &last_pod(ring)?, &lines.concat())
 }
 
-/// With several nodes in a rack, this node must forward the requests to the first group.
+/// The ring's last pod. With several nodes in a rack, it must forward the requests to the first
+/// token's nodes.
 fn last_pod(ring: &TestRing<'_>) -> Result<String> {
     let last = ring.pod_uids()?.into_keys().next_back();
     last.context("the ring has no pods")

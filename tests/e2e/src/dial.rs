@@ -12,7 +12,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use serde::{Deserialize, Serialize};
 
-/// How a connection is made.
+/// The address and the TLS settings for a connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dial {
     /// `host:port`.
@@ -23,13 +23,13 @@ pub struct Dial {
     pub identity: Option<(String, String)>,
 }
 
-/// Either kind of connection.
+/// A connection with or without TLS.
 pub trait Stream: Read + Write + Send {}
 
 impl<T: Read + Write + Send> Stream for T {}
 
 impl Dial {
-    /// The way that the entries of a Secret for applications describe.
+    /// The connection settings in the entries of a ring's Secret for applications.
     pub fn by_secret(secret: &BTreeMap<String, String>) -> Self {
         let host = &secret["host"];
         Self {
@@ -39,7 +39,7 @@ impl Dial {
         }
     }
 
-    /// Connects. Each step of the connection may take `patience`.
+    /// Connects, with this timeout for connecting and for each read.
     pub fn connect(&self, patience: Duration) -> Result<Box<dyn Stream>> {
         let address = self.address.to_socket_addrs()?.next();
         let socket = TcpStream::connect_timeout(&address.context("no address")?, patience)?;

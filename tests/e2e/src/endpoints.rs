@@ -17,7 +17,7 @@ use crate::TestCluster;
 pub struct EndpointWatch {
     child: Child,
     changes: Receiver<(Instant, Value)>,
-    /// Ready pods by slice: a Service may have several.
+    /// The ready pods by `EndpointSlice`. A Service may have several slices.
     ready: BTreeMap<String, BTreeSet<String>>,
 }
 

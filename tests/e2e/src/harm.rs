@@ -1,4 +1,4 @@
-//! Harm: processes killed, nodes cut off, the API server stopped.
+//! Fault injection: kills processes, cuts nodes off the network, and stops the API server.
 
 use std::fs;
 use std::process::Command;
@@ -19,7 +19,8 @@ pub const STORE: &[&str] = &["redis-server", "valkey-server"];
 pub const ENGINE: &[&str] = &["dynomite"];
 /// The process name of an operator, truncated by the kernel.
 pub const OPERATOR: &[&str] = &["dynomite-operat"];
-/// The process name of a pod's launchers and sidecar, which are one program.
+/// The process name of the sidecar and of the launchers (which start each container's main
+/// process), truncated by the kernel. They are all the same program.
 pub const LAUNCHERS: &[&str] = &["dynomite-sideca"];
 /// The time limit for replacing a sidecar that died or hangs.
 const REPLACED_WITHIN: Duration = Duration::from_secs(30);
@@ -31,8 +32,8 @@ pub fn kill(pod_uid: &str, names: &[&str]) -> Result<()> {
 
 /// Sends a signal to the processes of a pod that are called one of `names`.
 ///
-/// The embedded cluster's processes are this machine's: they are found by the
-/// control group that carries the pod's UID.
+/// The embedded cluster's processes are visible on this machine. They are found by their control
+/// group, whose name contains the pod's UID.
 pub fn signal(pod_uid: &str, names: &[&str], signal: &str) -> Result<()> {
     signal_each(&victims(pod_uid, names)?, signal)
 }
@@ -47,7 +48,8 @@ pub fn victims(pod_uid: &str, names: &[&str]) -> Result<Vec<u32>> {
 /// Sends a signal to processes, in their order.
 pub fn signal_each(pids: &[u32], signal: &str) -> Result<()> {
     for &pid in pids {
-        // A launcher takes its processes along: the next on the list may be gone.
+        // Killing a launcher also kills its children, so the next process on the list may already
+        // be gone.
         let is_there = || fs::exists(format!("/proc/{pid}"));
         if let Err(error) = send(pid, signal)
             && is_there()?
@@ -58,8 +60,8 @@ pub fn signal_each(pids: &[u32], signal: &str) -> Result<()> {
     Ok(())
 }
 
-/// Sends a signal to all processes of several pods, by one program: hardly a moment lies between the
-/// first and the last.
+/// Sends a signal to all processes of several pods with a single `kill` command, so that they get
+/// it almost simultaneously.
 pub fn signal_all<'a>(pod_uids: impl Iterator<Item = &'a String>, signal: &str) -> Result<()> {
     let mut command = Command::new("kill");
     command.arg(format!("-{signal}"));
@@ -80,8 +82,8 @@ fn send(pid: u32, signal: &str) -> Result<()> {
     Ok(())
 }
 
-/// Kills the processes and waits for their replacements, which may come too fast for the
-/// endpoints to show.
+/// Kills the processes, and waits until new processes have replaced them. The restart may be too
+/// fast to show in the Service's endpoints.
 pub fn kill_and_see_others(pod_uid: &str, names: &[&str], limit: Duration) -> Result<()> {
     let old = processes(pod_uid, names)?;
     kill(pod_uid, names)?;
@@ -132,7 +134,7 @@ pub fn sidecar(pod_uid: &str) -> Result<u32> {
     found.with_context(|| format!("pod {pod_uid} has no sidecar"))
 }
 
-/// Sends a signal to a pod's sidecar, and waits until another has taken its place.
+/// Sends a signal to a pod's sidecar, and waits until a new sidecar process has replaced it.
 pub fn replace_sidecar(pod_uid: &str, signal: &str) -> Result<()> {
     let pid = sidecar(pod_uid)?;
     send(pid, signal)?;
@@ -145,7 +147,7 @@ pub fn replace_sidecar(pod_uid: &str, signal: &str) -> Result<()> {
     })
 }
 
-/// A figure of a process's memory in KiB, by its name in `/proc/PID/status`.
+/// A memory statistic of a process in KiB, by its field name in `/proc/PID/status`.
 pub fn memory_kib(pid: u32, name: &str) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status
@@ -155,7 +157,7 @@ pub fn memory_kib(pid: u32, name: &str) -> Result<u64> {
     number.with_context(|| format!("process {pid} reports no {name}"))
 }
 
-/// The processor time that the living threads of a process have had.
+/// The CPU time that a process' current threads have used.
 pub fn processor_time(pid: u32) -> Result<Duration> {
     let threads = fs::read_dir(format!("/proc/{pid}/task"));
     let mut nanoseconds = 0;
@@ -228,7 +230,7 @@ impl Drop for Off {
     }
 }
 
-/// Machines that take no new pods until this is dropped.
+/// Machines on which no new pods are scheduled until this is dropped.
 #[derive(Debug)]
 pub struct Cordon<'a>(&'a TestCluster);
 
@@ -262,8 +264,8 @@ pub enum Way {
     In,
 }
 
-/// Cuts off the pods of a node in one direction until this is dropped; the
-/// node itself, and so Kubernetes, notices nothing.
+/// Drops packets of a node's pods in one direction until this value is dropped. The node's own
+/// traffic is unaffected, so Kubernetes notices nothing.
 #[derive(Debug)]
 pub struct OneWay(String);
 
@@ -274,7 +276,7 @@ impl OneWay {
             Way::Out => "oifname",
             Way::In => "iifname",
         };
-        // A comparison that always holds is refused.
+        // For 100 percent, omit the condition: nftables rejects a comparison that is always true.
         let chance = match percent {
             0..100 => format!("numgen random mod 100 < {percent}"),
             _ => String::new(),
@@ -306,7 +308,7 @@ fn nft(node: &str, rules: &str) -> Result<()> {
 pub struct NoApiServer;
 
 impl NoApiServer {
-    /// Stops it.
+    /// Stops the API server.
     pub fn begin() -> Result<Self> {
         cluster(&["apiserver", "stop"])?;
         Ok(Self)
@@ -315,8 +317,9 @@ impl NoApiServer {
 
 impl Drop for NoApiServer {
     fn drop(&mut self) {
-        // Real controllers lose their lease and start again. Ours have no lease, and their watches
-        // would back off for more than a minute.
+        // In a real cluster, the controller manager and the scheduler would lose their lease and
+        // restart. Ours run without leader election, and their watches would back off for more than
+        // a minute, so restart them here.
         let started = cluster(&["apiserver", "start"])
             .and_then(|_| cluster(&["component", "kube-controller-manager", "stop"]))
             .and_then(|_| cluster(&["component", "kube-controller-manager", "start"]))

@@ -1,4 +1,4 @@
-//! Clients inside the cluster's network: programs of this package, run where Services have addresses.
+//! Runs this package's client programs inside the cluster's network, where Services are reachable.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
@@ -17,17 +17,17 @@ use crate::cluster::variable;
 pub struct Tally {
     /// Writes that were acknowledged.
     pub acknowledged: u64,
-    /// Requests that failed, with every retry.
+    /// Requests that failed even after all retries.
     pub failed: u64,
     /// Requests that succeeded only on another target than the first.
     pub retried: u64,
-    /// Acknowledged writes that a target lacked afterwards.
+    /// Acknowledged writes that were missing when they were read back through a target.
     pub lost: u64,
     /// Answers that were right.
     pub right: u64,
     /// Answers that were wrong: another value, or none where there must be one.
     pub wrong: u64,
-    /// The first few things that went wrong, in words.
+    /// Descriptions of the first few failures.
     #[serde(default)]
     pub examples: Vec<String>,
 }
@@ -54,7 +54,7 @@ pub struct Watched {
     pub closed_at: Vec<String>,
 }
 
-/// A load that runs until it is ended.
+/// A load that runs until it is stopped.
 #[derive(Debug)]
 pub struct Load {
     child: Child,
@@ -68,7 +68,8 @@ fn program(name: &str, args: &[String]) -> Result<Command> {
     Ok(command)
 }
 
-/// Another program of this build. Cargo puts test programs into folders below the programs.
+/// Finds another program of this build. Cargo puts test programs into folders below those programs,
+/// so the parent folders are searched.
 pub fn sibling(name: &str) -> Result<PathBuf> {
     let own = std::env::current_exe()?;
     let folders = own.ancestors().skip(1);
@@ -91,25 +92,27 @@ impl Load {
         Ok(())
     }
 
-    /// Waits until the node at this address says that it is ready. That needs no API server.
+    /// Waits until the node at this address reports that it is ready. This works without the API
+    /// server.
     pub fn wait_node_ready(address: &str, limit: Duration) -> Result<()> {
         let target = format!("--target={}", crate::cluster::endpoint(address, 8080));
         let seconds = format!("--seconds={}", limit.as_secs());
         Self::run(&["probe", &target, "--path=/readyz", &seconds]).map(drop)
     }
 
-    /// Waits until a new Service takes connections; see [`crate::client::once_routed`].
+    /// Waits until a new Service accepts connections; see [`crate::client::once_routed`].
     pub fn wait_routed(target: &str) -> Result<()> {
         Self::verify(target, "0")
     }
 
-    /// Starts a load; returns once it says that it is under way.
+    /// Starts a load, and returns once it has printed `started`.
     pub fn start(args: &[&str]) -> Result<Self> {
         Self::start_program("dynomite-load", args)
     }
 
-    /// Starts a load that writes through a ring's targets, separated by commas, and reads all keys
-    /// back at its end. Its keys begin with `prefix`, and `more` are options of `dynomite-load hammer`.
+    /// Starts a load that writes through `targets`, a comma-separated list, and reads all keys back
+    /// when it stops. Its keys begin with `prefix`, and `more` are options of `dynomite-load
+    /// hammer`.
     pub fn writing(ring: &TestRing, targets: &str, prefix: &str, more: &[&str]) -> Result<Self> {
         let mut args = vec!["hammer", "--targets", targets, "--prefix", prefix];
         let is_local = ring.get()?["spec"]["consistency"]["read"] == "DC_ONE";
@@ -117,7 +120,7 @@ impl Load {
         Self::start(&[&args, more].concat())
     }
 
-    /// Writes, and tries each write twice more.
+    /// Starts a writing load that retries each failed write twice.
     pub fn hammer(ring: &TestRing, targets: &str, prefix: &str) -> Result<Self> {
         Self::writing(ring, targets, prefix, &["--retries", "2"])
     }
@@ -130,8 +133,8 @@ impl Load {
         Self::writing(ring, &ring.rack_targets()?.join(","), prefix, &more)
     }
 
-    /// Starts another program of this package in the same way; returns once it says that it is
-    /// under way.
+    /// Starts another program of this package in the same way, and returns once it has printed
+    /// `started`.
     pub fn start_program(name: &str, args: &[&str]) -> Result<Self> {
         let args: Vec<String> = args.iter().map(ToString::to_string).collect();
         let mut child = program(name, &args)?
@@ -142,25 +145,25 @@ impl Load {
         let stdin = child.stdin.take();
         let out = child.stdout.as_mut().context("the load has an output")?;
         let mut line = Vec::new();
-        // Byte by byte: what follows the line stays for `result`.
+        // Read byte by byte, so that the output after this line stays in the pipe for `result`.
         let mut out = BufReader::with_capacity(1, out);
         out.read_until(b'\n', &mut line)?;
         ensure!(line == b"started\n", "the load did not start: {args:?}");
         Ok(Self { child, stdin })
     }
 
-    /// Ends the load and reads what it has counted.
+    /// Stops the load, and returns its counts.
     pub fn stop(self) -> Result<Tally> {
         serde_json::from_slice(&self.end()?).context("the load prints its tally")
     }
 
-    /// Ends the program and gives back what it has printed.
+    /// Stops the program by closing its standard input, and returns its output.
     pub fn end(mut self) -> Result<Vec<u8>> {
         drop(self.stdin.take());
         self.output()
     }
 
-    /// Waits for the program's own end and gives back what it has printed.
+    /// Waits until the program exits by itself, and returns its output.
     pub fn output(self) -> Result<Vec<u8>> {
         let _held_open_until_the_end = self.stdin;
         let output = self.child.wait_with_output()?;

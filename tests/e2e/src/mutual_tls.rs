@@ -14,19 +14,19 @@ use crate::cluster::{TestCluster, run};
 /// How long one call may take, seconds.
 const PATIENCE: &str = "60";
 
-/// A caller with a client certificate.
+/// An administrator who calls a node with a client certificate.
 #[derive(Debug)]
 pub struct Person<'a> {
     cluster: &'a TestCluster,
     ring: &'a TestRing<'a>,
-    /// With `ca.crt`, `tls.crt` and `tls.key`.
+    /// The directory with `ca.crt`, `tls.crt` and `tls.key`.
     files: PathBuf,
 }
 
 /// A port-forward to a pod, closed on drop.
 struct Forward {
     kubectl: Child,
-    /// Must stay open: kubectl exits when it cannot log a connection.
+    /// kubectl's output. It must stay open, because kubectl exits when it cannot log a connection.
     output: BufReader<ChildStdout>,
 }
 
@@ -96,8 +96,9 @@ impl<'a> Person<'a> {
         })
     }
 
-    /// Calls a node and returns status and body. Without an accepted certificate there
-    /// is no answer, which is an error.
+    /// Posts to a node's admin API, and returns status and body. `shown` is whether the client
+    /// certificate is presented. Without an accepted certificate the node does not answer, which is
+    /// an error.
     pub fn call(&self, pod: &str, what: &str, shown: bool) -> Result<(u16, String)> {
         self.request(pod, "POST", &format!("{PREFIX_ADMIN}{what}"), shown)
     }

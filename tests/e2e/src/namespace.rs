@@ -1,4 +1,4 @@
-//! A namespace of a test's own, in which the restricted Pod Security level is enforced.
+//! A separate namespace for one test, in which the restricted Pod Security level is enforced.
 
 use std::time::Duration;
 
@@ -7,8 +7,8 @@ use anyhow::Result;
 use crate::cluster::variable;
 use crate::{TestCluster, holds, wait_for};
 
-/// A namespace that goes away with the test, unless the test fails: then it
-/// stays to be looked at, until its job ends.
+/// A namespace that is deleted when the test finishes. If the test fails, the namespace is kept for
+/// inspection until the test's job ends.
 #[derive(Debug)]
 pub struct Namespace {
     cluster: TestCluster,
@@ -17,7 +17,7 @@ pub struct Namespace {
 }
 
 impl Namespace {
-    /// Makes the namespace; what an earlier run left of it goes first.
+    /// Creates the namespace, after deleting one of the same name that an earlier run has left.
     pub fn create(cluster: &TestCluster, name: &str) -> Result<Self> {
         let job = variable("DYNOMITE_E2E_JOB").unwrap_or_else(|_| "other".to_owned());
         let manifest = format!(
@@ -39,7 +39,7 @@ impl Namespace {
         self.cluster.kubectl(&[&["-n", &self.name], args].concat())
     }
 
-    /// Waits until a new quota has its status. The API server does not enforce the quota before.
+    /// Waits until a new quota has a status. Until then, the API server does not enforce the quota.
     pub fn wait_quota(&self, name: &str) -> Result<()> {
         wait_for("the quota to count", Duration::from_mins(3), || {
             let used = self.kubectl(&["get", "quota", name, "-o=jsonpath={.status.used}"])?;

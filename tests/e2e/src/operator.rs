@@ -15,12 +15,13 @@ use crate::{harm, holds, wait_for};
 pub const NAMESPACE: &str = "dynomite-system";
 /// The name of the release.
 pub const RELEASE: &str = "dynomite";
-/// Names a file that is empty unless the operator is installed with the usual values.
+/// The environment variable with the path of a marker file. The file is empty unless the operator
+/// is installed with the usual Helm values.
 const MARK: &str = "DYNOMITE_E2E_OPERATOR_MARK";
 /// How long an operator may take to come up.
 const READY_WITHIN: Duration = Duration::from_mins(3);
 
-/// The installed operator. It stays: the next test finds it.
+/// The installed operator. It stays installed after the test, so that the next test can reuse it.
 #[derive(Clone, Debug)]
 pub struct Operator {
     cluster: TestCluster,
@@ -42,7 +43,7 @@ impl Operator {
             operator.install(&[])?;
             fs::write(variable(MARK)?, "installed")?;
         } else {
-            // The test before may have switched its machine off.
+            // The previous test may have powered off the operator's machine.
             operator.wait_available()?;
         }
         Ok(operator)
@@ -66,7 +67,8 @@ impl Operator {
         })
     }
 
-    /// Announces that the test changes the installation, so the next [`Self::ensure`] runs Helm.
+    /// Records that the test changes the installation, so that the next [`Self::ensure`] runs Helm
+    /// again.
     pub fn begin_change(&self) -> Result<()> {
         Ok(fs::write(variable(MARK)?, "")?)
     }
@@ -84,15 +86,15 @@ impl Operator {
         self.cluster.apply("default", &namespace)?;
         let [image, engine] = &self.images;
         let (repository, tag) = image.rsplit_once(':').context("the image has a tag")?;
-        // Its tag stays when its content changes: only another annotation replaces an operator that
-        // an earlier run has left.
+        // A rebuilt image keeps its tag. So put its digest into an annotation, which replaces an
+        // operator that an earlier run has left running.
         let digest = variable("DYNOMITE_E2E_OPERATOR_DIGEST")?;
         let mut command = self.helm();
         command
             .args(["upgrade", "--install", RELEASE])
             .arg(&self.chart);
         command.args(["--namespace", NAMESPACE]);
-        // The API tests apply the definition without Helm, as some users do.
+        // Take over the CRDs, because the API tests apply them without Helm, as some users do.
         command.args([
             "--take-ownership",
             "--server-side=true",
@@ -134,7 +136,7 @@ impl Operator {
         ))
     }
 
-    /// Sets the number of operators, and waits until they are there or gone.
+    /// Scales the operator's Deployment, and waits until its pods have been created or deleted.
     pub fn scale(&self, replicas: u32) -> Result<()> {
         self.begin_change()?;
         let count = format!("--replicas={replicas}");
@@ -197,7 +199,7 @@ impl Operator {
         Ok(sum)
     }
 
-    /// helm, set to this cluster.
+    /// A helm command for this cluster.
     pub fn helm(&self) -> Command {
         let mut command = Command::new(&self.helm);
         command.arg("--kubeconfig").arg(self.cluster.kubeconfig());

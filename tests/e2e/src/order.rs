@@ -1,4 +1,5 @@
-//! A ring in one order: whether all replicas take part, and which of them leads.
+//! Inspects a ring with leader-based replication (one order): whether all replicas take part, and
+//! which of them leads.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +32,7 @@ pub fn wait_ordered(cluster: &TestCluster, ring: &TestRing<'_>, limit: Duration)
     .with_context(|| ring.describe())
 }
 
-/// The engine's report on the order, as its sidecar passes it on.
+/// The part of a node's report that describes its engine's leader-based replication.
 pub fn facts(cluster: &TestCluster, ring: &TestRing<'_>, pod: &str) -> Result<Value> {
     Ok(report(cluster, ring, pod)?["engine"]["order"].take())
 }

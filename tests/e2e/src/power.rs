@@ -1,4 +1,5 @@
-//! A power cut: all machines are off at once, and disks have what was synced.
+//! Simulates a power cut: all machines go off at once, and their disks keep only the data that was
+//! fsynced.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -11,7 +12,7 @@ use anyhow::{Context as _, Result};
 use crate::harm::{self, NODES};
 use crate::small_disk;
 
-/// How often a store syncs its append-only file: what is older is on the disk.
+/// How often a store fsyncs its append-only file. Any older write is on the disk.
 const SYNC_PERIOD: Duration = Duration::from_secs(1);
 /// Where a pod has its append-only files: Redis 7 and later have a directory of them.
 const APPEND_ONLY: &str = "data/store/appendonlydir";
@@ -21,7 +22,7 @@ const APPEND_ONLY: &str = "data/store/appendonlydir";
 pub struct Unsynced {
     /// The time of the last sync.
     pub from: u64,
-    /// When the power was gone.
+    /// The time of the power cut.
     pub to: u64,
 }
 
@@ -34,7 +35,7 @@ pub fn cut(pod_uids: &BTreeMap<String, String>) -> Result<Unsynced> {
         synced.extend(append_only_files(uid)?);
     }
     thread::sleep(SYNC_PERIOD);
-    // Nothing is written any more while the files are cut.
+    // Freeze all processes, so that nothing is written while the files are truncated.
     harm::signal_all(pod_uids.values(), "STOP")?;
     let to = now();
     for uid in pod_uids.values() {
@@ -62,8 +63,8 @@ pub(crate) fn now() -> u64 {
     u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The files to which a pod's store appends, with their lengths. Files that a store has rewritten are
-/// synced before they count.
+/// The incremental append-only files of a pod's store, with their lengths. The base files of a
+/// rewrite are left out, because a store fsyncs them before it uses them.
 fn append_only_files(pod_uid: &str) -> Result<Vec<(PathBuf, u64)>> {
     let mut files = Vec::new();
     let directory = small_disk::root(pod_uid)?.join(APPEND_ONLY);

@@ -1,4 +1,5 @@
-//! Saves the documents of a running ring, so that later releases can prove that they read them.
+//! Saves the documents of a running ring, such as its resources and its nodes' reports. Later
+//! releases use these samples to test that they can still read them.
 
 use std::fs;
 use std::path::Path;
@@ -28,7 +29,7 @@ const PLAIN_ROUTES: [(&str, &str); 3] = [
 const ENGINE_ROUTES: [(&str, &str); 2] =
     [("engine-info.json", "/info"), ("engine-cut.json", "/cut")];
 
-/// Writes each document into `folder`, as the ring gave it. No document holds a key.
+/// Writes each document into `folder`, unchanged. No document contains a key.
 pub fn save(
     cluster: &TestCluster,
     ring: &TestRing<'_>,

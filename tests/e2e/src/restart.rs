@@ -1,4 +1,4 @@
-//! What a node's last restart has cost, by the logs of its pod.
+//! The timing of a node's last restart and the kind of its warm-up, read from its pod's logs.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ pub struct Restart {
     pub loaded: Timestamp,
     /// When the node was ready.
     pub ready: Timestamp,
-    /// Whether it went on from its own files. Otherwise it has copied a donor.
+    /// Whether the node resumed from its own files. Otherwise it made a full copy from a donor.
     pub has_resumed: bool,
 }
 

@@ -20,8 +20,8 @@ const STORE_SOCKET: &str = "/run/dynomite/store.sock";
 /// How long a ring may take to become Ready.
 pub const READY_WITHIN: Duration = Duration::from_mins(2);
 
-/// One of `deploy/examples`, without passwords and without TLS for clients. The loads of most tests
-/// have neither, and also run against Netflix's engine.
+/// Reads a manifest from `deploy/examples`, and removes passwords and client TLS from it. The loads
+/// of most tests use neither, and also run against Netflix's engine.
 pub fn open_example(file: &str) -> Result<String> {
     let path = PathBuf::from(variable("DYNOMITE_E2E_ROOT")?)
         .join("deploy/examples")
@@ -95,7 +95,7 @@ impl<'a> TestRing<'a> {
         &self.namespace.name
     }
 
-    /// The resource as it is.
+    /// The current `DynomiteCluster` resource.
     pub fn get(&self) -> Result<Value> {
         self.cluster.read(&format!(
             "/apis/dynomite.io/v1alpha1/namespaces/{}/dynomiteclusters/{}",
@@ -121,7 +121,7 @@ impl<'a> TestRing<'a> {
             .collect()
     }
 
-    /// Lays a merge patch over the resource.
+    /// Applies a JSON merge patch to the resource.
     pub fn patch(&self, patch: &Value) -> Result<()> {
         let patch = patch.to_string();
         let args = [
@@ -139,7 +139,8 @@ impl<'a> TestRing<'a> {
 
     /// Waits with `kubectl wait`, as a user would. A timeout error describes the ring.
     pub fn wait_ready(&self) -> Result<()> {
-        // A whole ring starts here, perhaps beside a compiler.
+        // Allow twice the usual time: all pods of a ring may be starting, perhaps while a compiler
+        // uses the CPUs.
         let limit = format!("--timeout={}s", 2 * READY_WITHIN.as_secs());
         let ring = format!("dyn/{}", self.name);
         let args = [
@@ -154,7 +155,8 @@ impl<'a> TestRing<'a> {
         if output.success {
             return Ok(());
         }
-        // A summary of failures shows only the first line.
+        // Put the key facts into the first line, because the summary of failures shows only that
+        // line.
         let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
         bail!(
             "{}: {:?}; the machine's load is {}\n{}",
@@ -181,7 +183,7 @@ impl<'a> TestRing<'a> {
             .collect())
     }
 
-    /// Waits until the status has all these words.
+    /// Waits until the status contains all these texts.
     pub fn wait_status(&self, words: &[&str], limit: Duration) -> Result<()> {
         wait_for(&format!("the ring to say {words:?}"), limit, || {
             let status = self.get()?["status"].to_string();
@@ -190,7 +192,8 @@ impl<'a> TestRing<'a> {
         })
     }
 
-    /// The Warning Events of the ring, apart from the one that every open ring gets.
+    /// The ring's Warning Events, except `RingOpen`, which every ring without a password and TLS
+    /// gets.
     pub fn warnings(&self) -> Result<Vec<String>> {
         let selector =
             "--field-selector=type=Warning,involvedObject.kind=DynomiteCluster,reason!=RingOpen";
@@ -200,7 +203,7 @@ impl<'a> TestRing<'a> {
         Ok(events.lines().map(str::to_owned).collect())
     }
 
-    /// Waits until each of these pods has a successor.
+    /// Waits until each of these pods has been replaced by a new pod.
     pub fn wait_replaced(&self, before: &BTreeMap<String, String>, limit: Duration) -> Result<()> {
         wait_for("every pod to be replaced", limit, || {
             let now = self.pod_uids()?;
@@ -236,7 +239,7 @@ impl<'a> TestRing<'a> {
         text
     }
 
-    /// The newest lines that a pod's containers have said.
+    /// The last log lines of a pod's containers.
     pub fn logs(&self, pod: &str) -> String {
         let namespace = self.namespace();
         let what = ["--all-containers", "--prefix", "--timestamps", "--tail=100"];
@@ -252,7 +255,7 @@ impl<'a> TestRing<'a> {
         Ok(said(&self.get()?, kind))
     }
 
-    /// Waits until the ring is not Ready for a reason, in a message that has a word.
+    /// Waits until the ring is not Ready, with this reason and a message that contains `word`.
     pub fn wait_unready(&self, reason: &str, word: &str, limit: Duration) -> Result<()> {
         wait_for(&format!("the ring to say {reason}"), limit, || {
             let ready = self.condition("Ready")?;
@@ -262,7 +265,8 @@ impl<'a> TestRing<'a> {
         .map_err(|error| error.context(self.describe()))
     }
 
-    /// Waits until the ring is Ready with so many pods, all of them endpoints, and does nothing more.
+    /// Waits until the ring is Ready and has finished reconciling, with `pods` pods that are all
+    /// endpoints.
     pub fn wait_settled(&self, pods: usize, limit: Duration) -> Result<()> {
         wait_for("the ring to be as declared", limit, || {
             let endpoints = self.endpoints(&self.name)?.len();
@@ -279,12 +283,14 @@ impl<'a> TestRing<'a> {
         .map_err(|error| error.context(self.describe()))
     }
 
-    /// Runs redis-cli in a node's store, past its engine, and gives back what it prints.
+    /// Runs redis-cli directly against a node's store, bypassing its engine, and returns the
+    /// output.
     pub fn redis_cli(&self, pod: &str, args: &[&str]) -> Result<String> {
         let client = [&["redis-cli", "-s", STORE_SOCKET], args].concat();
         let found = self.pod(pod)?;
         let uid = found["metadata"]["uid"].as_str().context("a UID")?;
-        // `kubectl exec` takes far more processor time, but also reaches other machines.
+        // Prefer `nsenter`. `kubectl exec` takes far more CPU time, and is needed only if the
+        // store's process is not visible on this machine.
         let Some(store) = harm::processes(uid, harm::STORE)?.into_iter().min() else {
             let exec = ["exec", pod, "-c", "store", "--"];
             let printed = self.namespace.kubectl(&[&exec[..], &client].concat())?;
@@ -306,7 +312,8 @@ impl<'a> TestRing<'a> {
             .read(&format!("/api/v1/namespaces/{namespace}/pods/{name}"))
     }
 
-    /// Why a pod is no endpoint, in one line: the kubelet's failed probes, and the ring's view.
+    /// Explains in one line why a pod is not an endpoint, from the kubelet's failed probes and the
+    /// ring's status.
     pub fn why_away(&self, pod: &str) -> Result<String> {
         let probes = self.events_of(pod, "Unhealthy")?;
         let ring = self.get()?;
@@ -326,7 +333,7 @@ impl<'a> TestRing<'a> {
         ))
     }
 
-    /// Token by node name, as status has it.
+    /// Each node's token by node name, from the status.
     pub fn tokens(&self) -> Result<BTreeMap<String, u64>> {
         let ring = self.get()?;
         let racks = ring["status"]["racks"]
@@ -366,7 +373,7 @@ impl<'a> TestRing<'a> {
             .collect())
     }
 
-    /// How often the containers of each pod were restarted, all together.
+    /// The total number of container restarts of each pod.
     pub fn restarts(&self) -> Result<BTreeMap<String, u64>> {
         let count = |pod: &Value| {
             let lists = ["containerStatuses", "initContainerStatuses"];
@@ -405,8 +412,8 @@ impl<'a> TestRing<'a> {
         Ok(names)
     }
 
-    /// Kills a node's store, and waits until the node serves again. The endpoints cannot tell that,
-    /// because they may not have lost the node yet.
+    /// Kills a node's store, and waits until the node serves again. The endpoints alone cannot show
+    /// that, because the node may not have been removed from them yet.
     pub fn crash_store(&self, pod: &str) -> Result<()> {
         harm::kill_and_see_others(&self.pod_uids()?[pod], harm::STORE, Duration::from_secs(30))?;
         Load::wait_node_ready(&self.address(pod)?, Duration::from_mins(1))?;
@@ -430,8 +437,8 @@ impl<'a> TestRing<'a> {
         .map_err(|error| error.context(self.describe()))
     }
 
-    /// The addresses of the racks' Services, with the client port. Addresses
-    /// and not names: the name server may be in the zone that is cut off.
+    /// The addresses of the racks' Services, with the client port. These are IP addresses instead
+    /// of names, because the DNS server may be in a zone that a test cuts off.
     pub fn rack_targets(&self) -> Result<Vec<String>> {
         let ring = self.get()?;
         let racks = ring["spec"]["racks"]

@@ -1,4 +1,5 @@
-//! The ring that the tests of one job share, because making one takes most of their time.
+//! The ring that the tests of one job share, because creating a ring would take most of a test's
+//! time.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
@@ -12,21 +13,21 @@ pub const NAMESPACE: &str = "e2e-shared";
 /// How many keys of `dynomite-load fill` the ring has.
 pub const KEYS: &str = "2000";
 
-/// A ring by `deploy/examples/three-zones.yaml`, filled with keys. Each test leaves it Ready.
+/// A ring from `deploy/examples/three-zones.yaml`, filled with keys. Each test must leave it Ready.
 #[derive(Debug)]
 pub struct SharedRing {
     /// The cluster it is in.
     pub cluster: TestCluster,
-    /// The operator that sees to it.
+    /// The operator that manages the ring.
     pub operator: Operator,
     /// The namespace it is in.
     pub namespace: Namespace,
-    /// The time from its manifest until it was Ready.
+    /// The time from applying the ring's manifest until the ring was Ready.
     pub startup: Duration,
 }
 
 impl SharedRing {
-    /// Makes the ring when it is asked for first.
+    /// Returns the shared ring, and creates it on first use.
     pub fn get() -> Result<&'static Self> {
         static SHARED: OnceLock<SharedRing> = OnceLock::new();
         if let Some(shared) = SHARED.get() {
@@ -46,7 +47,7 @@ impl SharedRing {
         Ok(SHARED.get_or_init(|| shared))
     }
 
-    /// The ring as the example has it, once it is Ready.
+    /// Applies the example's manifest again, and returns the ring once it is Ready.
     pub fn ring(&self) -> Result<TestRing<'_>> {
         let ring = TestRing::example(&self.cluster, &self.namespace, "three-zones.yaml")?;
         ring.wait_ready()?;

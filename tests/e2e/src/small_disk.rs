@@ -1,4 +1,5 @@
-//! Small disks: volumes with a file system of their own in memory, which can be filled without filling the machine's.
+//! Small disks: volumes that each have their own in-memory file system, so that tests can fill them
+//! without filling the machine's disk.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
@@ -13,13 +14,14 @@ use crate::harm::{self, LAUNCHERS, NODES};
 
 /// The declared capacity of the volumes; the real capacity is smaller.
 const PRETENDED: &str = "1Gi";
-/// The limit on the filler's size. A disk that takes more is not a test disk.
+/// A safety limit on the filler file's size. A disk that accepts more data cannot be one of the
+/// small disks.
 const LIMIT_MIB: usize = 512;
 /// The file that fills a disk, in a node's data directory.
 const FILLER: &str = "data/filler";
 /// The directory for the files that use up the inodes.
 const FILES: &str = "data/files";
-/// How many files such a disk takes, of whatever size.
+/// The number of inodes of a small disk.
 const INODES: usize = 4096;
 
 /// A `StorageClass` of small disks on the embedded cluster's nodes.
@@ -33,7 +35,7 @@ pub struct SmallDisks {
 }
 
 impl SmallDisks {
-    /// Makes a class with `per_node` volumes of `mebibytes` on each of the nodes.
+    /// Creates a `StorageClass` with `per_node` volumes of `mebibytes` on each node.
     pub fn make(
         cluster: &TestCluster,
         class: &str,
@@ -102,7 +104,8 @@ impl Drop for SmallDisks {
         self.remove_objects();
         for (node, path) in &self.mounts {
             let path = path.display().to_string();
-            // The node may have been switched off and on: its containerd is another process then.
+            // Look the process up again: if the node was powered off and on, its containerd is a
+            // new process.
             let unmounted =
                 node_process(node).and_then(|(pid, _)| inside(pid, &["umount", "--lazy", &path]));
             if let Err(error) = unmounted {
@@ -126,7 +129,7 @@ fn node_process(node: &str) -> Result<(u32, PathBuf)> {
         else {
             continue;
         };
-        // A process may end while it is looked at.
+        // A process may exit while it is being read.
         let line = fs::read_to_string(entry.path().join("cmdline")).unwrap_or_default();
         let mut words = line.split('\0');
         if !words
@@ -160,7 +163,8 @@ fn inside(pid: u32, words: &[&str]) -> Result<()> {
     let mut command = Command::new("nsenter");
     command
         .arg(format!("--mount=/proc/{pid}/ns/mnt"))
-        // umount reads the table of its own process in the /proc that is mounted there.
+        // Enter the PID namespace too, because umount reads `/proc/self/mounts`, and the `/proc`
+        // that is mounted there belongs to that namespace.
         .arg(format!("--pid=/proc/{pid}/ns/pid"))
         .args(words);
     let output = run(command, None)?;
@@ -168,8 +172,8 @@ fn inside(pid: u32, words: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Fills the disk of a node's data to the last byte.
-/// The engine then deletes its backlog, so call this again to keep the disk full.
+/// Fills a node's data volume to the last byte. The engine then deletes its replication backlog to
+/// free space, so call this again to keep the disk full.
 pub fn fill(pod_uid: &str) -> Result<()> {
     let mut file = File::options()
         .create(true)
@@ -191,12 +195,12 @@ pub fn fill(pod_uid: &str) -> Result<()> {
     Ok(())
 }
 
-/// Gives the room back.
+/// Frees the space that [`fill`] has used.
 pub fn free(pod_uid: &str) -> Result<()> {
     fs::remove_file(filler(pod_uid)?).context("freeing the disk")
 }
 
-/// Makes empty files on the disk of a node's data until it takes no more.
+/// Creates empty files on a node's data volume until it runs out of inodes.
 pub fn fill_inodes(pod_uid: &str) -> Result<()> {
     let directory = root(pod_uid)?.join(FILES);
     fs::create_dir(&directory)?;
@@ -219,10 +223,12 @@ fn filler(pod_uid: &str) -> Result<PathBuf> {
     Ok(root(pod_uid)?.join(FILLER))
 }
 
-/// The files as the sidecar's launcher sees them: it is there whatever becomes of the store.
+/// The root directory of the pod's file system, as the sidecar's launcher sees it. That process
+/// keeps running whatever happens to the store.
 pub fn root(pod_uid: &str) -> Result<PathBuf> {
     let pids = harm::processes(pod_uid, LAUNCHERS)?;
-    // The engine's launcher has no data volume, and process ids wrap around.
+    // Try each launcher: the engine's launcher has no data volume, and process ids do not reveal
+    // the start order because they wrap around.
     let mut roots = pids
         .iter()
         .map(|pid| PathBuf::from(format!("/proc/{pid}/root")));

@@ -1,4 +1,4 @@
-//! The end of a load: its standard input ends, or its time is up.
+//! Tells a load when to stop: when its standard input closes, or when its time is up.
 
 use std::io::Read as _;
 use std::sync::Arc;
@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// A flag that rises when the input ends or the time is up.
+/// Returns a flag that is set when standard input closes, or after `seconds`.
 pub fn until_input_ends(seconds: u64) -> Arc<AtomicBool> {
     let ended = Arc::new(AtomicBool::new(false));
     let by_input = Arc::clone(&ended);
     thread::spawn(move || {
         let mut rest = Vec::new();
-        // An input that cannot be read has ended, too.
+        // A read error counts as the end of the input too.
         let _ = std::io::stdin().read_to_end(&mut rest);
         by_input.store(true, Ordering::Relaxed);
     });

@@ -11,11 +11,12 @@ use crate::{Namespace, TestCluster, holds, wait_for};
 
 /// The bucket.
 pub const BUCKET: &str = "backups";
-/// The Secret with the keys that open it.
+/// The Secret with the bucket's credentials.
 pub const SECRET: &str = "s3-credentials";
-/// The key's secret half: it must be found nowhere but in the Secret and in the server's own.
+/// The secret access key. It must not appear anywhere except in the Secret and in the S3 server's
+/// own configuration.
 pub const CANARY: &str = "canary-9f2c1b7e-secret-half";
-/// The key's public half.
+/// The access key ID.
 const ACCESS_KEY: &str = "AKIDEXAMPLE";
 /// Where the nodes find the server.
 pub const ENDPOINT: &str = "http://s3:8333";
@@ -23,7 +24,7 @@ pub const ENDPOINT: &str = "http://s3:8333";
 /// How long the server may take to start.
 const STARTS_WITHIN: Duration = Duration::from_mins(3);
 
-/// The bucket's place and credentials for a restore, at an address of the server.
+/// The bucket's location and credentials, for reading backups from the server at `endpoint`.
 pub fn place(endpoint: &str) -> (BackupPlace, StoreCredentials) {
     let credentials = StoreCredentials {
         id: "tests".to_owned(),
@@ -57,7 +58,7 @@ pub struct ObjectStorage<'a> {
 }
 
 impl<'a> ObjectStorage<'a> {
-    /// Starts the server and makes its bucket.
+    /// Starts the server and creates its bucket.
     pub fn start(cluster: &'a TestCluster, namespace: &'a Namespace) -> Result<Self> {
         let namespace = namespace.name.as_str();
         cluster.apply(namespace, &manifest())?;
@@ -119,7 +120,8 @@ impl<'a> ObjectStorage<'a> {
         let listed = self.shell(&format!("fs.ls {directory}"))?;
         Ok(listed
             .lines()
-            // The shell also prints its prompt, and first the servers that it speaks to.
+            // Strip the shell's prompt, and the first line, which lists the servers that the shell
+            // is connected to.
             .map(|line| line.trim_start_matches("> ").trim_matches('/'))
             .filter(|name| !name.starts_with("master: "))
             .map(str::to_owned)
@@ -132,8 +134,9 @@ impl<'a> ObjectStorage<'a> {
         let mut open = vec![prefix.to_owned()];
         while let Some(directory) = open.pop() {
             for name in self.look(&format!("/buckets/{BUCKET}/{directory}"))? {
-                // Every object of ours has a dot in its last segment, no directory has; the
-                // server's own begin with one.
+                // Tell objects from directories by name: each of our objects has a dot in its last
+                // segment, and no directory has. Names that begin with a dot are the server's
+                // internal entries.
                 if name.starts_with('.') || name.is_empty() {
                     continue;
                 }
@@ -178,8 +181,8 @@ impl<'a> ObjectStorage<'a> {
         format!("/api/v1/namespaces/{namespace}/pods/s3:8888/proxy/buckets/{BUCKET}/{key}")
     }
 
-    /// Lays an object there, past the server's own checks, as somebody else would
-    /// have done long ago.
+    /// Stores an object directly through the filer, bypassing S3 authentication, to simulate a file
+    /// that another tool uploaded earlier.
     pub fn write(&self, key: &str, content: &[u8]) -> Result<()> {
         let path = format!(
             "/api/v1/namespaces/{}/pods/s3:8888/proxy/buckets/{BUCKET}/{key}",
@@ -203,9 +206,10 @@ impl<'a> ObjectStorage<'a> {
     }
 }
 
-/// Server, Service and Secret. The server runs as the restricted level wants it.
-/// The filer is a program of its own, so that it can be given the master's full address. Otherwise it
-/// is redirected and connects twice, after which the master often spins on a whole processor.
+/// The manifests of the server, its Service and the Secret. The server complies with the restricted
+/// Pod Security level. The filer runs as a separate program, so that it can be given the master's
+/// full address. Otherwise the filer is redirected and connects twice, after which the master often
+/// spins and uses a whole CPU.
 fn manifest() -> String {
     format!(
         r#"

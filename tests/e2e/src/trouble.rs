@@ -11,9 +11,9 @@ pub use proxy::Proxy;
 pub enum TroubleKind {
     /// No fault: the baseline.
     Calm,
-    /// The operator is killed after every single write, before it gets the answer.
-    /// Once, in the middle of a roll, its successor sees the ring's resource as
-    /// it was before the change that is rolled.
+    /// The operator is killed after every single write, before it gets the response. Once, in the
+    /// middle of a roll, the restarted operator also gets a stale version of the ring's resource,
+    /// from before the change that is being rolled out.
     Kill,
     /// One request in ten fails: conflicts, throttling, errors, no answer, an answer
     /// lost after the write, expired watches.
@@ -25,7 +25,7 @@ pub enum TroubleKind {
 }
 
 impl TroubleKind {
-    /// How many operators there are; of several, one leads.
+    /// How many operators run. If there are several, they elect a leader.
     pub fn operators(self) -> usize {
         match self {
             Self::Lag => 2,
@@ -34,24 +34,24 @@ impl TroubleKind {
     }
 }
 
-/// The counts of a run.
+/// The statistics of one run of the proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trouble {
     /// Requests of the operators.
     pub requests: u64,
     /// Requests that write.
     pub writes: u64,
-    /// Requests that were not simply passed on.
+    /// Requests into which a fault was injected.
     pub troubled: u64,
-    /// How often an operator was started again.
+    /// How often an operator was restarted.
     pub lives: u64,
     /// Lists that got a stale answer.
     pub older_lists: u64,
     /// Watch events that were dropped.
     pub lost_events: u64,
-    /// How often an operator took over from a halted operator.
+    /// How often an operator took over from a frozen operator.
     pub takeovers: u64,
-    /// Forbidden writes: by an operator that does not lead, or that sees an older spec
-    /// than the ring's nodes hold.
+    /// Writes that should never have happened: from an operator that is not the leader, or from an
+    /// operator that sees an older spec than the ring's nodes have.
     pub astray: Vec<String>,
 }

@@ -1,19 +1,19 @@
-//! Waiting for conditions, with an end and a reason.
+//! Polls for conditions, with a timeout and an error that says what was still missing.
 
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// The polling interval. Most polls start kubectl, which costs 0.1 s of processor time.
+/// The polling interval. Most polls start kubectl, which costs 0.1 s of CPU time.
 const PERIOD: Duration = Duration::from_millis(500);
-/// A slow poll shows a busy machine, so the pause after it grows up to this length.
+/// A slow poll indicates a busy machine, so the interval after it grows, up to this maximum.
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
 /// Polls a condition until it holds, at most for `limit`.
 ///
-/// `look` returns the wanted value, or says what is missing. The timeout error quotes
-/// that text.
+/// The closure returns the wanted value, or a text that says what is still missing. The timeout
+/// error quotes that text.
 pub fn wait_for<T>(
     what: &str,
     limit: Duration,
@@ -34,7 +34,8 @@ pub fn wait_for<T>(
     }
 }
 
-/// A look's answer for [`wait_for`], from a condition and the state to quote if it never holds.
+/// Builds the result of one poll for [`wait_for`]. If `condition` never becomes true, the timeout
+/// error quotes `state`.
 pub fn holds(condition: bool, state: impl Display) -> Result<(), String> {
     condition.then_some(()).ok_or_else(|| state.to_string())
 }

@@ -1,4 +1,4 @@
-//! libFuzzer around the target that `DYNOMITE_FUZZ_TARGET` names.
+//! The libFuzzer entry point for the target that `DYNOMITE_FUZZ_TARGET` selects.
 
 #![no_main]
 

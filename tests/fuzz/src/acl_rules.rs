@@ -1,4 +1,4 @@
-//! An `aclfile`: it is parsed, written again, and applied to requests.
+//! Fuzzes an `aclfile`: the input is parsed, serialised again, and applied to requests.
 
 use std::convert::identity;
 

@@ -1,4 +1,5 @@
-//! A store without data. It replicates well enough for an order, and survives any request.
+//! A fake store that holds no data and returns canned answers. It imitates enough of Redis
+//! replication for the engines to elect a leader, and tolerates any request.
 
 use std::collections::HashMap;
 
@@ -13,7 +14,8 @@ use crate::memcached_requests::CannedMemcached;
 
 pub(crate) const FEED_PORT: u16 = 22123;
 
-/// The answers to data commands. The last byte of a request chooses, so that the fuzzer can.
+/// The answers to data commands. The last byte of a request selects the answer, so the fuzzer
+/// controls it.
 const ANSWERS: [&str; 8] = [
     "+OK\r\n",
     ":1\r\n",
@@ -42,7 +44,7 @@ pub(crate) struct CannedStore {
     /// The effects that the leader's engine has not read yet.
     effects: BytesMut,
     effects_to: Option<Conn>,
-    /// It answers in place of all the above.
+    /// If set, this fake memcached answers all requests, and the fields above are unused.
     memcached: Option<CannedMemcached>,
 }
 
@@ -54,7 +56,8 @@ impl CannedStore {
         }
     }
 
-    /// The first request to the engine's feed, once after the store has become a replica.
+    /// The `PSYNC` with which the store asks its engine for the replication stream. It is returned
+    /// once, after the store has become a replica.
     pub(crate) fn take_feed_request(&mut self) -> Option<Bytes> {
         std::mem::take(&mut self.wants_feed)
             .then(|| write::strings_reply(["PSYNC", "history", &(self.offset + 1).to_string()]))
@@ -120,7 +123,8 @@ impl CannedStore {
             "publish" => write::integer_reply(0),
             "replconf" if request.arg_is(1, "ack") => Bytes::new(),
             "config" if request.arg_is(1, "get") => Bytes::from_static(b"*0\r\n"),
-            // The leader names its stream of effects without a reply.
+            // The leader's engine turns replies off before it names its replication connection, so
+            // neither command gets a reply.
             "client" if request.arg_is(1, "reply") || request.arg_is(1, "setname") => Bytes::new(),
             "client" if request.arg_is(1, "id") => write::integer_reply(1),
             "client" | "config" | "multi" | "replconf" | "unwatch" | "watch" => {

@@ -1,4 +1,5 @@
-//! The bytes of two clients, through a ring. An input's first byte chooses the ring.
+//! Fuzzes a ring with the bytes of two Redis clients. An input's first byte selects the kind of
+//! ring.
 
 use std::convert::identity;
 use std::time::Duration;
@@ -15,7 +16,8 @@ const FORMS: [RingForm; 4] = [
     RingForm::ordered(2, 1, "dc_quorum"),
 ];
 
-/// After this byte a tick passes, and the other client sends. Twice in a row, it splits a request.
+/// At this byte of the input, one tick passes and the other client starts sending. Two of them in a
+/// row split a request of one client across ticks.
 const TURN: u8 = b'`';
 
 const USERS: &str = "user default on nopass ~* &* +@all\n\

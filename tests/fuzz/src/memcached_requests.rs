@@ -1,4 +1,5 @@
-//! The bytes of two clients of memcached, through a ring. An input's first byte chooses the ring.
+//! Fuzzes a ring with the bytes of two memcached clients. An input's first byte selects the kind of
+//! ring.
 
 use std::convert::identity;
 
@@ -16,7 +17,7 @@ const FORMS: [RingForm; 2] = [
 
 pub(crate) fn run(input: &[u8]) {
     answers(input);
-    // The same bytes serve as the replies of a damaged store.
+    // Also feed the same bytes to the reply parser, as if they came from a faulty store.
     let (mut parser, mut inbox) = (
         ReplyParser::default(),
         BytesMut::from(input.get(1..).unwrap_or_default()),
@@ -39,7 +40,8 @@ fn answers(input: &[u8]) -> Option<String> {
 pub(crate) struct CannedMemcached(BytesMut);
 
 impl CannedMemcached {
-    /// Panics at a command that would put a real store's replies out of step with their requests.
+    /// Answers the commands in `bytes`. Panics on a command after which a real memcached's replies
+    /// would not match up with their requests.
     pub(crate) fn receive(&mut self, bytes: &[u8]) -> Bytes {
         self.0.extend_from_slice(bytes);
         let mut out = BytesMut::new();

@@ -14,7 +14,8 @@ use dynomite_protocol::store::StoreKind;
 
 use crate::canned_store::{CannedStore, FEED_PORT};
 
-/// After a false message, two engines may answer each other for ever. Time must pass all the same.
+/// The limit on deliveries between two ticks. After a forged message, two engines may answer each
+/// other for ever, and simulated time must still advance.
 const DELIVERIES_IN_A_ROW: usize = 2000;
 
 const TICKS_FOR_AN_ELECTION: usize = 100;
@@ -107,7 +108,7 @@ fn at(since_start: Duration) -> Now {
     }
 }
 
-/// A node's index, and its engine's name for a connection.
+/// One end of a connection: a node's index, and the id by which its engine knows the connection.
 pub(crate) type WireEnd = (usize, Conn);
 
 #[derive(Clone, Copy)]
@@ -125,7 +126,8 @@ pub(crate) struct MemoryRing<'a> {
     isolated: Option<usize>,
     now: Now,
     answers: Vec<u8>,
-    /// Sees all bytes between engines, and returns the bytes that arrive.
+    /// Is called with all bytes that engines send to each other, and returns the bytes to deliver
+    /// instead.
     tamper: Box<dyn FnMut(Bytes) -> Bytes + 'a>,
 }
 
@@ -167,7 +169,7 @@ impl<'a> MemoryRing<'a> {
         self.pass(TICK);
     }
 
-    /// Gives each engine one tick after this time.
+    /// Advances the clock by `time`, and then gives each engine one tick.
     pub(crate) fn pass(&mut self, time: Duration) {
         self.now = at(self.now.since_start + time);
         for (engine, _) in &mut self.nodes {

@@ -1,13 +1,15 @@
-//! A ring elects a leader, serves, loses the leader and heals, while an input replaces some of the
-//! messages between its engines. So a false message meets the state in which the true one counts.
+//! A ring elects a leader, serves, loses the leader and heals, while the input replaces some of the
+//! messages between its engines. So a forged message arrives in exactly the state in which the real
+//! message would have had an effect.
 //!
 //! ```text
 //! input:        ring (1 byte)   replacement ( SEPARATOR replacement )*
 //! replacement:  the message's number (2 bytes)   any bytes
 //! ```
 //!
-//! Bytes that begin with a letter are the body of a message of the order, and get a valid frame. The
-//! starting inputs are recorded from an undisturbed run, so they follow changes of the protocol.
+//! Replacement bytes that begin with a letter are treated as the body of a consensus message, and
+//! get a valid frame. The starting inputs are recorded from an undisturbed run, so they stay up to
+//! date when the protocol changes.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -27,7 +29,7 @@ const FORMS: [RingForm; 4] = [
 
 const SEPARATOR: &[u8] = b"<next>";
 
-/// Each line goes to the next node.
+/// The clients' requests. Each entry is sent to the next node in turn.
 const REQUESTS: [&str; 6] = [
     "HELLO 3\r\nCLIENT TRACKING ON\r\nSUBSCRIBE c\r\nPSUBSCRIBE c*\r\nGET a2\r\n",
     "SET a2 0 PX 1000\r\nDEL a1 b1 c1\r\nPUBLISH c 1\r\nPUBSUB NUMSUB c\r\nCLIENT LIST\r\n",
@@ -61,7 +63,8 @@ fn answers(input: &[u8]) -> Option<String> {
     ))
 }
 
-/// Ends with a write at each node, as soon as the message `last` has passed.
+/// Runs the scenario, and calls `pass_on` for each message between engines. Once message number
+/// `last` has passed, it skips to a final write at each node.
 fn play(form: u8, last: u16, mut pass_on: impl FnMut(u16, &[u8], &mut BytesMut)) -> String {
     let next = Cell::new(0_u16);
     let mut ring = MemoryRing::new(FORMS[usize::from(form) % FORMS.len()], |bytes| {
@@ -119,7 +122,7 @@ fn frame(body: &[u8], out: &mut BytesMut) {
     write::bulk(out, body);
 }
 
-/// The body, if this is a message of the order.
+/// The message's body, if it is a consensus message (`Kind::Order`).
 fn body_of(message: &[u8]) -> Option<Bytes> {
     let mut rest = BytesMut::from(message.strip_suffix(b"   ").unwrap_or(message));
     let header = HeaderParser::default().parse(&mut rest).ok()??;

@@ -1,5 +1,5 @@
-//! An RDB file: it is verified, re-sharded, and exported. An input's first byte is the size of the
-//! pieces in which the file arrives.
+//! Fuzzes an RDB file: the input is verified, re-sharded and exported. Its first byte sets the size
+//! of the chunks in which the file arrives.
 
 use std::fs;
 
@@ -19,7 +19,8 @@ const FIXTURES: &str = concat!(
 
 const HEADER_BYTES: usize = 9;
 
-/// The end of a file without a checksum. A checksum would refuse every mutation.
+/// The end of an RDB file with the checksum turned off. With a checksum, every mutated file would
+/// be rejected.
 const END: &[u8] = b"\xff\0\0\0\0\0\0\0\0";
 
 pub(crate) fn run(input: &[u8]) {

@@ -1,8 +1,9 @@
-//! A memcached client that fills a cache, changes it until its input ends, and then reads every item
-//! through every target. It prints one tally for the changes, and one for the last reads.
+//! A memcached client that fills a cache, changes it until its standard input closes, and then
+//! reads every item through every target. It prints one tally for the changes, and one for the
+//! final reads.
 //!
-//! Half of the items never change. The others are overwritten or deleted in turn, so slowly that no
-//! later write hides a value that has come back.
+//! Half of the items never change. The others are overwritten or deleted in turn. That happens
+//! slowly, so that a stale value that reappears is not hidden by a later write.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -16,7 +17,7 @@ use clap::Parser;
 use dynomite_e2e::dial::{Dial, Stream};
 use dynomite_e2e::{Tally, stop_flag};
 
-/// The pause between two pipelines of changes.
+/// The interval between two pipelines of changes.
 const PACE: Duration = Duration::from_millis(25);
 const CHANGED_AT_ONCE: usize = 20;
 const READ_AT_ONCE: usize = 200;
@@ -28,7 +29,7 @@ type Connection = BufReader<Box<dyn Stream>>;
 
 #[derive(Parser)]
 struct Arguments {
-    /// Thousands of items
+    /// The number of items, in thousands
     thousands: usize,
     #[arg(required = true, value_delimiter = ',')]
     targets: Vec<String>,
@@ -81,7 +82,8 @@ fn main() -> Result<()> {
 }
 
 impl Cache {
-    /// An item has its key as its flags, and its version as its value.
+    /// Writes or deletes these items. An item's memcached flags hold its key, and its value is its
+    /// version.
     fn write(&mut self, keys: &[usize]) -> Result<()> {
         let request = |&key: &usize| match self.versions[key] {
             Some(version) => format!(
@@ -124,7 +126,8 @@ impl Cache {
         Ok(())
     }
 
-    /// Repeats the requests through the next target until they succeed, so their outcome is known.
+    /// Retries the requests through the next target until they succeed, so that their outcome is
+    /// known.
     fn exchange<T>(
         &mut self,
         requests: &str,
@@ -174,7 +177,7 @@ fn line(connection: &mut Connection) -> Result<String> {
     Ok(line.trim_end().to_owned())
 }
 
-/// Flags and value by key.
+/// Reads the reply to a `get`, and returns each item's flags and value by key.
 fn items(connection: &mut Connection) -> Result<BTreeMap<usize, (usize, usize)>> {
     let mut items = BTreeMap::new();
     loop {

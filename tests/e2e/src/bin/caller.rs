@@ -1,4 +1,5 @@
-//! Callers of a ring that has passwords and TLS. It prints `started`, and at its end JSON.
+//! Clients of a ring that requires passwords and TLS. The program prints `started` first, and its
+//! result as JSON when it finishes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,17 +17,18 @@ use dynomite_e2e::client::PATIENCE;
 use dynomite_e2e::dial::{Dial, Stream};
 use dynomite_e2e::stop_flag::until_input_ends;
 
-/// The pause between two requests of an application.
+/// The interval between two requests of an application.
 const PAUSE: Duration = Duration::from_millis(20);
-/// After how many writes each application connects again, although the Secret is the same.
+/// For each of the three applications: the number of writes after which it reconnects, even if the
+/// Secret is unchanged.
 const WRITES_PER_CONNECTION: [u64; 3] = [5, 50, u64::MAX];
-/// How long `ask` waits for more of an answer.
+/// How long `ask` waits for further bytes before it considers an answer complete.
 const QUIET: Duration = Duration::from_secs(2);
 
 #[derive(Parser)]
 enum Command {
-    /// Writes and reads until the input ends, and never retries. The file has the entries of the
-    /// Secret for applications as JSON, and may change meanwhile.
+    /// Writes and reads until standard input closes, and never retries. The file has the entries of
+    /// the ring's Secret for applications as JSON, and may change while the program runs.
     Follow { secret: PathBuf, prefix: String },
     /// Sends each message of a JSON file over a connection of its own, and prints all that comes
     /// back, or the error.
@@ -54,7 +56,8 @@ fn main() -> Result<()> {
 
 fn ask(dial: &Dial, message: &str) -> String {
     let mut answer = Vec::new();
-    // The server closes these connections, so a longer patience costs time only if the server stalls.
+    // The server closes the connection after these messages, so the longer timeout costs time only
+    // if the server stalls.
     let closes = message.ends_with("QUIT\r\n") || message.contains("Connection: close");
     let asked = dial
         .connect(if closes { PATIENCE } else { QUIET })
@@ -102,7 +105,7 @@ fn follow(secret: &Path, prefix: &str) -> Tally {
     tally.into_inner().expect("no application panics")
 }
 
-/// An application with one connection, and the Secret by which it was made.
+/// An application with one connection, and the Secret with which it opened that connection.
 #[derive(Default)]
 struct Application {
     connection: Option<BufReader<Box<dyn Stream>>>,

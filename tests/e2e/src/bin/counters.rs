@@ -1,6 +1,7 @@
 //! A client that increments counters in pipelines, and fails if an answer skips or repeats a number.
 //!
-//! After an error it goes on with new keys, so each key has at most one `INCR` of unknown outcome from this client.
+//! After an error it continues with new keys, so each key has at most one `INCR` of unknown outcome
+//! from this client.
 
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -14,27 +15,28 @@ use redis::Connection;
 
 /// The shortest time between two pipelines.
 const PACE: Duration = Duration::from_millis(50);
-/// The pause after a failed retry.
+/// The backoff after a failed retry.
 const BACKOFF: Duration = Duration::from_millis(500);
 
-/// Every kind of plain write, on keys that are also replaced and deleted. `@` is the prefix, `$` is a
-/// value of this client, and `#` is a small number.
+/// Every kind of plain write (a write that a following datacenter may acknowledge locally), on keys
+/// that are also replaced and deleted. `@` stands for the key prefix, `$` for a value of this
+/// client, and `#` for a small number.
 const PLAIN_WRITES: &str = "SET @text $, SETEX @text 9000 $, PSETEX @text 9000000 $, MSET @text $ @other $,
     EXPIRE @text 8000 GT, PEXPIRE @hash 8000000, PERSIST @text, GETEX @other EX 7000, DEL @text @list,
     INCRBY @number #, DECR @number, DECRBY @number #, SET @number #, LPUSH @list $, RPUSH @list $,
     HSET @hash # $, HMSET @hash a $ b $, HINCRBY @hash sum #, HDEL @hash #, SADD @set # $, SREM @set #,
     ZADD @ranks # # 1 $, ZREM @ranks #, PFADD @visitors $, SETBIT @bits # 1, UNLINK @set @bits";
-/// How many of them go with each pipeline.
+/// How many of the plain writes are added to each pipeline.
 const PLAIN_WIDTH: usize = 7;
 
-/// Counts until its input ends.
+/// Increments counters until standard input closes.
 #[derive(Parser)]
 struct Arguments {
     target: String,
     prefix: String,
-    /// The keys of one pipeline
+    /// The number of counters in one pipeline
     width: usize,
-    /// Another client has the same prefix: accept any count, and send all kinds of plain write too
+    /// Another client uses the same prefix, so accept any count. Also send all kinds of plain write
     #[arg(long)]
     shared: bool,
 }
@@ -52,7 +54,8 @@ fn main() -> Result<()> {
     let (mut seen, mut answered) = (Counters::default(), Instant::now());
     let (mut errors, mut count) = (0_u64, 0);
     let mut plain = plain_writes(&prefix, &target);
-    // The input may end at once, and the caller expects a write.
+    // Write at least once, even if standard input closes at once, because the caller expects a
+    // write.
     while seen.keys.is_empty() || !ended.load(Ordering::Relaxed) {
         let began = Instant::now();
         let keys: Vec<_> = (0..width)

@@ -1,4 +1,5 @@
-//! The network between two regions: a relay that delays every byte, for kernels without netem.
+//! Simulates the latency between two regions: a TCP relay that delays every byte, for kernels
+//! without netem.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -11,15 +12,15 @@ use clap::Parser;
 
 /// Half of a round trip.
 const DELAY: Duration = Duration::from_millis(25);
-/// The reads that may be on their way in one direction.
+/// How many chunks may be in flight in one direction.
 const WINDOW: usize = 1024;
 
-/// Relays until its input ends.
+/// Relays until standard input closes.
 #[derive(Parser)]
 struct Arguments {
     listen: String,
     target: String,
-    /// While this file exists, nothing passes, and no connection is closed
+    /// While this file exists, the relay forwards nothing, but keeps all connections open
     partition: PathBuf,
 }
 
@@ -65,12 +66,13 @@ impl Arguments {
                 break;
             }
         }
-        // The other direction may have closed it already.
+        // The thread for the other direction may have closed the socket already.
         let _ = to.shutdown(Shutdown::Both);
     }
 }
 
-/// The last piece is empty, so that the end of the stream is delayed too.
+/// Reads chunks, and queues each with its delivery time. The last chunk is empty and marks EOF, so
+/// that the end of the stream is delayed too.
 fn collect(mut from: &TcpStream, pieces: &mpsc::SyncSender<(Instant, Vec<u8>)>) {
     let mut buffer = vec![0; 64 * 1024];
     loop {

@@ -1,9 +1,9 @@
 //! A load that records every operation, and the readers that check the result.
 //!
-//! It prints `started`. `write` ends with its standard input or after `--seconds`, and
-//! saves the history to a file. `read` prints each rack's data, and `backups` prints
-//! verdicts on the backups taken meanwhile, as JSON. `race`, `mixed`, `heavy` and `probe` end like `write`,
-//! and print their results.
+//! The program prints `started` first. `write` stops when its standard input closes or after
+//! `--seconds`, and saves the history to a file. `read` prints each rack's data, and `backups`
+//! prints verdicts on the backups taken meanwhile, as JSON. `race`, `mixed`, `heavy` and `probe`
+//! stop like `write`, and print their results.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -20,7 +20,8 @@ use dynomite_e2e::{bulk, storage};
 
 #[derive(Parser)]
 struct Arguments {
-    /// The entries of a closed ring's Secret for applications, as JSON; for `race` and `bulk`.
+    /// For `race` and `bulk` on a ring with a password and TLS: the entries of its Secret for
+    /// applications, as JSON.
     #[arg(long, global = true, value_parser = |text: &str| serde_json::from_str::<Binding>(text))]
     binding: Option<Binding>,
     #[command(subcommand)]
@@ -45,7 +46,7 @@ enum Command {
         #[arg(long, default_value_t = 7200)]
         seconds: u64,
     },
-    /// Races for locks, numbers and values through all targets.
+    /// Runs clients on all targets that compete for the same locks, counters and values.
     Race {
         #[arg(long, value_delimiter = ',')]
         targets: Vec<String>,
@@ -71,7 +72,8 @@ enum Command {
         #[arg(long, default_value_t = 7200)]
         seconds: u64,
     },
-    /// Sends requests with large effects, large answers or a long run.
+    /// Sends requests that cause much replication traffic, return large answers or run for a long
+    /// time.
     Heavy {
         #[arg(long, value_delimiter = ',')]
         targets: Vec<String>,

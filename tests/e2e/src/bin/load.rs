@@ -1,8 +1,8 @@
-//! A Redis client that counts: fills, verifies, writes on and on, watches one node.
+//! A Redis client that counts its successes and failures. It can fill a ring, verify the data,
+//! write continuously, or watch one node.
 //!
-//! It prints `started`, then at its end a tally as JSON. Loads without an end
-//! of their own end with their standard input, and after `--seconds` at the
-//! latest.
+//! It prints `started` first, and a tally as JSON when it finishes. Continuous loads stop when
+//! their standard input closes, or after `--seconds` at the latest.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -20,9 +20,9 @@ use redis::{Connection, RedisResult};
 
 /// How many keys one pipeline carries.
 const BATCH: u64 = 500;
-/// The pause between two operations of a writer or reader. Two hundred operations a
-/// second find every gap; more would take processor time from the ring and its
-/// neighbours.
+/// The interval between two operations of a writer or reader. With four writers that is two hundred
+/// operations a second, enough to notice every outage. More would take CPU time from the ring and
+/// from other programs.
 const PAUSE: Duration = Duration::from_millis(20);
 /// How many examples of failures are kept.
 const EXAMPLES: usize = 5;
@@ -41,7 +41,8 @@ enum Command {
         target: String,
         #[arg(long)]
         keys: u64,
-        /// Bytes of each value, at least; `verify` knows the shortest only.
+        /// The minimum size of each value in bytes. `verify` can check only values of the default
+        /// size.
         #[arg(long, default_value_t = 0)]
         bytes: usize,
     },
@@ -52,9 +53,8 @@ enum Command {
         #[arg(long)]
         keys: u64,
     },
-    /// Writes keys of its own, one writer per key, until its input ends; each
-    /// write that fails is tried once more on the next target. Then reads all
-    /// of them through every target.
+    /// Writes until standard input closes, with only one writer for each key. A write that fails is
+    /// retried on the next target. Then reads all keys back through every target.
     Hammer {
         #[arg(long, value_delimiter = ',')]
         targets: Vec<String>,
@@ -62,7 +62,7 @@ enum Command {
         writers: u64,
         #[arg(long, default_value_t = 300)]
         seconds: u64,
-        /// A word that keeps the keys of two loads apart.
+        /// A key prefix, which keeps the keys of two loads separate.
         #[arg(long, default_value = "hammer")]
         prefix: String,
         /// How often a failed write is tried again.
@@ -71,11 +71,12 @@ enum Command {
         /// After how many writes a writer begins to overwrite its keys.
         #[arg(long, default_value_t = 200)]
         keys: u64,
-        /// Lets a target catch up, because a read at `DC_ONE` may overtake the last writes.
+        /// Gives a target time to catch up before a write counts as lost, because a read at
+        /// `DC_ONE` may arrive before the last writes are replicated.
         #[arg(long)]
         reads_may_lag: bool,
     },
-    /// Asks for a path over HTTP until the answer is 200; fails when the time is up.
+    /// Requests a path over HTTP until the status is 200. Fails on timeout.
     Probe {
         #[arg(long)]
         target: String,
@@ -84,8 +85,8 @@ enum Command {
         #[arg(long, default_value_t = 60)]
         seconds: u64,
     },
-    /// Reads the keys of `fill` from one node in a loop, until the input ends. A refusal
-    /// is fine; a wrong answer is counted.
+    /// Reads the keys of `fill` from one node in a loop, until standard input closes. An error
+    /// reply is fine, but a wrong value is counted.
     Watch {
         #[arg(long)]
         target: String,
@@ -277,7 +278,8 @@ fn hammer(
     )
 }
 
-/// Writes growing numbers to keys of its own; gives back the last acknowledged number of each.
+/// Writes increasing numbers to this writer's keys, and returns the last acknowledged number of
+/// each key.
 fn write_on(
     targets: &[String],
     writer: u64,
@@ -323,7 +325,8 @@ fn write_on(
     (tally, last.into_iter().collect())
 }
 
-/// A target that is behind gets the time `lag`, and only once.
+/// Reads `keys` through `target`, and counts lost writes. A target that is behind may take up to
+/// `lag` to catch up, once for all batches together.
 fn read_back(target: &str, keys: &[(String, u64)], lag: Duration, tally: &mut Tally) -> Result<()> {
     let mut connection = once_routed(target, connect)?;
     let mut behind_since = None;
@@ -413,7 +416,7 @@ fn probe(target: &str, path: &str, limit: Duration) -> Result<Tally> {
     }
 }
 
-/// The status line of an answer.
+/// Sends an HTTP request, and returns the status line of the response.
 fn ask(target: &str, path: &str) -> Result<String> {
     let address = target.to_socket_addrs()?.next().context("no address")?;
     let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;

@@ -1,11 +1,12 @@
-//! Operators behind a proxy that makes trouble: requests fail, answers get lost, operators are killed.
+//! Runs operators behind a proxy that injects faults: requests fail, responses get lost, and
+//! operators are killed.
 //!
 //! ```text
 //!   operator --http--> this --http--> kubectl proxy --https--> API server
 //! ```
 //!
-//! It prints `started` when the operators run, and at the end of its standard
-//! input a [`Trouble`](dynomite_e2e::trouble::Trouble) as JSON.
+//! The program prints `started` when the operators run. When its standard input closes, it prints
+//! the fault counts, a [`Trouble`](dynomite_e2e::trouble::Trouble), as JSON.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -26,7 +27,7 @@ struct Arguments {
     /// The kind of fault.
     #[arg(long)]
     trouble: TroubleKind,
-    /// The API server's address where this runs.
+    /// The API server's address, as seen from the network in which this program runs.
     #[arg(long)]
     server: String,
     #[arg(long)]
@@ -45,7 +46,7 @@ struct Arguments {
     seconds: u64,
 }
 
-/// The operators by their numbers.
+/// The operator processes, indexed by their numbers.
 #[derive(Default)]
 struct Operators(Mutex<Vec<Child>>);
 
@@ -128,7 +129,7 @@ fn start_operator(arguments: &Arguments, config: &Path) -> Result<Child> {
         .with_context(|| arguments.operator.display().to_string())
 }
 
-/// `kubectl proxy`: it has the certificates.
+/// A `kubectl proxy`, which handles TLS and authentication towards the API server.
 struct Forwarder {
     child: Child,
     address: String,

@@ -1,4 +1,5 @@
-//! A busy pool, in which some connections watch a key that nobody else writes, and then set it in a transaction.
+//! A busy connection pool. Some of its connections `WATCH` a key that no other client writes, and
+//! then set it in a transaction.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,11 +15,13 @@ use redis::{Connection, RedisResult, Value};
 const CONNECTIONS: u32 = 43;
 const WATCHERS: u32 = 18;
 const WATCH_TIME: Duration = Duration::from_millis(700);
-/// A transaction that a busy machine has stretched beyond this may miss the second that the manual promises.
+/// The manual promises that a planned handover does not abort transactions shorter than one second.
+/// A transaction that a busy machine has stretched beyond this duration is therefore allowed to
+/// fail.
 const SHORT: Duration = Duration::from_millis(900);
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Works until its input ends.
+/// Runs until standard input closes.
 #[derive(Parser)]
 struct Arguments {
     target: String,
@@ -44,7 +47,7 @@ fn main() -> Result<()> {
 struct Member {
     number: u32,
     connection: Connection,
-    /// The IP address that the Service has chosen.
+    /// The IP address of the pod to which the Service has routed this connection.
     pod: String,
 }
 
@@ -88,7 +91,8 @@ impl Member {
         Ok(())
     }
 
-    /// Sets `watched_for` to the age of the watch when `EXEC` is sent.
+    /// Sends one write or transaction. Sets `watched_for` to the time from `WATCH` until `EXEC` is
+    /// sent.
     fn write(&mut self, watched_for: &mut Option<Duration>) -> RedisResult<Value> {
         let key = format!("watched:{}", self.number);
         if self.number >= WATCHERS {

@@ -22,21 +22,21 @@ use super::{UNRECORDED, race};
 /// A write acknowledged this long before a snapshot began must be in it, because the
 /// node first asks its replicas. The margin covers clock skew and network delay.
 const ON_ITS_WAY_MS: u64 = 1000;
-/// The margin for a snapshot that says that its node may lack writes.
+/// The same margin for a snapshot whose manifest reports that its node may have missed writes.
 const IN_DOUBT_MS: u64 = 60_000;
 /// How far the clock of a node and that of the load may differ.
 const CLOCK_MS: u64 = 50;
-/// Bytes of one value of the load at most.
+/// The maximum size of one value of the load, in bytes.
 const LARGEST_VALUE: usize = 16 << 20;
 
 /// The verdict on one backup.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Judged {
-    /// Its directory in the store.
+    /// The backup's directory in the backup store.
     pub directory: String,
-    /// Keys of the load in it.
+    /// The number of the load's keys in the backup.
     pub keys: usize,
-    /// Operations that must be in it.
+    /// The number of operations that the backup must contain.
     pub required: usize,
     /// The number of violations.
     pub complained: usize,
@@ -46,8 +46,9 @@ pub struct Judged {
     pub holds: u64,
 }
 
-/// Reads a backup as a restore would, all digests verified, and judges every snapshot by the
-/// operations that may be in it and those that must.
+/// Reads a backup as a restore would, and verifies all digests. Then checks each snapshot against
+/// the history, which determines the operations that the snapshot may contain and those that it
+/// must.
 pub async fn judge(
     place: &BackupPlace,
     credentials: &StoreCredentials,
@@ -149,7 +150,8 @@ async fn read(
         "{} of {keys} keys were read",
         state.len()
     );
-    // The keys of a race are not in this history.
+    // Drop the keys of the racing clients and the probes, whose operations this history does not
+    // record.
     state.retain(|key, _| !key.starts_with(race::KEY_PREFIX) && !key.starts_with(UNRECORDED));
     Ok(state)
 }

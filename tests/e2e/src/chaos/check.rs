@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::history::{History, Operation, OperationEffect, OperationOutcome, RackData, Value};
 
-/// How many complaints a verdict spells out.
+/// How many violations a verdict describes in detail.
 const COMPLAINTS: usize = 20;
 
 /// The result of the check.
@@ -15,11 +15,11 @@ pub struct HistoryVerdict {
     pub acknowledged: usize,
     /// Operations with an unknown outcome.
     pub unknown: usize,
-    /// Keys that were judged.
+    /// The number of keys that were checked.
     pub keys: usize,
     /// The violations; empty if there are none.
     pub complaints: Vec<String>,
-    /// How many complaints there are, those that are not spelled out included.
+    /// The total number of violations, including those that are not listed in `complaints`.
     pub complained: usize,
 }
 
@@ -46,7 +46,7 @@ impl fmt::Display for HistoryVerdict {
     }
 }
 
-/// Judges what each rack, by its name, holds after a history.
+/// Checks each rack's data against the history. `racks` maps a rack's name to its data.
 pub fn check(history: &History, racks: &BTreeMap<String, RackData>) -> HistoryVerdict {
     let mut verdict = HistoryVerdict::default();
     let mut by_key: BTreeMap<&str, Vec<&Operation>> = BTreeMap::new();
@@ -81,7 +81,7 @@ pub fn check(history: &History, racks: &BTreeMap<String, RackData>) -> HistoryVe
     verdict
 }
 
-/// A value that fits on a line.
+/// Formats a value, truncated to fit on a line.
 fn short(value: &Value) -> String {
     let text = format!("{value:?}");
     match text.char_indices().nth(80) {
@@ -151,7 +151,8 @@ fn set(operations: &[&Operation], value: &Value) -> Result<(), String> {
     membership(operations, found)
 }
 
-/// Every acknowledged element exactly once, every other written element at most once, no further element.
+/// Checks that `found` has every acknowledged element exactly once, every element of unknown
+/// outcome at most once, and nothing else.
 fn membership(operations: &[&Operation], found: &[u64]) -> Result<(), String> {
     let there: BTreeSet<u64> = found.iter().copied().collect();
     if there.len() != found.len() {
@@ -190,7 +191,8 @@ fn list(operations: &[&Operation], value: &Value) -> Result<(), String> {
     }
 }
 
-/// The value of the last acknowledged operation, or of any that came after it.
+/// Checks that `value` comes from the last acknowledged operation, or from a later operation of
+/// unknown outcome.
 fn register(operations: &[&Operation], value: &Value) -> Result<(), String> {
     let last = operations
         .iter()

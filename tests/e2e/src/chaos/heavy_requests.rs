@@ -1,4 +1,5 @@
-//! Requests with large effects, large answers or a long run, for stores of 256 MiB on small disks.
+//! Requests that cause much replication traffic, return large answers or run for a long time. They
+//! are sized for stores of 256 MiB on small disks.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,11 +13,13 @@ use super::UNRECORDED;
 use super::random::ChaosRandom;
 use crate::client::connect;
 
-/// The elements of a backlog or a set. Reading such a backlog has about 6 MB of effects.
+/// The number of entries in a test stream or set. Reading all entries of such a stream with
+/// `XREADGROUP` replicates about 6 MB of effects.
 const ELEMENTS: usize = 30_000;
-/// The pause between two requests, in which the stores rewrite their files.
+/// The interval between two requests, which gives the stores time to rewrite their append-only
+/// files.
 const PAUSE: Duration = Duration::from_secs(4);
-/// So many keys take turns, to reach every token.
+/// The requests rotate over this many keys, to reach every token.
 const KEYS: u64 = 4;
 
 type HeavyRequest = fn(&mut Connection, &str) -> Result<()>;
@@ -29,8 +32,8 @@ const REQUESTS: [(&str, HeavyRequest); 5] = [
     ("SPOP", pop_many),
 ];
 
-/// Sends heavy requests until `ended` rises. Returns how often each kind got its right answer; a
-/// fault may fail any single request.
+/// Sends heavy requests until `ended` is set. Returns how often each kind got the right answer.
+/// Failures are not counted, because a fault may fail any single request.
 pub fn heavy_requests(
     targets: &[String],
     seed: u64,
@@ -101,7 +104,7 @@ fn run_busy_script(connection: &mut Connection, key: &str) -> Result<()> {
 
 fn pop_many(connection: &mut Connection, key: &str) -> Result<()> {
     fill(connection, key, "'SADD', KEYS[1], i")?;
-    // Popping all members would have a single `DEL` as its effect.
+    // Leave one member: popping all members would be replicated as a single small `DEL`.
     let members: Vec<u64> = cmd("SPOP").arg((key, ELEMENTS - 1)).query(connection)?;
     ensure!(members.len() == ELEMENTS - 1, "{} members", members.len());
     Ok(())

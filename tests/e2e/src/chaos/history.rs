@@ -15,13 +15,13 @@ use crate::power::Unsynced;
 pub enum OperationEffect {
     /// `INCRBY`; any number of writers share the key.
     Add(u64),
-    /// `SADD` of an element that no other operation names; any number of writers.
+    /// `SADD` of an element that no other operation uses. Any number of writers share the key.
     Insert(u64),
-    /// `RPUSH` of an element that no other operation names; one writer.
+    /// `RPUSH` of an element that no other operation uses. The key has one writer.
     Append(u64),
-    /// `SET` to a value that no other operation names; one writer.
+    /// `SET` to a value that no other operation uses. The key has one writer.
     Set(u64),
-    /// `DEL`; one writer.
+    /// `DEL`. The key has one writer.
     Delete,
 }
 
@@ -31,7 +31,8 @@ pub enum OperationEffect {
 pub enum OperationOutcome {
     /// It was answered with success.
     Acknowledged,
-    /// It failed, or was not answered: it may have happened, or may yet.
+    /// The operation failed or got no answer. It may have been applied, or may still be applied
+    /// later.
     Unknown,
 }
 
@@ -54,7 +55,7 @@ pub struct Operation {
 /// All operations of a load.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
-    /// By writer, each in its order.
+    /// The operations, grouped by writer, each writer's in the order in which it sent them.
     pub operations: Vec<Operation>,
 }
 
@@ -68,8 +69,8 @@ impl History {
         Ok(())
     }
 
-    /// Allows the loss of operations that were acknowledged in the unsynced time before
-    /// a power cut.
+    /// Marks the operations between the last fsync and a power cut as having an unknown outcome,
+    /// because the power cut may have lost them.
     pub fn allow_loss(&mut self, of: Unsynced) {
         for operation in &mut self.operations {
             let answered = operation.begun + operation.took;
@@ -102,7 +103,7 @@ pub enum Value {
     Set(Vec<u64>),
     /// The elements of a list, in its order.
     List(Vec<u64>),
-    /// Something no operation writes.
+    /// A value that no operation of the load could have written.
     Foreign(String),
 }
 

@@ -17,10 +17,12 @@ use crate::{Tally, wait_for};
 pub const LIST_LENGTH: u64 = 1_000_000;
 /// Elements of that list in one request.
 const PAGE: u64 = 10_000;
-/// Keys of each other kind: enough for some to lie in each range that moves.
+/// The number of keys of each other kind. It is large enough that every hash range that moves in a
+/// rescale has some of them.
 const KEYS: usize = 16;
 const PAUSE: Duration = Duration::from_millis(40);
-/// A blocked client gets an element about every second. After this time it checks whether it was forgotten.
+/// The timeout of a blocking read. An element arrives about every second, so after this time the
+/// client checks whether the ring failed to wake it.
 const BLOCK_SECONDS: u64 = 5;
 const EXPIRED_WITHIN: Duration = Duration::from_secs(10);
 
@@ -30,13 +32,14 @@ enum Kind {
     Counter,
     ExpiringHash,
     Transaction,
-    /// Has a blocked client, which moves each element to a second list.
+    /// A list with a blocked client, which moves each element to a second list.
     Queue,
     Stream,
     LongList,
 }
 
-/// Fills the long list, calls `started`, and works until `ended` rises. Fails on a wrong answer.
+/// Fills the long list, calls `started`, and keeps writing until `ended` is set. Fails on a wrong
+/// answer.
 pub fn mixed_load(
     targets: &[String],
     list: &str,
@@ -99,7 +102,7 @@ pub fn mixed_load(
 }
 
 impl Kind {
-    /// The write that follows `count` writes.
+    /// The next write for a key that has had `count` writes.
     fn request(self, key: &str, count: u64) -> Pipeline {
         let (mut request, second) = (pipe(), second_key(key));
         match self {
@@ -196,7 +199,8 @@ impl Client<'_> {
         Ok(self.tally)
     }
 
-    /// The elements count upwards. Only the retry of a failed write may have pushed another number.
+    /// Checks that the list's elements are consecutive numbers. Only the retry of a failed write
+    /// may have pushed a number out of sequence.
     fn check_list(&mut self, key: &str, popped: u64) -> Result<()> {
         let mut wrong = 0;
         for first in (0..LIST_LENGTH / PAGE).map(|page| page * PAGE) {
@@ -218,7 +222,9 @@ impl Client<'_> {
             .cmd("BLMOVE")
             .arg((key, second_key(key), "LEFT", "RIGHT", BLOCK_SECONDS));
         while !ended.load(Ordering::Relaxed) {
-            // On a busy machine the writer may have pushed nothing, or one element just after the timeout.
+            // A timeout alone proves nothing: on a busy machine the writer may have pushed nothing,
+            // or one element just after the timeout. So only two or more waiting elements count as
+            // a missed wake-up.
             if self.ask(&request) == Some((Value::Nil,))
                 && self.ask(pipe().llen(key)) > Some((1_u64,))
             {
@@ -229,7 +235,7 @@ impl Client<'_> {
         self.tally
     }
 
-    /// Sends a request, and after an error once more at the next target.
+    /// Sends a request, and after an error retries it once on the next target.
     fn ask<T: FromRedisValue>(&mut self, request: &Pipeline) -> Option<T> {
         for retries in 0..2 {
             match self.attempt(request) {

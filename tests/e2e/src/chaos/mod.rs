@@ -11,9 +11,10 @@
 //! write that is gone, a write that happened twice, a write that no client sent, and
 //! racks that differ.
 //!
-//! A ring with one order also gets a [`race()`] for shared keys, which must be linearizable,
-//! and [`heavy_requests()`]. [`check_status`] compares the condition `Available` with the results of
-//! [`probe_tokens`]. A ring that changes its size gets the [`mixed_load`].
+//! A ring with leaders (one order) also gets [`heavy_requests()`], and a [`race()`] of clients for
+//! shared keys, whose history must be linearizable. [`check_status`] compares the condition
+//! `Available` with the results of [`probe_tokens`]. A ring that is rescaled gets the
+//! [`mixed_load`].
 
 mod backup;
 mod check;
@@ -39,5 +40,5 @@ pub use status_samples::{StatusSample, sample_status};
 pub use token_probes::{ProbeWrite, probe_tokens};
 pub use writers::{Rate, read_state, write};
 
-/// Begins the keys of probes and heavy requests, which no history records.
+/// The key prefix of probes and heavy requests, which no history records.
 const UNRECORDED: &str = "unrecorded:";

@@ -1,5 +1,6 @@
-//! Clients at all racks that race for locks, numbers and values at `DC_QUORUM`. The checker in
-//! `tests/checker` judges whether a single Redis could have given their answers.
+//! Clients in all racks that compete for the same locks, counters and values at `DC_QUORUM`. The
+//! linearizability checker in `tests/checker` decides whether a single Redis could have given their
+//! answers.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -25,13 +26,14 @@ pub(super) const KEY_PREFIX: &str = "race:";
 const CLIENTS_PER_TARGET: usize = 2;
 /// All clients send a request for the same key at the start of each tick, so that they collide.
 const TICK_MS: u64 = 40;
-/// Keys change after this many ticks: the checker's memory grows with the square of a key's
-/// operations.
+/// The clients move to new keys after this many ticks, because the checker's memory grows with the
+/// square of the number of operations on a key.
 const TICKS_PER_KEY: u64 = 200;
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(200);
 /// The time limit for the last read of one key.
 const READ_WITHIN: Duration = Duration::from_mins(1);
-/// With fewer answers for a client, the verdict would say nothing about its rack.
+/// The minimum number of answers for each client. With fewer, the verdict would say nothing about
+/// that client's rack.
 const LEAST_ANSWERS: usize = 50;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,8 +68,8 @@ pub struct RaceHistory {
     attempts: Vec<Attempt>,
 }
 
-/// Races until `ended` rises. Then each client reads the keys that it used, so that a lost write
-/// shows even after the race has left its key.
+/// Runs the race until `ended` is set. Then each client reads the keys that it used, so that a lost
+/// write is detected even on a key that the race has stopped using.
 pub fn race(
     targets: &[String],
     binding: Option<&Binding>,
@@ -99,7 +101,7 @@ pub fn race(
     Ok(RaceHistory { clients, attempts })
 }
 
-/// A client that stays with one rack.
+/// A client that always connects to the same rack.
 struct Racer<'a> {
     target: &'a str,
     binding: Option<&'a Binding>,
@@ -132,7 +134,8 @@ impl Racer<'_> {
                 ),
             };
             let verb = *random.pick(verbs);
-            // No two writes have the same value. It is a number, as the reader of backups expects.
+            // No two writes have the same value. The value is a number, because the code that
+            // checks backups expects numbers.
             let value = (tick - first) * 1000 + self.number as u64;
             let arg = (!matches!(verb, Verb::Get | Verb::Incr)).then(|| value.to_string());
             match self.attempt(&key, verb, arg) {
@@ -155,7 +158,8 @@ impl Racer<'_> {
         u64::try_from(now.as_micros()).unwrap_or_default()
     }
 
-    /// Sends one request and records it; records nothing without a connection.
+    /// Sends one request and records it. If no connection can be opened, nothing is sent or
+    /// recorded.
     fn attempt(&mut self, key: &str, op: Verb, arg: Option<String>) -> Result<Option<String>> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
@@ -174,7 +178,8 @@ impl Racer<'_> {
             returned,
             result: answer.as_ref().ok().cloned().flatten(),
         });
-        // After a timeout, the late answer would be taken for the next request's.
+        // Drop the connection after an error: a late answer would be mistaken for the answer to the
+        // next request.
         self.connection = answer.is_ok().then_some(connection);
         answer
     }
@@ -216,8 +221,8 @@ fn execute(
 }
 
 impl RaceHistory {
-    /// A power cut may undo writes that clients have seen. So the keys that were in use are judged
-    /// only up to the last sync.
+    /// A power cut may undo writes that clients have seen. So the keys that were in use at that
+    /// time are checked only up to the last fsync.
     pub fn allow_loss(&mut self, of: Unsynced) {
         let (from, to) = (of.from * 1000, (of.to + 1) * 1000);
         let is_late = |attempt: &Attempt| attempt.returned.is_some_and(|at| at >= from);
@@ -294,7 +299,7 @@ impl RaceHistory {
 mod tests {
     use super::*;
 
-    /// An `INCR` between two moments in milliseconds.
+    /// An `INCR` with these call and return times, in milliseconds.
     fn incr(key: &str, call: u64, returned: Option<u64>) -> Attempt {
         Attempt {
             history: String::new(),

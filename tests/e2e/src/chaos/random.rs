@@ -1,4 +1,4 @@
-//! Random numbers that a seed repeats.
+//! Random numbers that are reproducible from a seed.
 
 /// A generator: splitmix64, by Sebastiano Vigna (public domain).
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ impl ChaosRandom {
         self.number() % end
     }
 
-    /// One of a list, which must not be empty.
+    /// A random element of a list, which must not be empty.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         let index = self.below(from.len() as u64);
         &from[usize::try_from(index).unwrap_or_default()]

@@ -1,10 +1,10 @@
-//! Judges the condition `Available` by the writes of clients.
+//! Checks the condition `Available` against the outcomes of clients' writes.
 //!
 //! - If a token refuses all writes for ten seconds, the condition is not `True` for all that time.
 //! - If no write fails, the condition is not `False`.
 //!
-//! The status cannot change while the operator or the API server is away. So only the time counts in
-//! which the samples have no gap, and the operator renews its lease.
+//! The status cannot change while the operator or the API server is down. So only those periods are
+//! checked in which the samples have no gap and the operator keeps renewing its lease.
 
 use std::collections::BTreeSet;
 
@@ -13,10 +13,11 @@ use super::token_probes::ProbeWrite;
 
 /// How long the status may differ from what clients see.
 const NOTICED_MS: u64 = 10_000;
-/// The longest time from a renewal of the lease to the sample that shows the next renewal.
+/// The longest time from a renewal of the lease to the sample that shows the next renewal. After a
+/// longer gap, the operator counts as having been down.
 const GAP_MS: u64 = 5000;
 
-/// The violations, in words. `samples` are in the order of their times.
+/// Returns a description of each violation. `samples` must be sorted by time.
 pub fn check_status(writes: &[ProbeWrite], samples: &[StatusSample]) -> Vec<String> {
     let outages = outages(writes);
     let fails_between = |from, to| {
@@ -31,7 +32,8 @@ pub fn check_status(writes: &[ProbeWrite], samples: &[StatusSample]) -> Vec<Stri
             .enumerate()
         {
             let (first, last) = (&run[0], &run[run.len() - 1]);
-            // The operator may have ended right after its last renewal.
+            // The period ends at the last lease renewal, because the operator may have stopped
+            // right after it.
             let (from, to) = (first.at, last.renewed);
             if first.available == "True" {
                 let hidden = outages
@@ -41,9 +43,11 @@ pub fn check_status(writes: &[ProbeWrite], samples: &[StatusSample]) -> Vec<Stri
                     format!("token {token} refused all writes from {begin} to {end}, and Available was True from {from} to {to}")
                 }));
             } else if first.available == "False" {
-                // An operator that returns finds a stale status, and gets its time to correct it.
+                // An operator that has just come back finds a stale status, and is given
+                // `NOTICED_MS` to correct it.
                 let is_own = index > 0 || from + NOTICED_MS <= to;
-                // Terminating pods serve for a moment, so the failures may also follow.
+                // Terminating pods still serve for a moment, so the failed writes may also come
+                // after the condition turns `False`.
                 if is_own && !fails_between(to.saturating_sub(NOTICED_MS), last.at + NOTICED_MS) {
                     violations.push(format!(
                         "no write failed around {to}, and Available was False since {from}: {}",
@@ -56,7 +60,7 @@ pub fn check_status(writes: &[ProbeWrite], samples: &[StatusSample]) -> Vec<Stri
     violations
 }
 
-/// The times in which a token surely refused all writes: the token, the beginning and the end.
+/// The periods in which a token certainly refused all writes, each as token, start and end.
 fn outages(writes: &[ProbeWrite]) -> Vec<(u32, u64, u64)> {
     let tokens: BTreeSet<u32> = writes.iter().map(|it| it.token).collect();
     let mut outages = Vec::new();
@@ -64,7 +68,8 @@ fn outages(writes: &[ProbeWrite]) -> Vec<(u32, u64, u64)> {
         let mut own: Vec<_> = writes.iter().filter(|it| it.token == token).collect();
         own.sort_by_key(|it| it.ended);
         for failures in own.split(|it| !it.failed) {
-            // The token may have come back while the last write waited for its timeout.
+            // Use the start of the last failed write, because the token may have recovered while
+            // that write waited for its timeout.
             let end = failures.iter().map(|it| it.begun).max();
             outages.extend(
                 failures

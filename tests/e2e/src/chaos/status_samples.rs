@@ -24,8 +24,8 @@ pub struct StatusSample {
     pub(super) renewed: u64,
 }
 
-/// Samples a ring's status during `work`. There are no samples while the API server or the ring's
-/// resource is away.
+/// Samples a ring's status during `work`. There are no samples while the API server is down or the
+/// ring's resource does not exist.
 pub fn sample_status<T>(
     cluster: &TestCluster,
     ring: &TestRing<'_>,

@@ -28,7 +28,8 @@ pub struct ProbeWrite {
     pub(super) failed: bool,
 }
 
-/// Writes to a ring with the default hash until `ended` rises.
+/// Writes to each token through each target until `ended` is set. The ring must use the default
+/// hash function.
 pub fn probe_tokens(
     targets: &[String],
     tokens: &[u32],

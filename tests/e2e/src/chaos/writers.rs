@@ -15,21 +15,21 @@ use crate::client::{connect, once_routed};
 
 /// Keys that all writers share, of each kind.
 const SHARED_KEYS: u64 = 16;
-/// Elements that one list, or writes that one register, takes before its writer begins another.
+/// How many writes a writer sends to one of its own lists or values before it moves to a new key.
 const OWN_KEY_WRITES: u64 = 200;
 /// How many keys one pipeline asks for.
 const BATCH: usize = 200;
 
-/// How much is written.
+/// The write rate of a load.
 #[derive(Clone, Copy, Debug)]
 pub struct Rate {
-    /// Writers at a time.
+    /// The number of concurrent writers.
     pub writers: u64,
-    /// The pause of a writer between two operations.
+    /// The interval between two operations of a writer.
     pub pause: Duration,
 }
 
-/// Writes until `ended` rises; every operation and its outcome is recorded.
+/// Writes until `ended` is set, and records every operation with its outcome.
 pub fn write(targets: &[String], seed: u64, rate: Rate, ended: &AtomicBool) -> History {
     let begin = Begin::now();
     let elements = AtomicU64::new(1);
@@ -84,16 +84,16 @@ struct Writer<'a> {
     connection: Option<Connection>,
     random: ChaosRandom,
     begin: Begin,
-    /// The next element that no operation has named.
+    /// The next element that no operation has used yet.
     elements: &'a AtomicU64,
     list: OwnKey,
     register: OwnKey,
     done: Vec<Operation>,
 }
 
-/// A key with one writer. After an unknown outcome it is left alone: the
-/// operation may happen later, through another coordinator, and two that race
-/// for one key are outside the promise.
+/// A key with one writer. After an operation with an unknown outcome, the writer abandons the key.
+/// That operation may still be applied later, through another coordinator, and the ring does not
+/// guarantee the order of two concurrent writes to one key.
 #[derive(Default)]
 struct OwnKey {
     number: u64,
@@ -168,7 +168,7 @@ impl<'a> Writer<'a> {
         self.elements.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Does one operation and records it; nothing when no rack takes a connection.
+    /// Runs one operation and records it. Returns `None` if no rack accepts a connection.
     fn operate(&mut self, key: String, what: OperationEffect) -> Option<OperationOutcome> {
         let mut connection = self.connection.take().or_else(|| self.connect())?;
         let begun = Instant::now();
@@ -232,8 +232,8 @@ fn execute(connection: &mut Connection, key: &str, what: OperationEffect) -> Red
     }
 }
 
-/// Reads the keys of a history as one rack has them. The rack must serve, and
-/// reads must be answered by the rack they come to.
+/// Reads the keys of a history as one rack has them. The rack must be serving, and must answer
+/// reads from its own data, as at `DC_ONE`.
 pub fn read_state(target: &str, history: &History) -> Result<RackData> {
     let mut connection = once_routed(target, connect)?;
     let mut kinds: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();

@@ -13,24 +13,24 @@ use rustix::process::Signal;
 use super::{Trouble, TroubleKind};
 use crate::chaos::ChaosRandom;
 
-/// In a storm, one request in this many fails.
+/// With `TroubleKind::Storm`, one request in this many fails.
 const ONE_IN: u64 = 10;
 /// One watch event in this many is lost.
 const LOST_IN: u64 = 5;
-/// How long a request hangs that is never answered.
+/// How long an unanswered request hangs before its connection is closed.
 const HANG: Duration = Duration::from_secs(2);
-/// How long a watch lasts before it is told that its version is too old.
+/// How long a watch with an injected fault lasts before it expires.
 const WATCH_LASTS: Duration = Duration::from_secs(5);
-/// How long an operator sees a stale specification, from its first look.
+/// How long an operator sees a stale spec, counted from its first list request.
 const OLDER_LASTS: Duration = Duration::from_secs(3);
-/// How long it may take until that look.
+/// How long the restarted operator may take to send that first list request.
 const STARTS_WITHIN: Duration = Duration::from_mins(1);
-/// The longest head of a request, bytes.
+/// The maximum size of a request's head, in bytes.
 const HEAD_LIMIT: usize = 64 * 1024;
-/// The event by which a watch learns that it has to list everything again.
+/// The `410 Gone` event, which tells a watcher to list everything again.
 const GONE: &str = r#"{"type":"ERROR","object":{"kind":"Status","apiVersion":"v1","status":"Failure","code":410,"reason":"Expired","message":"too old resource version"}}"#;
 
-/// Between operators and an API server that speaks plain HTTP.
+/// A fault-injecting proxy between operators and an API server that speaks plain HTTP.
 pub struct Proxy {
     kind: TroubleKind,
     upstream: String,
@@ -41,11 +41,11 @@ pub struct Proxy {
 struct ProxyState {
     random: ChaosRandom,
     seen: Trouble,
-    /// By request: how often it came, and its first answer that had anything in it.
+    /// For each list request: how often it was sent, and its first non-empty response.
     lists: BTreeMap<String, (u64, Option<Vec<u8>>)>,
     /// The operator that last got the lease.
     leader: Option<usize>,
-    /// The operator that was halted, and whether it still is.
+    /// The operator that was frozen with SIGSTOP, and whether it still is.
     halted: Option<(usize, bool)>,
     /// Until when an operator sees a stale specification.
     older_until: Option<Instant>,
@@ -55,23 +55,24 @@ struct ProxyState {
 #[derive(Debug)]
 enum Fate {
     Pass,
-    /// Refused with this status before it reaches the server.
+    /// The request is rejected with this HTTP status, and never reaches the server.
     Refuse(u16),
-    /// Not answered for a while, and then cut.
+    /// The request hangs for a while, and then its connection is closed.
     Hang,
-    /// Done, but the answer is lost.
+    /// The server executes the request, but the response is lost.
     LoseAnswer,
-    /// Done, and the operator dies before it hears.
+    /// The server executes the request, and the operator is killed before it gets the response.
     Kill,
-    /// A watch that soon learns that its version is too old.
+    /// The watch gets a `410 Gone` event, which says that its resource version is too old.
     Gone,
     /// A watch that loses events and then expires.
     Lossy,
-    /// Gets this stale answer.
+    /// The request gets this stale response.
     Older(Vec<u8>),
-    /// Passed on after a while.
+    /// The request is forwarded after this delay.
     Late(Duration),
-    /// Passed on when another operator was halted, or may go on.
+    /// The request is forwarded after this signal has been sent to this operator, to freeze or
+    /// resume it.
     After(usize, Signal),
 }
 
@@ -107,7 +108,7 @@ impl Request {
     }
 
     fn writes(&self) -> bool {
-        // Events and dry runs do not count: nothing depends on them.
+        // Events and dry runs do not count as writes, because nothing depends on them.
         !self.line().starts_with("GET")
             && !self.is_about("events")
             && !self.line().contains("dryRun=All")
@@ -126,7 +127,8 @@ impl Request {
         deletes || self.is_about("eviction")
     }
 
-    /// The head with which one exchange ends its connection, and an answer comes in one piece.
+    /// The request's head, rewritten so that the server sends an unchunked response and then closes
+    /// the connection.
     fn closing_head(&self) -> String {
         let mut lines = self.head.trim_end().lines();
         let first = lines.next().unwrap_or_default();
@@ -159,7 +161,8 @@ fn read_head(from: &mut BufReader<TcpStream>) -> Result<Option<String>> {
 }
 
 impl Proxy {
-    /// A proxy before `upstream`; `signal` reaches an operator's process by its number.
+    /// Creates a proxy in front of `upstream`. `signal` sends a signal to the operator with the
+    /// given number.
     pub fn new(
         kind: TroubleKind,
         upstream: String,
@@ -181,10 +184,10 @@ impl Proxy {
         })
     }
 
-    /// Serves the operator of that number from now on; returns where.
+    /// Starts listening for the operator with this number, and returns the address.
     ///
     /// # Errors
-    /// When there is no port.
+    /// If no port can be bound.
     pub fn listen(self: &Arc<Self>, operator: usize) -> Result<SocketAddr> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let address = listener.local_addr()?;
@@ -201,7 +204,7 @@ impl Proxy {
         Ok(address)
     }
 
-    /// Counts an operator that was started again.
+    /// Counts a restart of an operator.
     pub fn note_new_life(&self) {
         self.state().seen.lives += 1;
     }
@@ -261,7 +264,7 @@ impl Proxy {
         }
     }
 
-    /// Sends a request on, and its answer back.
+    /// Forwards a request to the server, and its response to the client.
     fn pass(&self, operator: usize, request: &Request, mut client: TcpStream) -> Result<()> {
         if request.watches() {
             std::io::copy(&mut self.send(request)?, &mut client)?;
@@ -305,7 +308,7 @@ impl Proxy {
         Ok(upstream)
     }
 
-    /// The whole answer to a request.
+    /// Forwards a request, and returns the complete response.
     fn fetch(&self, operator: usize, request: &Request) -> Result<Vec<u8>> {
         let mut answer = Vec::new();
         self.send(request)?.read_to_end(&mut answer)?;
@@ -315,7 +318,8 @@ impl Proxy {
 }
 
 impl ProxyState {
-    /// Records the leader and the lists that an answer shows.
+    /// Learns from a response: records which operator holds the lease, and saves lists to replay as
+    /// stale responses later.
     fn learn(&mut self, operator: usize, request: &Request, answer: &[u8]) {
         let succeeded = answer.get(b"HTTP/1.0 ".len()) == Some(&b'2');
         if succeeded && request.is_about("leases") && request.writes() {
@@ -373,7 +377,8 @@ impl ProxyState {
                 Fate::Pass
             }
             None if request.deletes_a_pod() => {
-                // The others hold the new specification by now.
+                // The ring's other nodes have the new spec by now, so start showing the old spec to
+                // the restarted operator.
                 self.older_until = Some(now + STARTS_WITHIN);
                 Fate::Kill
             }
@@ -431,7 +436,8 @@ impl ProxyState {
         }
     }
 
-    /// The first answer that had anything in it, if there is one.
+    /// Answers a list request with its first non-empty response, which is stale by now. Forwards
+    /// the request if there is no such response.
     fn older(&mut self, request: &Request) -> Fate {
         let listed = self.lists.get(request.line());
         let Some(answer) = listed.and_then(|(_, first)| first.clone()) else {
@@ -475,7 +481,7 @@ mod tests {
     const DELETE: &str = "DELETE /api/v1/namespaces/n/pods/ring-a-0?";
     const CHANGE: &str = "PATCH /apis/apps/v1/namespaces/n/statefulsets/ring-a?&force=true";
 
-    /// A server that says what `answer` makes of the number of the request.
+    /// Starts a fake server that responds to its nth request with `answer(n)`.
     fn server(answer: impl Fn(usize) -> String + Send + 'static) -> Result<String> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let address = listener.local_addr()?.to_string();

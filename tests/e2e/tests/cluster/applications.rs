@@ -1,5 +1,5 @@
-//! The applications of `tests/applications`, at a ring's Service while the leaders are
-//! killed. They make the table of frameworks in `docs/reference/clients.md`.
+//! Runs the applications of `tests/applications` against a ring's Service while the leaders are
+//! killed. The results are the table of frameworks in `docs/reference/clients.md`.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -18,7 +18,7 @@ use dynomite_e2e::{TestRing, prepare, wait_for};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 
-/// The time limit for a ring to be in one order.
+/// The timeout for a ring to elect its leaders and get all replicas in sync.
 const SETTLED_WITHIN: Duration = Duration::from_mins(2);
 /// The time limit for each half of an application's work.
 const WORKED_WITHIN: Duration = Duration::from_mins(5);
@@ -29,7 +29,7 @@ const PAGE: &str = "docs/reference/clients.md";
 const TABLE_BEGIN: &str = "<!-- frameworks: begin -->\n";
 const TABLE_END: &str = "<!-- frameworks: end -->\n";
 
-/// An application, and the claims of the table that it proves.
+/// An application, and the entries of the manual's table that it verifies.
 struct Application {
     folder: &'static str,
     framework: &'static str,
@@ -157,7 +157,7 @@ impl Application {
 #[test]
 fn all_applications_work_and_make_the_table() -> Result<()> {
     let rows = try_applications("e2e-applications-one", 1);
-    // One run reports the failures of both rings.
+    // Check the first result only afterwards, so that one run reports the failures of both rings.
     let several = try_applications("e2e-applications-two", 2);
     let rows = rows?;
     several?;
@@ -199,7 +199,7 @@ pub fn manifest(nodes_per_rack: usize) -> Value {
     })
 }
 
-/// Runs the applications side by side on a new ring, and returns their rows of the table.
+/// Runs the applications in parallel on a new ring, and returns their rows of the table.
 fn try_applications(name: &str, nodes: usize) -> Result<Vec<String>> {
     let begin = Instant::now();
     let reached = |step: &str| println!("{name}: {step} after {} s", begin.elapsed().as_secs());
@@ -218,14 +218,15 @@ fn try_applications(name: &str, nodes: usize) -> Result<Vec<String>> {
         application.wait_for_line("halfway");
     }
     reached("halfway");
-    // An application's keys may all be on one token, so every token loses its leader.
+    // Kill the leader of every token, because an application's keys may all be on one token.
     let leaders = wait_primaries(&ring, nodes, SETTLED_WITHIN)?;
     let uids = ring.pod_uids()?;
-    // The processes are looked up first, because that can take longer than an application works.
+    // Look up the processes first, because the lookup can take longer than an application's
+    // remaining work.
     let mut victims = Vec::new();
     for leader in &leaders {
-        // The whole node fails. An engine that saw its store die would fail the open scripts, because
-        // one of them may be the cause.
+        // Kill the engine as well as the store. An engine that saw its store die would return
+        // errors for the scripts in flight, because one of those scripts may have caused the crash.
         for names in [ENGINE, STORE] {
             victims.extend(harm::victims(&uids[leader], names)?);
         }
@@ -243,7 +244,8 @@ fn try_applications(name: &str, nodes: usize) -> Result<Vec<String>> {
     }
     reached("finished");
 
-    // A cache's `clear()` empties a whole database, so the applications end one after the other.
+    // Finish the applications one after the other, because a cache's `clear()` empties a whole
+    // database.
     let (mut rows, mut failures) = (Vec::new(), String::new());
     for (application, running) in APPLICATIONS.iter().zip(running) {
         match running.finish() {
@@ -283,8 +285,8 @@ pub fn install(folder: &str) -> Result<()> {
     Ok(())
 }
 
-/// An application's processes, which end when this is dropped. The first failure is kept for
-/// [`Running::finish`], so that the other applications go on.
+/// An application's processes, which are killed when this is dropped. The first failure is kept for
+/// [`Running::finish`], so that the other applications can continue.
 pub struct Running {
     folder: &'static str,
     child: Child,
@@ -337,7 +339,7 @@ impl Running {
         self.failure.get_or_insert(error);
     }
 
-    /// Waits until the application has printed this word, or has ended.
+    /// Waits until the application has printed this word, or has exited.
     pub fn wait_for_line(&mut self, word: &str) {
         let waited = wait_for(&format!("the line `{word}`"), WORKED_WITHIN, || {
             let is_over = self.failure.is_some() || self.child.try_wait()?.is_some();
@@ -363,7 +365,7 @@ impl Running {
         }
     }
 
-    /// Lets the application end, and returns its versions.
+    /// Lets the application run to completion, and returns its versions.
     pub fn finish(mut self) -> Result<String> {
         self.resume();
         let ended = match self.failure.take() {
@@ -386,7 +388,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // The group has no processes left if the application has ended well.
+        // The process group is already empty if the application has exited normally.
         let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
         let _ = self.child.wait();
     }

@@ -24,7 +24,8 @@ fn with_ring(
     test(&cluster, &namespace, &ring).map_err(|error| error.context(ring.describe()))
 }
 
-/// The ring is whole, has its keys, and has written no Event with one of these reasons.
+/// Checks that the ring is fully healthy, has all its keys, and has had no Event with one of these
+/// reasons.
 fn is_whole_without(ring: &TestRing<'_>, alarms: &[&str]) -> Result<()> {
     ring.wait_settled(PODS.len(), WITHIN)?;
     for pod in PODS {
@@ -54,7 +55,8 @@ fn a_ring_that_loses_its_resource_or_certificates_alarms_nobody() -> Result<()> 
         ])?;
         TestRing::small(cluster, namespace, "ring", &RACKS, "Volume")?;
         is_whole_without(ring, &alarms)?;
-        // No apply of the operator can remove a field that kubectl owns.
+        // kubectl becomes the owner of this field, so the operator's server-side apply cannot
+        // remove it.
         let edit = r#"--patch={"status":{"refresh":{"last":"2026-01-01T00:00:00Z"}}}"#;
         namespace.kubectl(&[
             "patch",

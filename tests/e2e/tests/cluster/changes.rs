@@ -32,7 +32,8 @@ fn setting_that_needs_a_restart_rolls_one_pod_at_a_time() -> Result<()> {
         let endpoints = ring.endpoints(&ring.name)?;
         let away: Vec<_> = before.keys().filter(|it| !endpoints.contains(it)).collect();
         saw_one_leave |= away.len() == 1;
-        // The roll soon replaces these pods, and their logs with them.
+        // Include the logs in the failure message, because the roll soon deletes these pods and
+        // their logs.
         assert!(
             away.len() <= 1,
             "several nodes are away at once: {:?}\n{}\n{}",
@@ -58,7 +59,8 @@ fn setting_that_needs_a_restart_rolls_one_pod_at_a_time() -> Result<()> {
     assert!(saw_one_leave, "no node has left the endpoints");
     assert_eq!((wrote.failed, wrote.lost), (0, 0), "{:?}", wrote.examples);
     if !test_tier::is_long() {
-        // Applying the example again does not take out what only a patch has put in.
+        // The setting stays for later tests: applying the example again does not remove a field
+        // that only a patch has set.
         return Ok(());
     }
     let back = r#"[{"op":"remove","path":"/spec/dynomite/settings"}]"#;
@@ -76,7 +78,7 @@ fn setting_that_needs_a_restart_rolls_one_pod_at_a_time() -> Result<()> {
 
 #[test]
 fn nodes_grow_in_place_and_their_stores_follow() -> Result<()> {
-    /// 65 % of 320 MiB in whole hundredths, as the planner reckons.
+    /// 65 % of 320 MiB, rounded as the planner does: it divides by 100 first.
     const MAX_MEMORY: u64 = 320 * 1024 * 1024 / 100 * 65;
     let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
@@ -164,7 +166,8 @@ fn more_than_any_node_has_is_told_and_reverting_heals() -> Result<()> {
 #[test]
 fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for() -> Result<()> {
     let fixture = SharedRing::get()?;
-    // A ring of its own: the example's size could not be had again.
+    // Use a separate ring, because volumes cannot shrink back to the size of the shared ring's
+    // example.
     let namespace = Namespace::create(&fixture.cluster, "e2e-volumes")?;
     let text = open_example("three-zones.yaml")?.replace("nodesPerRack: 2", "nodesPerRack: 1");
     let ring = TestRing::manifest(&fixture.cluster, &namespace, &text)?;
@@ -380,7 +383,8 @@ fn upgrade_of_the_operator_restarts_no_ring_pod() -> Result<()> {
     })?;
     let image = fixture.operator.pods()?[0]["spec"]["containers"][0]["image"].clone();
     assert_eq!(image, next, "the operator itself is another one");
-    // It has looked at the ring, and found that its pods are made as an earlier one made them.
+    // The new operator reconciles the ring, finds that an older release created its pods, and waits
+    // for approval.
     wait_for(
         "the new operator to have looked",
         Duration::from_mins(1),
@@ -396,7 +400,8 @@ fn upgrade_of_the_operator_restarts_no_ring_pod() -> Result<()> {
     fixture.operator.upgrade(&[])
 }
 
-/// The operator's image by another tag, as a release would bring it, on every Kubernetes node.
+/// Loads the operator's image into every Kubernetes node under another tag, to simulate a new
+/// release.
 fn another_name_of_the_operators_image() -> Result<String> {
     let image = variable("DYNOMITE_E2E_OPERATOR_IMAGE")?;
     let name = image
@@ -404,7 +409,8 @@ fn another_name_of_the_operators_image() -> Result<String> {
         .context("the image's tag is dev")?;
     let archive = variable("DYNOMITE_E2E_OPERATOR_ARCHIVE")?;
     let next = format!("{name}:nxt");
-    // The name stands in an index of the archive, and the new one is as long.
+    // Replace the name directly in the archive's index. That is safe because the new name has the
+    // same length.
     let (old, new) = (image.as_bytes(), next.as_bytes());
     let mut bytes = fs::read(&archive).with_context(|| archive.clone())?;
     let mut at = 0;
@@ -497,7 +503,8 @@ fn settled_operator_asks_the_api_server_for_nothing() -> Result<()> {
     )?;
     let (mut leaders, mut begin, mut from) = (None, Instant::now(), 0);
     wait_for("the window to pass", WINDOW * 5, || {
-        // Half a minute after a start, the preferred rack takes the lead, and the status must say so.
+        // Half a minute after a start, leadership moves to the preferred rack, and the operator
+        // must write that into the status. So restart the window whenever a leader changes.
         let tokens = ring.get()?["status"]["tokens"].take();
         let tokens = tokens.as_array().into_iter().flatten();
         let present = Some(tokens.map(|it| it["leader"].clone()).collect::<Vec<_>>());
@@ -519,7 +526,7 @@ fn settled_operator_asks_the_api_server_for_nothing() -> Result<()> {
         };
         let user = event["user"]["username"].as_str().unwrap_or_default();
         let namespace = event["objectRef"]["namespace"].as_str().unwrap_or_default();
-        // The ring of the job before this one may still be going.
+        // The previous job's ring may still be being deleted.
         let is_foreign = namespace.starts_with("e2e-") && namespace != NAMESPACE;
         if is_foreign || !user.starts_with("system:serviceaccount:dynomite-system:") {
             continue;
@@ -529,7 +536,8 @@ fn settled_operator_asks_the_api_server_for_nothing() -> Result<()> {
         match (verb, resource) {
             ("watch", _) => {}
             (_, "leases") => leases += 1,
-            // Secrets are not watched: each is read by name, and not again for minutes.
+            // The operator does not watch Secrets. It reads each by name, and then not again for
+            // minutes.
             ("get", "secrets" | "networkpolicies")
                 if secrets.insert(event["requestURI"].to_string()) => {}
             _ => asked.push(format!("{verb} {}", event["requestURI"])),

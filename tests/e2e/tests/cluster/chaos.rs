@@ -1,13 +1,14 @@
-//! Harm at random under a recorded load: nothing acknowledged is lost, nothing happens twice, the racks end equal.
+//! Injects random faults under a recorded load. No acknowledged write may be lost or applied twice,
+//! and the racks must end up with the same data.
 //!
-//! `cargo xtask chaos --minutes N --seed S` runs it for longer, or again. One harm
-//! at a time: what two at once may lose is not promised, because two racks of
-//! three are a quorum. A backup is taken every minute meanwhile: each that says
-//! Completed must hold a state that existed, and one of them is restored at the end.
+//! `cargo xtask chaos --minutes N --seed S` runs the test for longer, or repeats a run. Only one
+//! fault is injected at a time: a quorum is two of three racks, so nothing is guaranteed for two
+//! simultaneous faults. Meanwhile a backup is taken every minute. Each Completed backup must hold a
+//! state that existed, and one of them is restored at the end.
 //!
-//! In one order, further clients race for shared keys, and their history must be linearizable.
-//! Another client sends heavy requests. The condition `Available` must agree with what clients see.
-//! `--classical` harms a ring without the order.
+//! With leaders (one order), further clients compete for shared keys, and their history must be
+//! linearizable. Another client sends heavy requests. The condition `Available` must agree with
+//! what clients see. `--classical` tests a ring without leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -41,7 +42,7 @@ const BACK_WITHIN: Duration = Duration::from_mins(1);
 /// The time limit for a fault to show in the pod's readiness. Kubelets are slow after an
 /// outage of the API server.
 const NOTICED_WITHIN: Duration = Duration::from_mins(1);
-/// The time limit after a cut for the ring to report that replicas differ.
+/// The timeout after a network partition for the ring to report that replicas have diverged.
 const DIFFERS_WITHIN: Duration = Duration::from_secs(20);
 /// The time limit for rolling a change through all six nodes.
 const ROLLED_WITHIN: Duration = Duration::from_mins(6);
@@ -63,13 +64,13 @@ enum Harm {
     KillEngine,
     KillSidecar,
     HangSidecar,
-    /// All containers of a pod end at once, and are started again.
+    /// All containers of a pod are killed at once, and are restarted.
     KillContainers,
-    /// The store stands still for some seconds.
+    /// The store is frozen for some seconds.
     HangStore,
-    /// The pod is gone at once, with its memory.
+    /// The pod is force-deleted, and loses everything that was in memory.
     KillPod,
-    /// The pod leaves in order.
+    /// The pod is deleted gracefully.
     DeletePod,
     /// A zone is cut off the network, its clients with it.
     CutZone,
@@ -83,9 +84,9 @@ enum Harm {
     StopApiServer,
     LiveSetting,
     RollingChange,
-    /// The whole cluster is off and on again, and disks have what was synced.
+    /// The whole cluster is powered off and on again, and disks keep only what was fsynced.
     CutPower,
-    /// All pods of the ring leave in order, at once.
+    /// All pods of the ring are deleted gracefully, at the same time.
     DeleteAllPods,
     /// The ring's resource is deleted and applied again; its volumes stay.
     ApplyAgain,
@@ -113,7 +114,7 @@ const HARMS: [Harm; 19] = [
     Harm::ApplyAgain,
 ];
 
-/// The faults of every run, however short, in this order.
+/// The faults that every run injects first, however short it is, in this order.
 const FIRST: [Harm; 8] = [
     Harm::KillStore,
     Harm::CutPower,
@@ -129,14 +130,14 @@ struct World<'a> {
     cluster: &'a TestCluster,
     operator: &'a Operator,
     ring: &'a TestRing<'a>,
-    /// Whether the ring has one order.
+    /// Whether the ring has leaders (one order), as opposed to the classical mode.
     ordered: bool,
     random: ChaosRandom,
-    /// How often a setting was changed: each change gives another value.
+    /// How often a setting has been changed. Each change derives a new value from this count.
     changes: u64,
     /// The periods in which power cuts may have lost writes.
     unsynced: Vec<Unsynced>,
-    /// When the whole ring was switched on again, until it is whole.
+    /// When the ring was started again after a total outage. `None` once it has fully recovered.
     on_again: Option<Instant>,
 }
 
@@ -172,7 +173,7 @@ fn survive(order: Option<&str>) -> Result<()> {
     let ring = TestRing::manifest(&cluster, &namespace, &manifest(order)?)?;
     let storage = ObjectStorage::start(&cluster, &namespace)?;
     ring.wait_ready()?;
-    // Netflix's engine knows no order.
+    // Netflix's engine does not support leaders.
     let ordered = order.is_none() && ring.condition("OneOrder")?.1 != "EngineUnaware";
     let mut world = World {
         cluster: &cluster,
@@ -225,8 +226,9 @@ fn survive(order: Option<&str>) -> Result<()> {
     Ok(())
 }
 
-/// The cut of a classical ring. Comparisons are off: they would repair a missing or doubled write before the
-/// test could see it.
+/// Tests the cutover from copying to live writes, in the warm-ups of a classical ring. Replica
+/// comparisons are off, because they would repair a missing or duplicated write before the test
+/// could see it.
 #[test]
 fn copies_take_over_to_the_write_without_repairs() -> Result<()> {
     let cluster = TestCluster::from_env()?;
@@ -272,8 +274,8 @@ fn example() -> Result<Value> {
     Ok(serde_yaml::from_str(&open_example("three-zones.yaml")?)?)
 }
 
-/// The three-zone example on small disks, with a backup every minute. The stores rewrite
-/// their files before these fill the disks.
+/// The three-zone example on small disks, with a backup every minute. The stores are set to rewrite
+/// their append-only files before those fill the disks.
 fn manifest(order: Option<&str>) -> Result<String> {
     let mut ring = example()?;
     if let Some(order) = order {
@@ -293,8 +295,8 @@ fn manifest(order: Option<&str>) -> Result<String> {
     Ok(ring.to_string())
 }
 
-/// A Service for each rack that outlives the ring: the ring's own Services get other addresses when
-/// it is applied again, and the load would write nothing from then on.
+/// Creates a Service for each rack that outlives the ring. The ring's own Services get new
+/// addresses when the ring is deleted and applied again, and the load could not write after that.
 fn lasting_targets(ring: &TestRing) -> Result<Vec<String>> {
     let cluster = TestCluster::from_env()?;
     let expose = |rack| {
@@ -357,14 +359,15 @@ fn judge_heavy(printed: &[u8]) -> Result<()> {
 }
 
 fn start_clients(command: &[&str], targets: &str, minutes: u64) -> Result<Load> {
-    // It is ended from here; the bound is for the case that this process dies.
+    // The test stops the client. This time limit only matters if the test process dies.
     let seconds = (minutes * 60 * 3 + 600).to_string();
     let args = ["--targets", targets, "--seconds", &seconds];
     Load::start_program("dynomite-history", &[command, args.as_slice()].concat())
 }
 
 impl World<'_> {
-    /// Harms the ring until the time is up, every kind before any comes again.
+    /// Injects faults until the time is up. Every kind of fault occurs once before any kind is
+    /// repeated.
     fn harm_for(&mut self, time: Duration) -> Result<()> {
         let begin = Instant::now();
         let mut first = FIRST.into_iter().peekable();
@@ -563,7 +566,8 @@ impl World<'_> {
         lives.collect()
     }
 
-    /// Allows the loss of what no disk had when the power was cut.
+    /// Marks the writes that were not yet fsynced at a power cut as possibly lost, in the history
+    /// file.
     fn allow_loss(&self, file: &Path) -> Result<()> {
         let mut history = History::load(BufReader::new(File::open(file)?))?;
         for unsynced in &self.unsynced {
@@ -572,9 +576,9 @@ impl World<'_> {
         history.save(&mut BufWriter::new(File::create(file)?))
     }
 
-    /// Waits until the ring has noticed the fault; otherwise the next fault would hit a
-    /// ring that only looks whole. Pod readiness is no substitute: Kubernetes marks all
-    /// pods of a silent machine as not ready.
+    /// Waits until the ring's status shows the fault. Otherwise the next fault would hit a ring
+    /// that only looks healthy. Pod readiness is no substitute, because Kubernetes marks all pods
+    /// of an unreachable machine as not ready.
     fn left(&self, pod: &str, before: &(Value, Value)) -> Result<()> {
         wait_for(&format!("{pod} to leave"), NOTICED_WITHIN, || {
             let now = self.life(pod)?;
@@ -586,8 +590,9 @@ impl World<'_> {
         })
     }
 
-    /// Keeps the disk full until the node says that its store cannot save, or that its copy finds no
-    /// room. The node first frees its backlog, and the files that it kept aside.
+    /// Keeps the disk full until the node reports that its store cannot save, or that its copy has
+    /// run out of space. The disk must be refilled, because the node first deletes its backlog and
+    /// the files that it had set aside.
     fn fill_until_told(&self, pod: &str, uid: &str) -> Result<()> {
         wait_for("the full disk to be told", NOTICED_WITHIN, || {
             small_disk::fill(uid)?;
@@ -600,11 +605,13 @@ impl World<'_> {
         })
     }
 
-    /// Waits until the ring says that replicas differ, as they do after a cut under load: before
-    /// that it only looks whole. A cut in which no write was missed leaves nothing to notice.
+    /// Waits until the ring reports that replicas have diverged, as they do after a partition under
+    /// load. Until then the ring only looks healthy. A timeout is no failure, because the partition
+    /// may not have caused any missed write.
     fn missed_writes_are_noticed(&self) {
         if self.ordered {
-            // The leader's log brings the missed writes, and `settled` asks the engines themselves.
+            // Followers get the missed writes from the leader's log, and `settled` checks that with
+            // the engines directly.
             return;
         }
         let noticed = wait_for("missed writes to be noticed", DIFFERS_WITHIN, || {
@@ -620,8 +627,8 @@ impl World<'_> {
     fn settled(&self, limit: Duration) -> Result<()> {
         let begin = Instant::now();
         if self.ordered {
-            // A second fault before a restarted replica is admitted would leave no majority, and
-            // quorum writes would wait for `spec.recovery.waitSeconds`.
+            // Wait until the restarted replica votes again. A second fault before that would leave
+            // no majority, and quorum writes would wait for `spec.recovery.waitSeconds`.
             wait_ordered(self.cluster, self.ring, limit)?;
         }
         let limit = limit.saturating_sub(begin.elapsed());
@@ -633,7 +640,8 @@ impl World<'_> {
             let ready = said(&ring, "Ready");
             let reconciling = said(&ring, "Reconciling");
             let level = said(&ring, "ReplicasLevel");
-            // Netflix's engine does not number writes: it is unknown whether its replicas are in sync.
+            // Netflix's engine gives writes no sequence numbers, so it is unknown whether its
+            // replicas are in sync.
             let level = level.0 == "True" || level.1 == "NotNumbered";
             let leaving = |pod: &&Value| !pod["metadata"]["deletionTimestamp"].is_null();
             let staying = pods.len() == 6 && !pods.iter().any(|pod| leaving(&pod));
@@ -649,7 +657,7 @@ impl World<'_> {
         })
     }
 
-    /// Judges the history by what every rack holds.
+    /// Checks the data of every rack against the history.
     fn judge(&self, file: &Path) -> Result<()> {
         let racks = self.read(file)?;
         let history = History::load(BufReader::new(File::open(file)?))?;
@@ -667,8 +675,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Reads every backup that says Completed as a restore would, and judges it by what was
-    /// written before and while it was taken.
+    /// Reads every Completed backup as a restore would, and checks it against the writes from
+    /// before and while it was taken.
     fn judge_backups(
         &self,
         storage: &ObjectStorage,
@@ -723,7 +731,7 @@ impl World<'_> {
         Ok(judged)
     }
 
-    /// Restores one of the backups; every rack then has what was read in it.
+    /// Restores one of the backups, and checks that every rack then has exactly the backup's data.
     fn restore(&mut self, backups: &[Judged], file: &Path) -> Result<()> {
         let backup = self.random.pick(backups);
         let id = backup.directory.trim_end_matches('/').rsplit('/').next();

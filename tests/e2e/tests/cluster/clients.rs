@@ -1,4 +1,4 @@
-//! Third-party Redis clients, at the Service of a ring.
+//! Tests third-party Redis clients against the Service of a ring.
 
 use std::fmt::Write as _;
 use std::io::{BufRead as _, BufReader};
@@ -11,7 +11,7 @@ use dynomite_e2e::harm::{self, ENGINE};
 use dynomite_e2e::ring::READY_WITHIN;
 use dynomite_e2e::{Load, TestCluster, TestRing, data, prepare, wait_for};
 
-/// A pod that stays, with Redis' own programs in it.
+/// A long-running pod that has Redis' command-line tools.
 fn client_pod(image: &str) -> String {
     format!(
         r"
@@ -56,7 +56,7 @@ fn clients_of_others_work_through_the_service() -> Result<()> {
         all.extend(args);
         cluster.kubectl(&all)
     };
-    // The rules of a Service follow its endpoints a moment later.
+    // kube-proxy updates a Service's rules a moment after its endpoints change.
     wait_for("the Service to take connections", READY_WITHIN, || {
         client(&["redis-cli", "-h", &service, "-p", "8102", "PING"]).map(Ok)
     })?;
@@ -72,7 +72,7 @@ fn clients_of_others_work_through_the_service() -> Result<()> {
     readme_example_leaves_a_stopped_node(&ring, &python)
 }
 
-/// Gives a text to redis-cli in the client's pod, and returns what it prints.
+/// Pipes a text into redis-cli in the client's pod, and returns the output.
 fn feed_redis_cli(
     cluster: &TestCluster,
     ring: &TestRing,
@@ -107,7 +107,8 @@ fn redis_cli(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
         (&["NOSUCHCOMMAND"], "unknown command"),
         (&["FLUSHALL"], "ERR"),
     ];
-    // The commands share a connection, because another one may reach a rack that lacks the last write.
+    // Send all commands over one connection. A new connection might reach a rack that does not have
+    // the last write yet.
     let text: String = rows.iter().map(|row| row.0.join(" ") + "\n").collect();
     let said = feed_redis_cli(cluster, ring, &[], &text)?;
     let mut lines = said.lines().filter(|line| !line.is_empty());
@@ -203,7 +204,8 @@ fn redis_rs(ring: &TestRing) -> Result<()> {
     Ok(())
 }
 
-/// The most used client of Python, from its registry.
+/// Installs redis-py, the most popular Python client, from the package index. Returns the Python
+/// that has it.
 fn python_with_redis_py() -> Result<PathBuf> {
     let place: PathBuf = std::env::temp_dir().join("dynomite-e2e-python");
     let python = place.join("bin/python");
@@ -265,7 +267,8 @@ print('well')
     Ok(())
 }
 
-/// A stopped node closes no connection, and redis-py 5 has no timeout by default.
+/// Checks that the guide's example recovers from a frozen node. Such a node keeps its connections
+/// open, and redis-py 5 has no timeout by default.
 fn readme_example_leaves_a_stopped_node(ring: &TestRing, python: &Path) -> Result<()> {
     const GUIDE_SECRET: &str = "/bindings/ring";
     const AFTERWARDS: &str = r#"
@@ -292,7 +295,7 @@ assert ring.set("greeting", "again") and ring.get("greeting") == b"again"
     let mut line = String::new();
     BufReader::new(client.stdout.take().context("Python has an output")?).read_line(&mut line)?;
     ensure!(!line.is_empty(), "the guide's example failed");
-    // Only the contacted node's store gets that command.
+    // Find the node that the client is connected to: only that node's store executes `LOLWUT`.
     let is_contacted = |pod: &str| {
         let info = ring.redis_cli(pod, &["INFO", "commandstats"]);
         info.is_ok_and(|info| info.contains("cmdstat_lolwut"))
@@ -303,7 +306,7 @@ assert ring.set("greeting", "again") and ring.get("greeting") == b"again"
 
     let engine = harm::processes(uid, ENGINE)?;
     harm::signal_all([uid].into_iter(), "STOP")?;
-    // `wait` closes the client's input, so the client goes on.
+    // `wait` closes the client's standard input, which lets the client continue.
     let ended = client.wait();
     let engine_afterwards = harm::processes(uid, ENGINE);
     harm::signal_all([uid].into_iter(), "CONT")?;
@@ -315,7 +318,8 @@ assert ring.set("greeting", "again") and ring.get("greeting") == b"again"
     Ok(())
 }
 
-/// Closes the ring as the examples do, and returns a folder with its Secret for applications.
+/// Turns on a password and TLS as the examples do, and returns a folder with the ring's Secret for
+/// applications.
 fn close_and_mount_secret(ring: &TestRing) -> Result<String> {
     ring.patch(&serde_json::json!({"spec": {"access": {"overlapSeconds": 0}, "tls": {}}}))?;
     ring.wait_status(&["AllClosed"], READY_WITHIN)?;

@@ -1,6 +1,8 @@
-//! A ring switches to `durability: Disk` while it serves, and returns by itself after all pods are killed.
+//! A ring switches to `durability: Disk` while it serves, and recovers by itself after all pods are
+//! killed.
 //!
-//! A kill keeps the page cache, so this test shows the switch and the recovery, but not the syncs.
+//! Killing a process keeps the page cache, so this test covers the switch and the recovery, but not
+//! the fsyncs.
 
 use std::time::Duration;
 
@@ -36,7 +38,8 @@ fn wait_new_keys(ring: &TestRing<'_>) -> Result<()> {
 fn a_ring_switches_to_disk_and_keeps_every_write_when_all_pods_are_killed() -> Result<()> {
     let (cluster, namespace) = prepare("e2e-durability")?;
     let mut manifest = manifest(&RACKS, "DC_QUORUM", "One");
-    // A local read at a follower that still syncs would count the last writes as lost.
+    // Use quorum reads. A `DC_ONE` read at a follower that is still catching up would make the last
+    // writes look lost.
     manifest["spec"]["consistency"]["read"] = json!("DC_QUORUM");
     let ring = TestRing::manifest(&cluster, &namespace, &manifest.to_string())?;
     ring.wait_ready()?;
@@ -54,7 +57,8 @@ fn a_ring_switches_to_disk_and_keeps_every_write_when_all_pods_are_killed() -> R
     assert_eq!(ring.pod_uids()?, pods, "no pod was replaced");
     assert_eq!(ring.restarts()?, restarts, "no container was restarted");
 
-    // Even a forced deletion begins with SIGTERM, on which a node would stop cleanly.
+    // Send SIGKILL first: even a forced deletion begins with SIGTERM, on which a node would stop
+    // cleanly.
     harm::signal_all(pods.values(), "KILL")?;
     namespace.kubectl(&["delete", "pod", "--all", "--force", "--grace-period=0"])?;
     ring.wait_replaced(&pods, WITHIN)?;

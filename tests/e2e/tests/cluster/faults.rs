@@ -19,8 +19,8 @@ use serde_json::json;
 const WITHDRAWN_WITHIN: Duration = Duration::from_secs(3);
 /// The time limit for a node to serve again after it lost a process or its pod.
 const BACK_WITHIN: Duration = Duration::from_mins(1);
-/// The time limit for a ring to be whole and in sync after a partition or an outage of
-/// the operator.
+/// The timeout for a ring to be fully healthy and in sync after a partition or an outage of the
+/// operator.
 const SETTLED_WITHIN: Duration = Duration::from_mins(2);
 
 /// The time limit for Kubernetes to notice that a node is ready.
@@ -29,7 +29,8 @@ const NOTICED_WITHIN: Duration = Duration::from_secs(30);
 /// The time limit for a node to get a fresh pod, a fresh volume and all data.
 const REPLACED_WITHIN: Duration = Duration::from_mins(3);
 
-/// A writer through every rack, and a reader at the node that is harmed.
+/// The clients that run during a fault: a writer through every rack, and a reader at the affected
+/// node.
 struct Witnesses {
     writer: Load,
     reader: Load,
@@ -49,7 +50,7 @@ impl Witnesses {
         })
     }
 
-    /// No acknowledged write is lost, and the node never gave a wrong answer.
+    /// Checks that no acknowledged write was lost, and that the node never gave a wrong answer.
     fn judge(self) -> Result<Tally> {
         let read = self.reader.stop()?;
         assert_eq!(
@@ -72,7 +73,7 @@ impl Witnesses {
     }
 }
 
-/// Harms a node under load; gives the time until it left the endpoints.
+/// Injects a fault into a node under load, and returns the time until the node left the endpoints.
 fn harmed(
     victim: &str,
     name: &str,
@@ -122,7 +123,7 @@ fn killed_store_leaves_the_endpoints_and_returns_warm() -> Result<()> {
     const VICTIM: &str = "ring-dc1-a-0";
     let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
-    // The last line of its log then has data, as the lines of a crash report do.
+    // Make the last line of the store's log contain user data, as the lines of a crash report do.
     ring.redis_cli(VICTIM, &["CONFIG", "SET", "crash-log-enabled", "no"])?;
     let log = "redis.log(redis.LOG_WARNING, 'canary-value')";
     ring.redis_cli(VICTIM, &["EVAL", log, "0"])?;
@@ -182,7 +183,8 @@ fn hung_sidecar_does_not_take_its_node_out() -> Result<()> {
     harmed_sidecar("STOP")
 }
 
-/// A sidecar gets a signal; another takes its place, and Kubernetes sees nothing of it.
+/// Sends a signal to a sidecar. A new sidecar must replace it, without Kubernetes restarting the
+/// container.
 fn harmed_sidecar(signal: &str) -> Result<()> {
     let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
@@ -213,7 +215,8 @@ fn harmed_sidecar(signal: &str) -> Result<()> {
     Load::wait_node_ready(&ring.address(victim)?, Duration::from_secs(10))?;
     ring.wait_ready()?;
     assert_eq!(ring.pod_uids()?[victim], uid);
-    // A crash fails the probe in flight; a hang fails no probe.
+    // A crash may fail the readiness probe in flight, so only a hang must leave the pod ready
+    // throughout.
     if signal == "STOP" {
         assert_eq!(
             ready(&ring)?["lastTransitionTime"],
@@ -239,8 +242,8 @@ fn zone_cut_off_leaves_two_that_serve_and_comes_back() -> Result<()> {
     {
         let _cut = CutOff::node("node3")?;
         for victim in ["ring-dc1-c-0", "ring-dc1-c-1"] {
-            // Kubernetes may be slow to remove them: its controllers restart their
-            // timers after an outage of the API server, as in another test.
+            // Kubernetes may be slow to remove these endpoints. Another test may have stopped the
+            // API server, after which the controllers restart their timers.
             ring.wait_endpoint(victim, false, Duration::from_mins(2))?;
         }
         for target in &ring.rack_targets()?[..2] {
@@ -253,7 +256,7 @@ fn zone_cut_off_leaves_two_that_serve_and_comes_back() -> Result<()> {
     let wrote = writer.stop()?;
     assert_eq!((wrote.lost, wrote.failed), (0, 0), "{:?}", wrote.examples);
     assert_eq!(ring.pod_uids()?, uids, "no pod was restarted");
-    // This includes the writes that the zone missed.
+    // The racks must get in sync, including the writes that the zone missed.
     in_sync(&ring).map(drop)
 }
 
@@ -386,7 +389,7 @@ impl Drop for Gone {
 
 #[test]
 fn nodes_of_a_machine_that_is_gone_are_replaced() -> Result<()> {
-    // Kubernetes takes its time to give a machine up.
+    // Kubernetes takes a long time to declare a machine lost.
     let victims = ["ring-dc1-c-0", "ring-dc1-c-1"];
     replaced(&victims, "machine", |ring| {
         let cluster = &SharedRing::get()?.cluster;
@@ -420,7 +423,8 @@ fn eviction_takes_one_replica_at_a_time() -> Result<()> {
     let fixture = SharedRing::get()?;
     let (victim, replica) = ("ring-dc1-c-1", "ring-dc1-a-1");
     fixture.ring()?;
-    // After the test before, the budget may count the returned pods later than the ring's status does.
+    // After the previous test, the disruption budget may count the recovered pods later than the
+    // ring's status does.
     wait_for("the budget to allow an eviction", NOTICED_WITHIN, || {
         let budget = fixture
             .cluster
@@ -456,7 +460,8 @@ fn drained_zone_leaves_the_others_serving_and_returns_warm() -> Result<()> {
     let writer = Load::hammer(&ring, &targets, "drain")?;
     {
         let _cordoned = Cordon::of(&fixture.cluster, "kubernetes.io/hostname=node3")?;
-        // The operator and the name server stay, because later tests need them.
+        // Drain only the ring's pods. The operator and the DNS server must stay, because later
+        // tests need them.
         let drain = [
             "drain",
             "node3",
@@ -464,7 +469,8 @@ fn drained_zone_leaves_the_others_serving_and_returns_warm() -> Result<()> {
             "--delete-emptydir-data",
             "--timeout=60s",
         ];
-        // Its two nodes are of different tokens: the budgets let them go together.
+        // The machine's two ring nodes own different tokens, so the disruption budgets allow
+        // evicting both at once.
         fixture.cluster.kubectl(&drain)?;
         for pod in ["ring-dc1-c-0", "ring-dc1-c-1"] {
             ring.wait_endpoint(pod, false, NOTICED_WITHIN)?;
@@ -504,7 +510,7 @@ fn ring_lives_without_operator_and_api_server() -> Result<()> {
             "the node was back after {:.1} s",
             begin.elapsed().as_secs_f64()
         );
-        // The API server stays away for the whole time, with the load going on.
+        // Keep the API server down for the whole period, while the load continues.
         wait_for("the time without an API server to pass", away * 2, || {
             Ok(holds(begin.elapsed() >= away, "not yet"))
         })?;
@@ -515,7 +521,8 @@ fn ring_lives_without_operator_and_api_server() -> Result<()> {
         ring.pods().map(|_| Ok(()))
     })?;
     fixture.operator.scale(1)?;
-    // The status is from before the outage until the operator has seen this.
+    // Change the spec, so that the wait below needs a fresh status, and cannot pass on the status
+    // from before the outage.
     ring.patch(&json!({"spec": {"store": {"settings": {"hz": "12"}}}}))?;
     ring.wait_settled(6, SETTLED_WITHIN)?;
     assert_eq!(ring.pod_uids()?, uids, "no pod was restarted");

@@ -1,4 +1,5 @@
-//! A closed ring of Kvrocks with more data than memory: faults under load, a backup, and its restore.
+//! A Kvrocks ring with a password, TLS and more data than memory: faults under load, a backup, and
+//! its restore.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -56,7 +57,8 @@ struct Scene<'a> {
 }
 
 impl Scene<'_> {
-    /// Does some work, and waits until the ring is whole again. A failure has the logs of all nodes.
+    /// Runs `work`, and waits until the ring is fully healthy again. An error includes the logs of
+    /// all nodes.
     fn step(&self, what: &str, work: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
         let (ring, start) = (&self.ring, Instant::now());
         let done = work(self).and_then(|()| self.wait_whole());
@@ -93,7 +95,7 @@ impl Scene<'_> {
         fill(self.cluster, &self.ring, "ring-a-0", "typed", 100)
     }
 
-    /// Reads the bulk back from every rack, and returns the digests of all other keys.
+    /// Verifies the bulk data through every rack, and returns the digests of all other keys.
     fn data(&self) -> Result<[Vec<DataDigest>; 2]> {
         for target in self.ring.rack_targets()? {
             self.client(&["bulk", &target, &self.mebibytes.to_string(), "--check"])?
@@ -146,7 +148,8 @@ impl Scene<'_> {
         let mut pods = self.ring.pod_uids()?;
         self.ring
             .patch(&json!({"spec": {"store": {"settings": {"slowlog-max-len": 77}}}}))?;
-        // The load adds to a pod's bytes, so the pods are measured in the order of the roll.
+        // Measure each new pod as soon as the roll reaches it, because the load keeps adding to its
+        // received bytes.
         while !pods.is_empty() {
             let (pod, uid) = wait_for("the next pod to go", SETTLED_WITHIN, || {
                 let now = self.ring.pod_uids()?;
@@ -165,7 +168,8 @@ impl Scene<'_> {
         Ok(())
     }
 
-    /// All bytes that a node's next pod receives until it serves, in percent of the data.
+    /// The network bytes that a node's replacement pod has received when it starts to serve, as a
+    /// percentage of the data size.
     fn received_by_successor(&self, pod: &str, uid: String) -> Result<u64> {
         self.ring
             .wait_replaced(&[(pod.to_owned(), uid)].into(), SETTLED_WITHIN)?;
@@ -209,7 +213,8 @@ impl Scene<'_> {
         complete(self.cluster, &self.ring, "DynomiteRestore", &restore)
     }
 
-    /// The ring would hide a store that runs out of memory, because it heals.
+    /// Checks that no store has restarted. The ring heals by itself, so a store that ran out of
+    /// memory would otherwise go unnoticed.
     fn check_no_store_has_ended(&self) -> Result<()> {
         let uids = self.ring.pod_uids()?;
         for pod in self.ring.tokens()?.keys() {
@@ -231,7 +236,7 @@ impl Scene<'_> {
     }
 }
 
-/// `new_rings` has the number of racks of each ring that starts from the backup.
+/// `new_rings` lists the rings to restore from the backup, each by its number of racks.
 fn survives_and_is_restored(mebibytes: u64, new_rings: &[usize], in_place: bool) -> Result<()> {
     let cluster = &TestCluster::from_env()?;
     let _operator = Operator::ensure(cluster)?;
@@ -265,13 +270,14 @@ fn survives_and_is_restored(mebibytes: u64, new_rings: &[usize], in_place: bool)
         scene.step("a restore in place", Scene::restore_over_later_writes)?;
         assert_eq!(scene.data()?, data);
     }
-    // Two rings at once would starve the tests on the other cluster.
+    // Delete the first ring, because two rings at once would take too much CPU from other tests on
+    // this machine.
     namespace.kubectl(&["delete", "dyn", "ring", "--timeout=120s"])?;
     for racks in new_rings {
         let mut again = manifest(&format!("again{racks}"), *racks);
         again["spec"]["bootstrap"]["restoreFrom"] =
             json!({"from": {"id": "saved"}, "sourceCluster": {"name": "ring"}});
-        // A named image is tried before the first pod starts.
+        // Set the image explicitly, so that the operator tests it before the first pod starts.
         again["spec"]["store"]["image"] = json!("apache/kvrocks:2.14.0");
         let again = apply(&again)?;
         again.step("the restore", |it| it.ring.wait_ready())?;

@@ -1,7 +1,7 @@
 //! The tests that need a cluster. They are one program, because each program takes seconds to link.
 //!
-//! `tests/jobs.txt` says which tests run in one process, in alphabetical order, so that they may share a ring.
-//! Each job has the cluster to itself.
+//! `tests/jobs.txt` groups the tests into jobs. A job's tests run in one process, in alphabetical
+//! order, so that they can share a ring. Each job has the cluster to itself.
 
 mod access;
 mod api;

@@ -1,5 +1,5 @@
-//! Many small rings that are off at the same time: each ring serves all its data again soon,
-//! without a person.
+//! Many small rings go down at the same time. Each ring must soon serve all its data again, without
+//! manual intervention.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,15 +9,16 @@ use dynomite_e2e::{Load, TestCluster, TestRing, data, operator, power, prepare, 
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
-/// From the start of the last container that a ring needs until the ring serves.
+/// The maximum time from the start of the last container that a ring needs until the ring serves.
 const SERVES_WITHIN: SignedDuration = SignedDuration::from_secs(15);
-/// Starting the other rings' containers can fill a small machine. A ring that has reported this may
-/// take until so long after the last of them.
+/// Starting the other rings' containers can overload a small machine. A ring that has reported this
+/// may take until this long after the last container of any ring has started.
 const AFTER_ALL_STARTS: SignedDuration = SignedDuration::from_secs(5);
 /// How long Kubernetes may take to start the pods of all rings on one machine.
 const STARTED_WITHIN: Duration = Duration::from_mins(5);
 const RACKS: [&str; 2] = ["dc1-a", "dc1-b"];
-/// So many rings take writes while they go off: more writers leave two cores no time for the pods.
+/// Only this many rings get writes when they go down. More writers would leave the pods no CPU time
+/// on two cores.
 const WRITTEN_RINGS: usize = 3;
 const KEYS: &str = "200";
 
@@ -70,13 +71,14 @@ fn small_rings_that_were_off_together_come_back_together() -> Result<()> {
             ensure!(read.wrong == 0, "{}: {:?}", ring.name, read.examples);
         }
     }
-    // Judged last, so that one slow ring does not hide the times of the other outages.
+    // Check the times last, so that one slow ring does not hide the times of the other outages.
     let late: Vec<String> = [deleted, applied, cut].concat();
     ensure!(late.is_empty(), "{}", late.join("\n"));
     Ok(())
 }
 
-/// Prints the time to serve of each ring, and returns a line for each ring that was too slow.
+/// Prints how long each ring took to serve again, and returns a line for each ring that was too
+/// slow.
 fn come_back(
     what: &str,
     rings: &[TestRing<'_>],

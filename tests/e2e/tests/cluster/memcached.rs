@@ -1,4 +1,5 @@
-//! A ring of memcached stays warm, and brings back no deleted or overwritten value.
+//! A memcached ring keeps its cached items through faults, and never resurrects a deleted or
+//! overwritten value.
 
 use std::time::Duration;
 
@@ -77,7 +78,8 @@ fn a_roll_under_load_keeps_the_cache_warm_and_a_backup_is_refused() -> Result<()
     Ok(())
 }
 
-/// Harms a node, and waits until it has copied a replica and the ring is whole.
+/// Injects a fault into a node, and waits until the node has copied from a replica and the ring is
+/// fully healthy.
 fn heals(
     namespace: &Namespace,
     ring: &TestRing,
@@ -110,7 +112,7 @@ fn crashes_and_a_partition_bring_no_value_back() -> Result<()> {
     heals(&namespace, &ring, b, || {
         harm::kill(b_uid, &["memcached"])?;
         ring.wait_endpoint(b, false, SETTLED_WITHIN)?;
-        // This ends the copy on both sides, whichever node is the donor.
+        // Kill all sidecars, which interrupts the copy on both sides, whichever node is the donor.
         pods.iter()
             .try_for_each(|(_, uid)| harm::replace_sidecar(uid, "KILL"))
     })?;
@@ -121,7 +123,8 @@ fn crashes_and_a_partition_bring_no_value_back() -> Result<()> {
     })?;
     ensure_warm(&end(running)?[1])?;
 
-    // No replica is proven after this, and the cache must serve again without a person.
+    // After this no replica is known to have complete data, and the cache must still serve again
+    // without manual intervention.
     pods.iter()
         .try_for_each(|(_, uid)| harm::signal(uid, ENGINE, "STOP"))?;
     pods.iter()

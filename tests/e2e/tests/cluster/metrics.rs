@@ -18,7 +18,7 @@ fn metrics(cluster: &TestCluster, namespace: &str, pod: &str) -> Result<String> 
     Ok(text)
 }
 
-/// Names of metrics that a page of the documentation speaks of.
+/// The names of the metrics that `docs/reference/metrics.md` mentions.
 fn documented() -> Result<BTreeSet<String>> {
     let page = format!(
         "{}/docs/reference/metrics.md",
@@ -32,7 +32,7 @@ fn documented() -> Result<BTreeSet<String>> {
         .collect())
 }
 
-/// The metrics a text describes.
+/// The names of the metrics that a `/metrics` page declares.
 fn described(text: &str) -> BTreeSet<String> {
     text.lines()
         .filter_map(|line| line.strip_prefix("# TYPE "))
@@ -46,7 +46,7 @@ fn metrics_pass_the_linter_and_are_documented() -> Result<()> {
     let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, "e2e-metrics")?;
-    // A second node in each rack would export the same metrics.
+    // One node in each rack is enough, because a second node would export the same metrics.
     let manifest = open_example("memory-only.yaml")?.replace("nodesPerRack: 2", "nodesPerRack: 1");
     let ring = TestRing::manifest(&cluster, &namespace, &manifest)?;
     ring.wait_ready()?;

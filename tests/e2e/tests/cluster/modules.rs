@@ -1,4 +1,5 @@
-//! A serving ring gets a module, and loses it again. Only the image of Valkey 9 has the module of the tests.
+//! A Redis module is added to a serving ring, and removed again. Only the Valkey 9 image contains
+//! the test module.
 
 use std::time::Duration;
 

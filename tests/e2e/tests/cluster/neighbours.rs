@@ -1,4 +1,4 @@
-//! A ring beside pods that use all processors.
+//! A ring next to noisy neighbours: pods that use all CPUs.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 const PODS: usize = 6;
 const WITHIN: Duration = Duration::from_mins(6);
-/// The neighbours end by themselves, even if the test is killed.
+/// The neighbours exit by themselves after this time, even if the test is killed.
 const NEIGHBOURS_LIVE: Duration = Duration::from_mins(15);
 
 /// The ring of README, with two nodes in each rack.
@@ -22,7 +22,8 @@ fn readme_ring() -> Result<Value> {
     Ok(ring)
 }
 
-/// A pod with a busy loop for each processor. Its requests outweigh the ring's requests.
+/// A pod with a busy loop for each CPU. Its CPU requests are larger than the ring's, so it gets the
+/// larger share.
 fn neighbour(machine: &str) -> Result<Value> {
     let image = variable("DYNOMITE_E2E_STORE_IMAGE")?;
     let busy_loop = |number: usize| {
@@ -70,7 +71,7 @@ fn wake(namespace: &Namespace, ring: &TestRing<'_>) -> Result<()> {
     }
     harm::replace_sidecar(&ring.pod_uids()?["ring-dc1-a-1"], "STOP")?;
     ring.wait_settled(PODS, WITHIN)?;
-    // They must have lasted through the whole test.
+    // Check that the neighbours have been running throughout the test.
     wait_for_neighbours(namespace)
 }
 

@@ -1,4 +1,5 @@
-//! The operator as a release: with Roles only, uninstalled and installed again around a ring that lives on.
+//! Tests the operator's Helm release: installed with namespaced Roles only, and uninstalled and
+//! reinstalled while a ring keeps running.
 
 use std::fs;
 use std::path::Path;
@@ -20,7 +21,7 @@ spec:
   racks: [{name: dc1-a, zone: zone-a, tokens: [4000000000]}, {name: dc1-b, zone: zone-b, tokens: [4000000000]}]
   storage: {medium: None}
 ";
-/// The token that it names.
+/// The token that the manifest sets.
 const TOKEN: u64 = 4_000_000_000;
 /// The Deployment of `deploy/operator.yaml`.
 const PLAIN: &str = "deployment/dynomite-operator";
@@ -64,7 +65,7 @@ fn ring_lives_on_while_the_release_is_gone() -> Result<()> {
     uninstall.args(["uninstall", RELEASE, "--namespace", NAMESPACE, "--wait"]);
     let output = run(uninstall, None)?;
     ensure!(output.success, "helm uninstall: {}", output.stderr);
-    // The definition has a keep policy: without it the rings would be deleted.
+    // The CRD has Helm's `keep` policy. Without it, uninstalling would delete the rings.
     assert_eq!(ring.pod_uids()?, pods);
     assert_eq!(ring.endpoints(&ring.name)?.len(), 2);
     with_the_plain_manifest(&cluster, &namespace)?;
@@ -87,7 +88,8 @@ fn ring_lives_on_while_the_release_is_gone() -> Result<()> {
     Ok(())
 }
 
-/// `deploy/operator.yaml`, without Helm, makes the smallest example serve; and leaves.
+/// Installs `deploy/operator.yaml` without Helm, checks that the smallest example serves, and
+/// uninstalls it.
 fn with_the_plain_manifest(cluster: &TestCluster, namespace: &Namespace) -> Result<()> {
     let path = Path::new(&variable("DYNOMITE_E2E_ROOT")?).join("deploy/operator.yaml");
     let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;

@@ -1,4 +1,5 @@
-//! One order for the writes of a token: switched on and off under load, and through failures of the leader.
+//! Leader-based replication (one order): switching it on and off under load, and failures of the
+//! leader.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use serde_json::{Value, json};
 const SETTLED_WITHIN: Duration = Duration::from_mins(2);
 /// The time limit for an election, on a machine that is busy with two clusters.
 const ELECTED_WITHIN: Duration = Duration::from_secs(5);
-/// Keys of one kind that each filling writes.
+/// The `keys` argument of each call of `fill`: how many keys it writes besides its fixed samples.
 const KEYS: usize = 200;
 
 /// A ring with one node in each rack. Reads are local, so that they show each rack's data.
@@ -27,7 +28,8 @@ pub(crate) fn manifest(racks: &[&str], write: &str, order: &str) -> Value {
         "spec": {
             "datacenter": "dc1", "nodesPerRack": 1, "racks": racks,
             "consistency": {"read": "DC_ONE", "write": write, "order": order},
-            // A comparison would repair a difference before the test could see it.
+            // Turn replica comparisons off: they would repair a difference before the test could
+            // see it.
             "compare": {"enabled": false},
             "store": {"resources": {"requests": {"cpu": "20m", "memory": "32Mi"}}},
             "storage": {"size": "1Gi"},
@@ -97,7 +99,7 @@ fn a_ring_takes_up_one_order_survives_its_leaders_and_goes_back() -> Result<()> 
     let (pod, uids) = (leader(&ring)?, ring.pod_uids()?);
     let before = since(&ring, &pod)?;
     harm::kill(&uids[&pod], ENGINE)?;
-    // Until the operator notices, the ring only looks whole.
+    // Until the operator notices the crash, the status still shows a healthy ring.
     wait_for("the engine's end to be noticed", SETTLED_WITHIN, || {
         Ok(if since(&ring, &pod)? == before {
             Err(format!("{pod} is unchanged since {before}"))

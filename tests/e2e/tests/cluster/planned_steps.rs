@@ -1,4 +1,5 @@
-//! What arq and a pool with short transactions notice of a handover, a drain, a roll and a change of size.
+//! Tests what two clients notice of a leader handover, a drain, a roll and a rescale: the job queue
+//! arq, and a connection pool with short transactions.
 
 use std::time::Duration;
 
@@ -34,7 +35,7 @@ fn no_short_transaction_fails_and_arq_drops_no_job_in_long_runs() -> Result<()> 
         closed.is_empty(),
         "a handover closes connections at {closed:?}"
     );
-    // A drain evicts the pods of one machine, which here is the leader's pod.
+    // Simulate a drain of the leader's machine by deleting the leader's pod.
     let drain = || {
         let leaders = wait_primaries(&ring, 1, LIMIT)?;
         let mut pods = ring.pod_uids()?;
@@ -43,7 +44,8 @@ fn no_short_transaction_fails_and_arq_drops_no_job_in_long_runs() -> Result<()> 
         ring.wait_replaced(&pods, LIMIT)
     };
     ensure_gone(&ring, &watched("drain", 3, &drain)?)?;
-    // Balancing may close connections after growth.
+    // Closed connections are not checked here, because the ring may close some to balance its
+    // clients after it has grown.
     watched("growth", 6, &|| {
         plugin("scale 2 --allow-separate-keys --timeout 5m")
     })?;
@@ -69,7 +71,8 @@ fn settle(cluster: &TestCluster, ring: &TestRing, pods: usize) -> Result<()> {
     wait_ordered(cluster, ring, LIMIT)
 }
 
-/// Takes a step beside a busy pool. Returns the address of the pod for each connection that was closed.
+/// Runs `step` while a busy connection pool uses the ring. For each connection that was closed,
+/// returns the address of its pod.
 fn watch(
     cluster: &TestCluster,
     ring: &TestRing,

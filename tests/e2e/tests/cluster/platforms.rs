@@ -151,7 +151,8 @@ fn a_ring_without_zones_follows_the_recipes() -> Result<()> {
     assert_flux_health(&cluster, &cases)
 }
 
-/// Spreading the ring as a whole would also allow two replicas of one token on a machine.
+/// Pods must be spread for each token. Spreading only the ring as a whole would allow two replicas
+/// of one token on the same machine.
 #[test]
 fn replicas_of_each_token_get_different_machines_without_zones() -> Result<()> {
     let (cluster, namespace) = prepare("e2e-spread")?;
@@ -175,7 +176,8 @@ fn replicas_of_each_token_get_different_machines_without_zones() -> Result<()> {
     Ok(())
 }
 
-/// Argo CD's health checks are Lua 5.1, as the scripts of a store are.
+/// Runs Argo CD's health check on `object`. The check is written in Lua 5.1, so a store can execute
+/// it as a script.
 fn argo_health(ring: &TestRing<'_>, object: &Value) -> Result<String> {
     let kind = object["kind"].as_str().context("a kind")?;
     let checks = read("deploy/argocd/health.yaml")?;
@@ -191,7 +193,8 @@ fn argo_health(ring: &TestRing<'_>, object: &Value) -> Result<String> {
     )
 }
 
-/// Flux's health checks are CEL. An admission policy evaluates them, and refuses with the results.
+/// Flux's health checks are written in CEL. So an admission policy evaluates them, and reports the
+/// results in its denial message.
 fn assert_flux_health(cluster: &TestCluster, cases: &[(Value, &str)]) -> Result<()> {
     let flux = read("deploy/flux/rings.yaml")?;
     let checks = flux["spec"]["healthCheckExprs"]
@@ -245,7 +248,8 @@ fn assert_flux_health(cluster: &TestCluster, cases: &[(Value, &str)]) -> Result<
         .map(drop)
 }
 
-/// A value in CEL. Kubernetes wants the elements of a literal to have one type.
+/// Writes a value as a CEL literal. It uses `dyn`, because Kubernetes requires all elements of a
+/// literal to have the same type.
 fn literal(value: &Value) -> String {
     match value {
         Value::Array(list) => format!(

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 const WITHIN: Duration = Duration::from_mins(4);
 
-/// The example, with this cluster's bucket and smaller amounts.
+/// The production example, with this cluster's bucket and smaller resources.
 fn manifest() -> Result<String> {
     let path = variable("DYNOMITE_E2E_ROOT")? + "/deploy/examples/production.yaml";
     let mut ring: Value = serde_yaml::from_str(&fs::read_to_string(path)?)?;
@@ -25,7 +25,8 @@ fn manifest() -> Result<String> {
     Ok(ring.to_string())
 }
 
-/// The test images have no shell. A store stands for the shipper, and crashes once it has lost its file.
+/// A patch that adds a fake log shipper. The test images have no shell, so a Redis server plays the
+/// shipper. It crashes if its configuration file is missing.
 fn shipper(arguments: &[&str]) -> Result<Value> {
     let command = [
         &["redis-server"],

@@ -1,5 +1,5 @@
-//! Racks come, cannot start, are exchanged and go while a ring serves. No write waits for a
-//! rack that does not hold the data.
+//! While a ring serves, racks are added, fail to start, are replaced and are removed. No write may
+//! wait for a rack that does not have the data.
 
 use std::time::Duration;
 
@@ -93,7 +93,7 @@ fn racks_are_added_and_exchanged_without_a_failed_write() -> Result<()> {
     counted(&cluster, &ring, &racks)?;
     assert_whole(&writer.stop()?);
 
-    // Connections end with the pods that go: such a write is tried again.
+    // Connections close when their pods are removed, so failed writes are retried.
     let writer = write(&cluster, &ring, "ring", "2")?;
     let racks = ["x", "y", "z"];
     ring.patch(&json!({"spec": {"racks": named(&racks)}}))?;
@@ -103,7 +103,7 @@ fn racks_are_added_and_exchanged_without_a_failed_write() -> Result<()> {
     namespace.delete(Duration::from_mins(2))
 }
 
-/// Waits until the engine of every rack counts just these.
+/// Waits until the engine of every rack counts exactly these racks towards its quorum.
 fn counted(cluster: &TestCluster, ring: &TestRing, racks: &[&str]) -> Result<()> {
     for rack in racks {
         let pod = format!("ring-{rack}-0");

@@ -1,4 +1,4 @@
-//! Rings that were off as a whole recover with the freshest data, without a person's decision.
+//! After a total outage, rings recover with the newest data, without an administrator's decision.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use dynomite_e2e::harm::{self, Cordon, Off, OneWay, Way};
 use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, databases, holds, prepare, wait_for};
 use serde_json::json;
 
-/// Within what time a ring that was off is whole again.
+/// The timeout for a ring to recover fully after a total outage.
 const BACK_WITHIN: Duration = Duration::from_mins(2);
 const RACKS: [&str; 3] = ["dc1-a", "dc1-b", "dc1-c"];
 
@@ -32,7 +32,8 @@ impl Place {
     }
 }
 
-/// Waits until the ring is whole, and checks that it asked for no person's decision.
+/// Waits until the ring is fully healthy, and checks that it never asked for an administrator's
+/// decision.
 fn comes_back(ring: &TestRing<'_>, pods: usize) -> Result<()> {
     ring.wait_settled(pods, BACK_WITHIN)?;
     let asked = ring.events("Stalled")?;
@@ -40,7 +41,7 @@ fn comes_back(ring: &TestRing<'_>, pods: usize) -> Result<()> {
     Ok(())
 }
 
-/// Waits until a node's store has taken so many writes more.
+/// Waits until a node's store has applied `count` more writes.
 fn writes_go_on(ring: &TestRing<'_>, pod: &str, count: u64) -> Result<()> {
     let taken = || -> Result<u64> {
         let info = ring.redis_cli(pod, &["INFO", "persistence"])?;
@@ -71,10 +72,11 @@ fn writes_after_a_rack_had_ended_are_not_lost_when_the_others_are_killed() -> Re
     } else {
         "0"
     };
-    // Overwrites leave the number of keys equal. They end before the outage: a later write would
-    // hide a loss.
+    // Overwrite the same keys, so that the number of keys does not reveal which replica is newest.
+    // The writes stop before the outage, because a later write would hide a loss.
     overwrite(&place, "ring-dc1-b-0", database, "before")?;
-    // Its successor cannot be scheduled before the other nodes are gone, so it copies no data.
+    // Cordon all machines, so that node a's replacement pod cannot start and copy the newer data
+    // before the other nodes are gone.
     let closed = Cordon::all(&place.cluster)?;
     place.kubectl(&["delete", "pod", "ring-dc1-a-0"])?;
     overwrite(&place, "ring-dc1-b-0", database, "after")?;
@@ -99,7 +101,8 @@ fn keys() -> Vec<String> {
     (0..50).map(|key| format!("key:{key}")).collect()
 }
 
-/// Sets 50 keys through a pod's engine, again and again for 1.5 s: nodes note their writes once a second.
+/// Sets 50 keys through a pod's engine, repeatedly for 1.5 s, because nodes record their write
+/// position only once a second.
 fn overwrite(place: &Place, pod: &str, database: &str, value: &str) -> Result<()> {
     let keys = keys();
     let mut args = vec!["exec", pod, "-c", "store", "--", "redis-cli"];
@@ -144,7 +147,8 @@ fn ring_and_cache_serve_when_a_machine_stays_off_after_a_power_cut() -> Result<(
     ring.wait_ready()?;
     cache.wait_ready()?;
     overwrite(&place, "ring-dc1-a-0", "0", "kept")?;
-    // Kubernetes takes five minutes to move the operator from a machine that is off.
+    // Find the operator's machine, which must come back: Kubernetes takes five minutes to move a
+    // pod off a machine that is powered off.
     let hosts = "-o=jsonpath={.items[*].spec.nodeName}";
     let operators = [
         "get",
@@ -158,13 +162,15 @@ fn ring_and_cache_serve_when_a_machine_stays_off_after_a_power_cut() -> Result<(
     } else {
         ("node3", "dc1-c")
     };
-    // No node may copy another while the machines go off one after the other.
+    // Freeze all nodes first, so that none can copy from another while the machines are powered off
+    // one after the other.
     let (of_ring, of_cache) = (ring.pod_uids()?, cache.pod_uids()?);
     harm::signal_all(of_ring.values().chain(of_cache.values()), "STOP")?;
     let off: Result<Vec<Off>> = harm::NODES.into_iter().map(Off::machine).collect();
     let mut off = off?;
     off.retain(|machine| machine.name() == host);
-    // The machines may start far apart. A short wait from the beginning would give the later one up too.
+    // Shorten `waitSeconds` only once a single replica is missing. The two machines may start far
+    // apart, and a short wait from the beginning would also give up on the slower one.
     for ring in [&ring, &cache] {
         let only_missing = format!("serves: {}-{rack}-0 may have the freshest data", ring.name);
         ring.wait_status(&[&only_missing], 2 * BACK_WITHIN)?;
@@ -210,7 +216,7 @@ fn ring_keeps_every_acknowledged_write_when_all_pods_are_deleted() -> Result<()>
         wrote.examples
     );
 
-    // The resource goes and comes back: the volumes have stayed.
+    // The resource is deleted and applied again, and its volumes are kept.
     place.kubectl(&["delete", "dyn", "ring", "--timeout=60s"])?;
     wait_for("the pods to be gone", BACK_WITHIN, || {
         let left = ring.pods()?.len();

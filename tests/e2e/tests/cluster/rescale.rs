@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use crate::order::complete;
 use crate::plugin::programs::Background;
 
-/// The time limit for one change of size. On a busy machine, the long list takes minutes to move.
+/// The timeout for one rescale. On a busy machine, the long list takes minutes to move.
 const RESCALED_WITHIN: Duration = Duration::from_mins(8);
 const RACKS: [&str; 3] = ["dc1-a", "dc1-b", "dc1-c"];
 const FIRST_POD: &str = "ring-dc1-a-0";
@@ -134,7 +134,8 @@ impl<'a> Scene<'a> {
             .map(drop)
     }
 
-    /// Waits for a status of the current spec, and prints the steps on the way.
+    /// Waits until the status reflects the current spec and satisfies `holds`. Prints the steps of
+    /// the rescale on the way.
     fn wait(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Result<Value> {
         let mut last = Value::Null;
         wait_for(what, RESCALED_WITHIN, || {
@@ -181,7 +182,8 @@ impl<'a> Scene<'a> {
         Ok(Token(self.ring.tokens()?[pod].try_into()?))
     }
 
-    /// The replicas are equal, the resting keys are unchanged, and no node holds a foreign key.
+    /// Checks that the replicas are in sync, that the keys which no load writes are unchanged, and
+    /// that no node has a key of another token.
     fn check_stores(&self) -> Result<()> {
         in_sync(&self.ring)?;
         let resting: DataDigest = in_sync_for(&self.ring, "resting:*")?.into_iter().sum();
@@ -201,12 +203,14 @@ impl<'a> Scene<'a> {
         Ok(())
     }
 
-    /// The name of the long list. It lies in the half that the first node gives away.
+    /// The key of the long list. It hashes into the half of the range that the first node hands
+    /// over to a new node.
     fn long_list(&self) -> Result<String> {
         self.key_in_tenth(4)
     }
 
-    /// The name of a key in a tenth of the ring. The tenths count from the first node's token.
+    /// A key that hashes into the `wanted` tenth of the hash range, counted from the first node's
+    /// token.
     fn key_in_tenth(&self, wanted: u32) -> Result<String> {
         let first = self.group_of(FIRST_POD)?.0;
         let tenth = |key: &String| token_of(key.as_bytes()).0.wrapping_sub(first) / (u32::MAX / 10);
@@ -245,7 +249,8 @@ impl<'a> Scene<'a> {
         canary::check(self.cluster, &self.namespace.name, &[])
     }
 
-    /// Shrinks a ring of two nodes while a client keeps replacing a large key of the second.
+    /// Makes a move fail: shrinks a ring of two nodes while a client keeps replacing a large key on
+    /// the second node.
     fn fail_a_move(&self) -> Result<()> {
         let (owners, staying) = (self.owners()?, self.group_of(FIRST_POD)?);
         let mut names = (0..1000).map(|number| format!("canary-{number}"));
@@ -253,7 +258,8 @@ impl<'a> Scene<'a> {
         let key = key.context("no name fits")?;
         self.ask(&["SETRANGE", &key, "9000000", "x"])?;
         self.set("maxBytesPerSecond", "1Mi")?;
-        // A pause would let one attempt succeed, so the client does not wait for this test's polls.
+        // The client loops by itself, because any gap between its writes would let an attempt to
+        // move the key succeed.
         let replace = format!(
             "exec -n {} {FIRST_POD} -c store -- redis-cli -p 8102 -r 3000 -i 0.05 BITOP NOT {key} {key}",
             self.namespace.name
@@ -273,7 +279,8 @@ impl<'a> Scene<'a> {
                 change.contains("cannot move") && change.contains("dynomite obstacles");
             Ok(has_failed.then_some(()).ok_or(change))
         })?;
-        // The client's own command line has the key, and it outlives its kubectl.
+        // Kill the client before the check for leaks: its command line contains the key, and it
+        // outlives its kubectl.
         harm::kill(&self.ring.pod_uids()?[FIRST_POD], &["redis-cli"])?;
         self.check_that_only_the_plugin_names(&key)
     }
@@ -298,7 +305,8 @@ impl<'a> Scene<'a> {
         self.check_stores()
     }
 
-    /// Waits for a copy, and returns the pod that leads its `source` or its `target`.
+    /// Waits until keys are being moved, and returns the leader's pod of the move's `side`, which
+    /// is `source` or `target`.
     fn leader_in_move(&self, side: &str) -> Result<String> {
         let status = self.wait("a copy", |status| status["rescale"]["moving"].is_object())?;
         let ordinal = &status["rescale"]["moving"][side];
@@ -321,7 +329,8 @@ fn three_racks_grow_and_shrink_under_load() -> Result<()> {
     let (cluster, namespace) = prepare("e2e-rescale")?;
     let scene = Scene::new(&cluster, &namespace, 3, "aof")?;
     let (first_pods, list) = (scene.ring.pod_uids()?, scene.long_list()?);
-    // Under a rate limit, this key makes the second move to three nodes last until it is paused.
+    // With a rate limit, this large key slows the second move of the growth to three nodes, so that
+    // the test has time to pause it.
     let ballast = scene.key_in_tenth(5)?;
     scene.ask(&["SETRANGE", &ballast, "32000000", "x"])?;
 
@@ -388,7 +397,8 @@ fn one_rack_with_snapshots_grows_restores_and_shrinks() -> Result<()> {
     let new = &scene.ring.pod_uids()?["ring-dc1-a-1"];
     harm::kill_and_see_others(new, STORE, RESCALED_WITHIN)?;
     scene.wait_size(2)?;
-    // The snapshot is older than the last sweep, so the operator orders another.
+    // The snapshot still has keys that the last sweep (the deletion of keys that a node does not
+    // own) removed. So the operator starts another sweep.
     wait_for("the sweep after the restart", RESCALED_WITHIN, || {
         scene.check_stores().map(Ok)
     })?;

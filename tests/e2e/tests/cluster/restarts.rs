@@ -13,7 +13,8 @@ use jiff::Timestamp;
 use serde_json::json;
 
 const SETTLED_WITHIN: Duration = Duration::from_mins(2);
-/// From the end of a store's loading to the next answer, on a machine that is busy with two clusters.
+/// The maximum time from when a store has loaded its files until the next answer, on a machine that
+/// is busy with two clusters.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(15);
 const ZONES: [&str; 3] = ["a", "b", "c"];
 
@@ -32,7 +33,7 @@ fn apply<'a>(
             "consistency": {"read": "DC_QUORUM", "write": "DC_QUORUM"},
             "compare": {"enabled": false},
             "storage": {"medium": medium, "size": "1Gi"},
-            // No wait ends by giving the absent replica up.
+            // Never give up automatically on a replica that is down.
             "recovery": {"afterwards": "Ask"},
         },
     });
@@ -51,7 +52,7 @@ fn lead_in(ring: &TestRing, rack: &str) -> Result<()> {
     })
 }
 
-/// Waits until a restarted node serves, and makes a majority.
+/// Waits until a restarted node serves, votes again, and is part of a majority.
 fn returns(cluster: &TestCluster, ring: &TestRing, pod: &str, since: Timestamp) -> Result<Restart> {
     let restart = Restart::after(cluster, ring, pod, since, SETTLED_WITHIN)?;
     wait_for(&format!("{pod} to count"), SETTLED_WITHIN, || {
@@ -75,7 +76,8 @@ fn writes_go_on_after_restarts_while_a_machine_is_off() -> Result<()> {
         ring.wait_ready()?;
         wait_ordered(&cluster, ring, SETTLED_WITHIN)?;
     }
-    // Kubernetes takes five minutes to move the operator from a machine that is off.
+    // Keep the operator's machine on: Kubernetes takes five minutes to move a pod off a machine
+    // that is powered off.
     let hosts = cluster.kubectl(&[
         "get",
         "pods",

@@ -1,4 +1,5 @@
-//! The main path: a manifest becomes a ring that serves, and says what a person needs to know.
+//! The main path: a manifest becomes a ring that serves, and whose status shows what an
+//! administrator needs to know.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,7 +41,8 @@ fn differences_are_told_and_repaired() -> Result<()> {
         ring.patch(&json!({"spec": {"compare": spec}}))
     };
     let was_ordered = ring.condition("OneOrder")?.1 != "EngineUnaware";
-    // Repairs end in the same change, so the nodes know that before any key differs.
+    // Turn repairs off in the same change, so that the nodes have that setting before any key
+    // differs.
     let spec = json!({"consistency": {"order": "Classical"}, "compare": {"repair": false}});
     ring.patch(&json!({"spec": spec}))?;
     wait_primaries(ring, uids.len(), Duration::from_mins(1))?;
@@ -61,7 +63,8 @@ fn differences_are_told_and_repaired() -> Result<()> {
     compare(true)?;
     wait_for("the replicas to be in sync", limit, || {
         let level = ring.condition("ReplicasLevel")?;
-        // Netflix's engine does not number writes, so the status only says that no replicas differ.
+        // Netflix's engine gives writes no sequence numbers, so the status can only say that no
+        // difference is known.
         Ok(holds(
             level.0 == "True" || level.1 == "NotNumbered",
             format!("{level:?}"),
@@ -97,7 +100,7 @@ fn differences_are_told_and_repaired() -> Result<()> {
     Ok(())
 }
 
-/// Six nodes; the formula's tokens, the same in every rack.
+/// Checks that the six nodes have evenly spread tokens, the same in every rack.
 fn check_tokens(ring: &TestRing) -> Result<()> {
     let tokens = ring.tokens()?;
     let mut wanted = BTreeMap::new();
@@ -124,7 +127,8 @@ fn check_data(ring: &TestRing) -> Result<()> {
     let keys = KEYS.to_string();
     let written = Load::run(&["fill", "--target", &targets[0], "--keys", &keys])?;
     assert_eq!(written.acknowledged, KEYS);
-    // A quorum does not wait for the third rack, whose reads are local.
+    // A quorum write does not wait for the third rack, and reads there see only that rack's data.
+    // So wait until it is in sync.
     in_sync(ring)?;
     for target in &targets {
         let read = Load::run(&["verify", "--target", target, "--keys", &keys])?;
@@ -137,7 +141,7 @@ fn check_data(ring: &TestRing) -> Result<()> {
     Ok(())
 }
 
-/// `kubectl get` and `kubectl describe` answer what a person asks first.
+/// Checks that `kubectl get` and `kubectl describe` show the most important facts.
 fn check_words(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     let listed = cluster.kubectl(&["get", "dyn", &ring.name, "-n", ring.namespace()])?;
     for word in ["True", "6/6", "3/3", "Ready"] {
@@ -178,7 +182,7 @@ fn tokens_survive_a_wiped_status() -> Result<()> {
         "-p",
         r#"{"status":null}"#,
     ];
-    // The operator that comes next finds no word of the tokens in the status, and new pods.
+    // The restarted operator finds no tokens in the status, and some of the pods are new.
     operator.scale(0)?;
     shared.kubectl(&wipe)?;
     let gone = ["ring-dc1-a-0", "ring-dc1-a-1"];
@@ -193,7 +197,7 @@ fn tokens_survive_a_wiped_status() -> Result<()> {
         let same = pods.get(&name) == Some(&uid);
         assert_eq!(same, !gone.contains(&name.as_str()), "{name}");
     }
-    // By the status alone, while the operator runs.
+    // Now wipe only the status, while the operator is running.
     let pods = ring.pod_uids()?;
     shared.kubectl(&wipe)?;
     wait_for(

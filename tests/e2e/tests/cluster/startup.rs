@@ -1,4 +1,4 @@
-//! How long a ring takes to come up, beside bare pods of the same images.
+//! Measures how long a ring takes to start, compared with bare pods of the same images.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -7,11 +7,12 @@ use anyhow::{Context as _, Result};
 use dynomite_e2e::cluster::variable;
 use dynomite_e2e::{Namespace, Operator, TestCluster, TestRing, harm, wait_for};
 
-/// Each is measured so often, in turn, and the medians are compared.
+/// The ring and the bare pods are measured alternately, this many times each, and the medians are
+/// compared.
 const ROUNDS: usize = 3;
-/// How much longer than bare pods a ring may take.
+/// The maximum ratio of a ring's start time to that of the bare pods.
 const RATIO: f64 = 1.5;
-/// The processor time of all reconciles of a ring until it is Ready, in seconds.
+/// The limit on the CPU time of all reconciles of a ring until it is Ready, in seconds.
 const OWN_SHARE: f64 = 2.0;
 /// The time limit for a ring, or the bare pods, to be up.
 const LIMIT: Duration = Duration::from_mins(1);
@@ -71,7 +72,7 @@ fn median(mut times: Vec<f64>) -> f64 {
     times[times.len() / 2]
 }
 
-/// For how many seconds the operator's first thread, which reconciles, has run.
+/// The CPU time of the operator's main thread, which runs the reconciles, in seconds.
 fn thread_time(operator: &Operator) -> Result<f64> {
     let pods = operator.pods()?;
     let uid = pods.first().and_then(|pod| pod["metadata"]["uid"].as_str());

@@ -1,5 +1,5 @@
-//! A healthy pod stays while no successor can start. The operator keeps the fields that other
-//! tools write into the ring's objects.
+//! The operator does not delete a healthy pod while its replacement could not start. It also keeps
+//! the fields that other tools write into the ring's objects.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -67,7 +67,7 @@ impl World {
         Ok(())
     }
 
-    /// Waits until an Event with this reason has these words.
+    /// Waits until an Event with this reason contains these texts.
     fn wait_event(&self, reason: &str, words: &[&str]) -> Result<()> {
         wait_for(&format!("an Event {reason}"), TOLD_WITHIN, || {
             let said = self
@@ -79,7 +79,7 @@ impl World {
     }
 }
 
-/// Waits until the plan of the ring's status has these words.
+/// Waits until `status.plan` of the ring contains these texts.
 fn wait_told(ring: &TestRing<'_>, words: &[&str]) -> Result<()> {
     wait_for(&format!("the ring to say {words:?}"), TOLD_WITHIN, || {
         let plan = ring.get()?["status"]["plan"].to_string();
@@ -89,7 +89,7 @@ fn wait_told(ring: &TestRing<'_>, words: &[&str]) -> Result<()> {
     .map_err(|error| error.context(ring.describe()))
 }
 
-/// Waits until the ring's one pod is another than before.
+/// Waits until the ring's only pod has been replaced.
 fn wait_replaced(ring: &TestRing<'_>, before: &BTreeMap<String, String>, what: &str) -> Result<()> {
     wait_for(what, CHANGED_WITHIN, || {
         let now = ring.pod_uids()?;
@@ -98,7 +98,8 @@ fn wait_replaced(ring: &TestRing<'_>, before: &BTreeMap<String, String>, what: &
     .map_err(|error| error.context(ring.describe()))
 }
 
-/// A mistake: an existing object, a change of the spec, and the expected message.
+/// A user's mistake: an object that must exist first (if any), a change of the spec, and the
+/// expected message.
 struct Slip {
     there: Option<Value>,
     change: Value,
@@ -196,7 +197,7 @@ fn a_healthy_pod_stays_while_no_other_can_come() -> Result<()> {
         assert_eq!(ring.pod_uids()?, before, "{}", slip.change);
         assert_eq!(ring.endpoints("ring")?, [POD], "{}", slip.change);
         if slip.change["pod"].is_object() {
-            // As in a drain: the pod comes back without the refused change.
+            // Delete the pod, as a drain would. It must come back without the rejected change.
             world.kubectl(&["delete", "pod", POD])?;
             wait_replaced(&ring, &before, "the deleted pod to come back")?;
             ring.wait_endpoint(POD, true, CHANGED_WITHIN)?;
@@ -213,7 +214,8 @@ fn a_healthy_pod_stays_while_no_other_can_come() -> Result<()> {
         ring.wait_settled(1, CHANGED_WITHIN)?;
         assert_eq!(ring.pod_uids()?, before, "{}", slip.change);
     }
-    // A quota that has room for nothing but the pod that is there keeps no change away.
+    // A quota that allows only the existing pod must not block a change, because the new pod
+    // replaces the old one.
     let quota = json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "full"},
         "spec": {"hard": {"pods": "1"}}});
     world.apply(&quota)?;
@@ -226,7 +228,8 @@ fn a_healthy_pod_stays_while_no_other_can_come() -> Result<()> {
 #[test]
 fn writes_of_other_tools_are_kept() -> Result<()> {
     let world = World::new("e2e-others")?;
-    // Every pod of the namespace gets what it does not ask for.
+    // A `LimitRange` adds default resources to every container in the namespace that does not set
+    // its own.
     world.apply(&json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "defaults"},
         "spec": {"limits": [{"type": "Container",
             "default": {"cpu": "1", "memory": "300Mi"}, "defaultRequest": {"cpu": "20m", "memory": "40Mi"}}]}}))?;

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 /// The time limit for a ring to be Ready, or rolled, in spite of the faults.
 const DONE_WITHIN: Duration = Duration::from_mins(5);
 
-/// A small ring with every kind of child.
+/// A small ring that has every kind of child object.
 const RING: &str = r"
 apiVersion: dynomite.io/v1alpha1
 kind: DynomiteCluster
@@ -27,7 +27,7 @@ spec:
   storage: {size: 1Gi}
 ";
 
-/// An operator of this build with trouble in its way, for one namespace.
+/// Starts an operator of this build for one namespace, behind the proxy that injects faults.
 fn troubled_operator(cluster: &TestCluster, namespace: &str, kind: &str) -> Result<Load> {
     let endpoints = cluster.json(&["get", "endpointslices", "kubernetes", "-n", "default"])?;
     let address = endpoints["endpoints"][0]["addresses"][0].as_str();
@@ -76,7 +76,8 @@ fn objects(ring: &TestRing, cluster: &TestCluster) -> Result<BTreeMap<String, Va
             "StatefulSet" => {
                 let mut spec = object["spec"].clone();
                 let annotations = &mut spec["template"]["metadata"]["annotations"];
-                // A digest of the template, in which the engines are told their ring.
+                // Remove the template's digest, which differs between rings because the template
+                // includes the ring's identity.
                 if let Some(annotations) = annotations.as_object_mut() {
                     annotations.remove(ANNOTATION_SHAPE);
                 }
@@ -97,7 +98,7 @@ fn objects(ring: &TestRing, cluster: &TestCluster) -> Result<BTreeMap<String, Va
                         .replace(uid.trim_matches('"'), "")
                 )
             }
-            // Keys and volumes are each ring's own.
+            // Secrets and volume claims differ between rings, so compare only their labels.
             _ => object["metadata"]["labels"].clone(),
         };
         found.insert(format!("{kind} {name}"), what);
@@ -113,7 +114,7 @@ fn volumes(ring: &TestRing, cluster: &TestCluster) -> Result<Vec<Value>> {
     Ok(claims.into_iter().map(uid).collect())
 }
 
-/// Makes a ring, rolls a change through it, and says what it ended as.
+/// Creates a ring, rolls a change through it, and returns its final objects.
 fn life(cluster: &TestCluster, namespace: &Namespace) -> Result<BTreeMap<String, Value>> {
     let ring = TestRing::manifest(cluster, namespace, RING)?;
     wait_for("the ring to be Ready", DONE_WITHIN, || {
@@ -156,7 +157,7 @@ fn trouble_with_the_api_server_changes_nothing_in_the_end() -> Result<()> {
 }
 
 fn compare(cluster: &TestCluster) -> Result<()> {
-    // Each in a namespace of its own, at the same time.
+    // Run the four cases in parallel, each in its own namespace.
     let [calm, killed, stormed, lagging] = thread::scope(|scope| {
         ["calm", "kill", "storm", "lag"]
             .map(|kind| scope.spawn(move || troubled_life(cluster, kind)))

@@ -59,7 +59,8 @@ fn volume_that_cannot_be_bound_is_told_and_heals_when_it_can() -> Result<()> {
     let filled = Load::run(&["fill", "--target", &targets[0], "--keys", KEYS])?;
     assert_eq!(filled.acknowledged.to_string(), KEYS);
 
-    // One rack's volume goes, and cannot be had again for a while: the other rack serves.
+    // One rack's volume is deleted, and cannot be provisioned again for a while. The other rack
+    // must keep serving.
     delete_class(&cluster, CLASS)?;
     let claim = "data-late-dc1-b-0";
     let gone = [
@@ -83,7 +84,7 @@ fn volume_that_cannot_be_bound_is_told_and_heals_when_it_can() -> Result<()> {
     delete_class(&cluster, CLASS)
 }
 
-/// The reasons of what is wrong with a node, as the ring's status has it.
+/// The reasons of a node's findings (its current problems) in the ring's status.
 fn findings(ring: &TestRing, node: &str) -> Result<Vec<String>> {
     let ring = ring.get()?;
     let racks = ring["status"]["racks"].as_array().into_iter().flatten();
@@ -100,7 +101,7 @@ fn findings(ring: &TestRing, node: &str) -> Result<Vec<String>> {
 #[test]
 fn full_disk_is_told_costs_no_write_and_heals_with_room() -> Result<()> {
     const CLASS: &str = "e2e-small";
-    // In short runs chaos fills disks.
+    // Short runs cover full disks through the chaos test.
     let cluster = TestCluster::from_env()?;
     Operator::ensure(&cluster)?;
     let disks = SmallDisks::make(&cluster, CLASS, 1, 48)?;
@@ -125,7 +126,8 @@ fn full_disk_is_told_costs_no_write_and_heals_with_room() -> Result<()> {
     small_disk::free(&uids[victim])?;
     ring.wait_settled(3, WHOLE_WITHIN)?;
 
-    // There is space, but no free inode: a node that dies now cannot write its proof.
+    // There is free space, but no free inode. So a node that restarts now cannot write its proof,
+    // the file that marks its data as complete.
     small_disk::fill_inodes(&uids[victim])?;
     harm::kill(&uids[victim], STORE)?;
     ring.wait_endpoint(victim, false, TOLD_WITHIN)?;
@@ -140,7 +142,8 @@ fn full_disk_is_told_costs_no_write_and_heals_with_room() -> Result<()> {
             counts.push(ring.redis_cli(pod, &["dbsize"])?);
         }
         let level = ring.condition("ReplicasLevel")?;
-        // Netflix's engine does not number writes: only the stores can be compared.
+        // Netflix's engine gives writes no sequence numbers, so only the stores' contents can be
+        // compared.
         let told = level.0 == "True" || level.1 == "NotNumbered";
         let same = counts.iter().all(|count| count == &counts[0]);
         Ok(holds(same && told, format!("{counts:?}, {level:?}")))

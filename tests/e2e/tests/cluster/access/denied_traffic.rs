@@ -1,4 +1,5 @@
-//! Verifications and replays in a namespace that denies all traffic which no policy allows.
+//! Backup verifications and archive replays in a namespace whose network policies deny all traffic
+//! by default.
 
 use anyhow::{Result, ensure};
 use dynomite_e2e::data::ask_engine;

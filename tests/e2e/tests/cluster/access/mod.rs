@@ -1,4 +1,5 @@
-//! A ring that is closed, rotated and opened while applications use it.
+//! While applications use a ring, its passwords and TLS are turned on, rotated and turned off
+//! again.
 
 mod denied_traffic;
 mod scene;
@@ -26,12 +27,13 @@ use self::scene::{CHANGED_WITHIN, DATA, Scene};
 const OVERLAP_SECONDS: u32 = 6;
 /// The promised time for a changed Secret to reach all nodes.
 const REACHES_NODES: Duration = Duration::from_secs(10);
-/// Where the test's own callers come from.
+/// The network from which the test's own clients connect.
 const CALLERS: &str = "198.18.0.0/24";
-/// Every secret that the test chooses begins with it.
+/// The prefix of every secret that the test chooses.
 const CHOSEN: &str = "canary-77e1";
 
-/// The enforcer of policies and some of the clients take minutes to build.
+/// This test is slow, because the network policy enforcer and some of the clients take minutes to
+/// build.
 #[test]
 fn a_ring_closes_rotates_and_opens_under_load() -> Result<()> {
     harm::cluster(&["policies", "on"])?;
@@ -82,7 +84,8 @@ fn close_rotate_open(clients: &[&str]) -> Result<()> {
     scene.other.wait_ready()?;
     scene.wait_followed("Open")?;
     let (pods, anonymous) = (scene.ring.pod_uids()?, scene.secret("ring-app")?);
-    // The applications never retry, and the Service's rules follow the ring's status late.
+    // Wait for the Service first: the applications never retry, and kube-proxy's rules lag behind
+    // the ring's status.
     Load::wait_routed(&Dial::by_secret(&anonymous).address)?;
 
     let close = || scene.under_load("closing", || scene.close());
@@ -97,7 +100,8 @@ fn close_rotate_open(clients: &[&str]) -> Result<()> {
         "a packet holds data in clear"
     );
     scene.connect_by_uri(clients)?;
-    // The walk calls every port, and must fail there for lack of credentials.
+    // Turn the network policy off. The walk calls every port, and its calls must fail for lack of
+    // credentials, not because of the policy.
     scene.set_policy(&json!({"enabled": false}))?;
     scene.walk(&operator)?;
     scene.close_plain_port()?;
@@ -138,7 +142,8 @@ impl Scene<'_> {
         self.put_secret("users", &json!({"users.acl": users}))
     }
 
-    /// The answers to commands of the user `shop`, with its password of this name.
+    /// Sends commands as the user `shop`, and returns the answers. `password` is the suffix of the
+    /// password to use.
     fn as_shop(&self, password: &str, commands: &str) -> Result<String> {
         let mut secret = self.secret("ring-app")?;
         secret.insert("username".to_owned(), "shop".to_owned());
@@ -146,7 +151,7 @@ impl Scene<'_> {
         self.ask_redis(&secret, commands)
     }
 
-    /// The passwords, and a line of each private key.
+    /// The secrets that the operator has generated: the password, and one line of each private key.
     fn generated_secrets(&self) -> Result<Vec<String>> {
         let mut secrets = vec![self.secret("ring-app")?["password"].clone()];
         for name in ["ring-server-tls", "ring-node-tls", "ring-ca"] {
@@ -187,7 +192,7 @@ impl Scene<'_> {
     fn warm_up_back_up_and_compare(&self) -> Result<()> {
         let (begin, uids) = (jiff::Timestamp::now(), self.ring.pod_uids()?);
         let report = |pod: &str| -> Result<Value> {
-            // Only a port-forward passes the policy.
+            // Use a port-forward, because the network policy blocks every other way to this port.
             Ok(serde_json::from_str(&read_page(
                 self.cluster,
                 &self.ring,
@@ -375,8 +380,8 @@ impl Scene<'_> {
         name_files(&["users"])
     }
 
-    /// Waits for a new entry in the Secret for applications. It comes once all nodes have answered
-    /// that they know it.
+    /// Waits until the entry `key` of the Secret for applications changes. The operator publishes
+    /// the new value once all nodes have confirmed that they have it.
     fn wait_published(&self, key: &str, before: &str) -> Result<()> {
         let begin = Instant::now();
         wait_for(&format!("a new {key}"), REACHES_NODES, || {

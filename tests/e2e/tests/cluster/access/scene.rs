@@ -15,11 +15,12 @@ use dynomite_e2e::dial::Dial;
 use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, holds, wait_for};
 use serde_json::{Value, json};
 
-/// The time limit for one change of access, with its overlap.
+/// The timeout for one change of credentials, including the overlap in which both old and new
+/// credentials are valid.
 pub const CHANGED_WITHIN: Duration = Duration::from_mins(2);
-/// Every key and value of the test begins with it.
+/// The prefix of every key and value of the test.
 pub const DATA: &str = "plaintext-5d1c";
-/// How often the applications' copy of the Secret is renewed.
+/// How often the applications' copy of the Secret is refreshed.
 const COPIED_EVERY: Duration = Duration::from_millis(300);
 
 pub type Entries = BTreeMap<String, String>;
@@ -51,7 +52,8 @@ impl Scene<'_> {
         )
     }
 
-    /// Waits until the ring has followed its spec, and no overlap runs.
+    /// Waits until the ring has applied its spec, and the overlap of old and new credentials has
+    /// ended.
     pub fn wait_followed(&self, closed: &str) -> Result<()> {
         wait_for(&format!("the ring to be {closed}"), CHANGED_WITHIN, || {
             let ring = self.ring.get()?;
@@ -68,7 +70,8 @@ impl Scene<'_> {
         })
     }
 
-    /// Does the work while applications follow the Secret. None of their requests may fail.
+    /// Runs `work` while applications use the ring and pick up changes of its Secret. None of their
+    /// requests may fail.
     pub fn under_load(&self, what: &str, work: impl FnOnce() -> Result<()>) -> Result<()> {
         let (path, is_over) = (self.files.join("secret.json"), AtomicBool::new(false));
         let copy = || {
@@ -109,7 +112,7 @@ impl Scene<'_> {
         Ok(())
     }
 
-    /// The answers to messages, each over a connection of its own.
+    /// Sends each message over a separate connection, and returns the answers.
     pub fn ask(&self, messages: &[(Dial, String)]) -> Result<Vec<String>> {
         let path = self.files.join("messages.json");
         fs::write(&path, serde_json::to_vec(messages)?)?;
@@ -127,8 +130,8 @@ impl Scene<'_> {
         Ok(self.ask(&[(dial, message)])?.concat())
     }
 
-    /// Whether a key or value can be read in the packets between pods and clients during the work.
-    /// Each of the ports must be among those packets.
+    /// Captures the packets between pods and clients during `work`, and returns whether a key or
+    /// value appears in plain text. The capture must contain traffic on each of the `ports`.
     pub fn shows_data(&self, ports: &[u16], work: impl FnOnce() -> Result<()>) -> Result<bool> {
         let path = self.files.join("packets.pcap");
         let mut capture = Command::new(variable("DYNOMITE_E2E_XTASK")?);

@@ -1,4 +1,4 @@
-//! Walks every port and every route of every container without valid credentials.
+//! Calls every port and every route of every container without valid credentials.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,7 +14,8 @@ use serde_json::Value;
 
 use super::scene::{DATA, Scene};
 
-/// Where routes are defined. Their quoted paths and words are all tried, so a new route is too.
+/// The source files that define routes. Every quoted path and word in them is tried as a route, so
+/// new routes are covered automatically.
 const SOURCES: [&str; 11] = [
     "crates/dynomite-api/src/contract/paths.rs",
     "crates/dynomite-sidecar/src/plain_port/mod.rs",
@@ -29,7 +30,7 @@ const SOURCES: [&str; 11] = [
     "docs/reference/security.md",
 ];
 
-/// Commands of every kind that reads, writes or steers.
+/// Commands of every kind: reads, writes and administrative commands.
 const COMMANDS: [&str; 14] = [
     "GET plaintext-5d1c-walk",
     "SET plaintext-5d1c-walk changed",
@@ -73,7 +74,7 @@ fn routes() -> Result<BTreeSet<String>> {
     Ok(routes)
 }
 
-/// The routes of a row of the documented table of what stays open.
+/// The routes in one row of the manual's table of routes that need no credentials.
 fn documented(row: &str) -> Result<BTreeSet<String>> {
     let page = read("docs/reference/security.md")?;
     let (_, table) = page
@@ -136,7 +137,8 @@ impl Scene<'_> {
         Ok((secret["tls.crt"].clone(), secret["tls.key"].clone()))
     }
 
-    /// A certificate by the CA in this Secret, valid from 2020 until that year begins.
+    /// A certificate signed by the CA in the Secret `ca`, valid from 2020 until the start of the
+    /// year `until`.
     pub fn signed(&self, ca: &str, common_name: &str, until: i32) -> Result<(String, String)> {
         let ca = self.secret(ca)?;
         let issuer = Issuer::from_ca_cert_pem(&ca["ca.crt"], KeyPair::from_pem(&ca["ca.key"])?)?;
@@ -149,7 +151,7 @@ impl Scene<'_> {
         Ok((params.signed_by(&key, &issuer)?.pem(), key.serialize_pem()))
     }
 
-    /// A way to call a port of the ring's first node.
+    /// The connection settings for a port of the ring's first node.
     pub fn dial(
         &self,
         port: u16,
@@ -182,7 +184,7 @@ impl Scene<'_> {
         Ok([vec![self.dial(port, false, None)?, with_tls], shown.into()].concat())
     }
 
-    /// The routes that answer one of these callers with success, by any method.
+    /// The routes that return success to at least one of these callers, with any HTTP method.
     fn answering(&self, callers: &[Dial], token: Option<&str>) -> Result<BTreeSet<String>> {
         let (mut paths, mut messages) = (Vec::new(), Vec::new());
         for path in routes()? {
@@ -208,7 +210,8 @@ impl Scene<'_> {
         Ok(answering)
     }
 
-    /// Checks that the plain port opens exactly the routes of these rows of the documented table.
+    /// Checks that the port without TLS serves exactly the routes in these rows of the manual's
+    /// table.
     pub fn walk_plain_port(&self, token: Option<&str>, rows: &[&str]) -> Result<()> {
         let rows: Vec<_> = rows
             .iter()
@@ -216,7 +219,8 @@ impl Scene<'_> {
             .collect::<Result<_>>()?;
         let listed: BTreeSet<String> = rows.into_iter().flatten().collect();
         let mut open = self.answering(&[self.dial(8080, false, None)?], token)?;
-        // The paths of Dynomite-manager are accepted in any case, and without `/REST`.
+        // The paths of Dynomite-manager are case-insensitive, and are also accepted without
+        // `/REST`.
         open = open
             .iter()
             .map(|path| path.to_lowercase().replace("/rest", ""))

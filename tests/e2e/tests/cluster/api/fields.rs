@@ -1,4 +1,5 @@
-//! Every field of the specification: two values that are accepted, and one that is refused by name.
+//! Tests every field of the spec: two valid values are accepted, and an invalid value is rejected
+//! with an error that names the field.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,18 +16,18 @@ const EXAMPLES: [&str; 2] = [
     include_str!("every-field-2.yaml"),
 ];
 
-/// Fields that have one value only, so far or here.
+/// Fields that cannot have different values in the two examples.
 const ONE_VALUE: &[&str] = &[
     // The other kinds exclude fields of the examples; see `store_kinds`.
     "spec.store.kind",
     // The fields of a load balancer are allowed with one type only.
     "spec.service.type",
     "spec.gateway.type",
-    // It is true or absent.
+    // This field is either true or absent.
     "spec.bootstrap.restoreFrom.from.latest",
-    // Seconds are allowed with one effect only.
+    // `tolerationSeconds` is allowed with only one effect.
     "spec.racks[].tolerations[].effect",
-    // Kubernetes knows one field of a node to match.
+    // Kubernetes supports only one field of a node in `matchFields`.
     "spec.pod.affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution[].preference.matchFields[].key",
     "spec.pod.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[].matchFields[].key",
 ];
@@ -59,7 +60,8 @@ fn instead() -> Vec<[Value; 2]> {
     ]
 }
 
-/// The paths of a schema's leaves; elements of a list are `[]`, values of a map are not looked into.
+/// Collects the paths of a schema's leaves. A list's elements are written as `[]`, and a map counts
+/// as a leaf.
 pub(super) fn leaves(schema: &Value, path: &str, into: &mut BTreeSet<String>) {
     if schema["x-kubernetes-preserve-unknown-fields"] == true {
         into.insert(path.to_owned());
@@ -74,7 +76,7 @@ pub(super) fn leaves(schema: &Value, path: &str, into: &mut BTreeSet<String>) {
     }
 }
 
-/// The values a document has at each of the leaves, with the pointer to the first of them.
+/// The values that a document has at each leaf path, with the JSON pointer to the first value.
 fn values<'a>(
     document: &'a Value,
     leaf_paths: &BTreeSet<String>,
@@ -113,7 +115,7 @@ fn values<'a>(
     found
 }
 
-/// A value of another kind than the field has.
+/// A value of the wrong type for the field.
 fn impossible(value: &Value) -> Value {
     match value {
         Value::String(_) => json!({"not": ["a", "string"]}),
@@ -122,8 +124,8 @@ fn impossible(value: &Value) -> Value {
     }
 }
 
-/// The example as a ring that is refreshed, which has neither schedules of backups
-/// nor other datacenters.
+/// The example as a ring that is periodically refreshed from another ring's backups. Such a ring
+/// may have neither backup schedules nor remote datacenters.
 fn refreshed(mut example: Value, side: usize) -> Result<Value> {
     let refresh = [
         json!({"cron": "1 2 * * *", "timeZone": "Europe/Berlin", "startingDeadlineSeconds": 100,
@@ -146,7 +148,8 @@ fn with_own_certificate(mut example: Value, side: usize) -> Value {
     example
 }
 
-/// The example with a home, which excludes the classical order and datacenters without a link.
+/// The example with a home datacenter, which rules out `order: Classical` and unlinked remote
+/// datacenters.
 fn with_home(mut example: Value, side: usize) -> Value {
     let (spec, epoch) = (&mut example["spec"], side + 1);
     spec["home"] = json!({"datacenter": spec["datacenter"], "epoch": epoch, "forceEpoch": epoch});
@@ -158,7 +161,8 @@ fn with_home(mut example: Value, side: usize) -> Value {
     example
 }
 
-/// The example with a module, which has the same needs as a home.
+/// The example with a Redis module, which also needs `order: One` and no unlinked remote
+/// datacenters.
 fn with_module(mut example: Value, side: usize) -> Value {
     let (spec, name) = (&mut example["spec"], ["JSON", "Bloom"][side]);
     spec["store"]["modules"] = json!([{"name": name, "path": format!("/lib/{name}.so")}]);
@@ -167,7 +171,8 @@ fn with_module(mut example: Value, side: usize) -> Value {
     example
 }
 
-/// The example with a durability. `Disk` needs one order, and only the first example has volumes.
+/// The example with a `durability`. `Disk` needs `order: One` and volumes, which only the first
+/// example has.
 fn with_durability(mut example: Value, side: usize) -> Value {
     let spec = &mut example["spec"];
     spec["consistency"]["durability"] = json!(["Disk", "Memory"][side]);
@@ -176,7 +181,7 @@ fn with_durability(mut example: Value, side: usize) -> Value {
     example
 }
 
-/// The first example with an archive, which needs its volumes and one order.
+/// The first example with an archive, which needs volumes and `order: One`.
 fn with_log(side: usize) -> Result<Value> {
     let mut example = with_durability(serde_yaml::from_str(EXAMPLES[0])?, side);
     let backup = &mut example["spec"]["backup"];
@@ -210,7 +215,8 @@ pub(super) fn examples() -> Result<[Vec<Value>; 2]> {
     Ok(all)
 }
 
-/// The values of all forms at each of the leaves, with the form and the pointer to the first of them.
+/// For each leaf path: the first form that sets the field, the JSON pointer to the field, and its
+/// values in all forms.
 pub(super) fn found<'a>(
     forms: &'a [Value],
     paths: &BTreeSet<String>,

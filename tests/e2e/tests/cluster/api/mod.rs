@@ -1,4 +1,5 @@
-//! The resource as the API server sees it: what is refused and with which words, and what is filled in.
+//! Tests the CRDs at the API server: what is rejected and with which message, and which defaults
+//! are filled in.
 
 mod fields;
 mod released;
@@ -21,7 +22,7 @@ fn valid() -> Value {
         "kind": "DynomiteCluster",
         "metadata": {"name": "ring"},
         "spec": {
-            // The operator that other tests run must leave this ring alone.
+            // Paused, so that an operator that other tests have installed leaves this ring alone.
             "paused": true,
             "nodesPerRack": 2,
             "racks": [{"name": "dc1-a"}, {"name": "dc1-b"}, {"name": "dc1-c"}],
@@ -29,7 +30,7 @@ fn valid() -> Value {
     })
 }
 
-/// Lays a JSON merge patch (RFC 7396) over a document.
+/// Applies a JSON merge patch (RFC 7396) to a document.
 fn merged(mut document: Value, patch: &Value) -> Value {
     fn merge(into: &mut Value, patch: &Value) {
         let Some(fields) = patch.as_object() else {
@@ -57,7 +58,8 @@ fn refusal(cluster: &TestCluster, namespace: &str, manifest: &Value) -> Result<O
     Ok((!output.success).then_some(output.stderr))
 }
 
-/// A spec with a refresh and a store for it, changed.
+/// A spec with a `refresh` and a backup store for it. `change` and `backup` are merged into those
+/// two sections.
 fn refresh(change: &Value, backup: &Value) -> Value {
     let refresh = json!({"cron": "0 5 * * 1", "sourceCluster": {"name": "other"}});
     let stores = json!({"stores": [{"name": "main", "s3": {"bucket": "abc"}}]});
@@ -67,7 +69,8 @@ fn refresh(change: &Value, backup: &Value) -> Value {
     })
 }
 
-/// Every row: what is wrong, the patch that makes it so, what the refusal must say.
+/// Invalid new rings. Each row has a description, the patch that makes the ring invalid, and texts
+/// that the error must contain.
 fn wrong_at_creation() -> Vec<(&'static str, Value, &'static [&'static str])> {
     let spec = |patch: Value| json!({ "spec": patch });
     let long = "a".repeat(47);
@@ -405,7 +408,7 @@ fn wrong_at_creation() -> Vec<(&'static str, Value, &'static [&'static str])> {
     ]
 }
 
-/// Every row: what is changed, the patch, what the refusal must say.
+/// Invalid changes. Each row has a description, the patch, and texts that the error must contain.
 fn wrong_as_a_change() -> Vec<(&'static str, Value, &'static [&'static str])> {
     let spec = |patch: Value| json!({ "spec": patch });
     vec![
@@ -463,7 +466,7 @@ fn wrong_once_served() -> Vec<(&'static str, Value, &'static [&'static str])> {
     ]
 }
 
-/// One line for each row that was not refused as it should be.
+/// Returns one line for each row that was not rejected with the expected error.
 fn expect_refusals(
     ask: impl Fn(&Value) -> Result<Answer>,
     rows: Vec<(&'static str, Value, &'static [&'static str])>,

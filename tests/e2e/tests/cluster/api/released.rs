@@ -1,5 +1,5 @@
-//! An upgrade from the released definitions: manifests that worked are still accepted, and every
-//! stored object can still be changed.
+//! An upgrade from the released CRDs: manifests that worked are still accepted, and every stored
+//! object can still be changed.
 
 use std::time::Duration;
 
@@ -13,14 +13,15 @@ use super::{fields, merged, suggestions, valid};
 
 const RELEASED: &str = include_str!("released-crds.yaml");
 
-/// Fields in which the release accepted slips that made the field unusable.
+/// Fields that may be validated more strictly than in the release, because the typos that the
+/// release accepted never worked.
 const STRICTER: &[&str] = &[
-    // No pod could be made or started.
+    // With a typo in these fields, no pod could be created or started.
     ".image",
     ".priorityClassName",
     ".tolerations[].key",
     ".tolerations[].value",
-    // The other side could not be reached.
+    // With a typo in these fields, the remote server could not be reached.
     ".seeds[]",
     ".endpoint",
     ".stsEndpoint",
@@ -50,7 +51,7 @@ fn working_specs() -> Vec<Value> {
     ]
 }
 
-/// Unusual texts that worked, by the end of the field's path.
+/// Unusual values that worked, each with the suffix of its field's path.
 const WORKING_TEXTS: &[(&str, &str)] = &[
     (".image", "Registry.example:5000/a__b/c--d:V_1.0"),
     (".image", "[2001:db8::1]:5000/redis"),
@@ -103,7 +104,8 @@ fn known_cases() -> Result<Vec<Case>> {
         ]);
     cases.extend(broken.map(|spec| Case::of_spec(&spec, false)));
     let examples = fields::examples()?;
-    // The release drops `time`, and then finds no source.
+    // Skip examples that restore to a `time`: the release drops that unknown field, and then finds
+    // no restore source.
     cases.extend(
         examples
             .iter()
@@ -122,7 +124,7 @@ fn known_cases() -> Result<Vec<Case>> {
     Ok(cases)
 }
 
-/// The slips of every field that has rules. The release accepts some of them.
+/// Typos in every field that has validation rules. The release accepts some of them.
 fn slip_cases() -> Result<Vec<Case>> {
     let mut cases = Vec::new();
     for field in all_fields()?.iter().filter(|field| !field.is_free_text()) {
@@ -135,7 +137,8 @@ fn slip_cases() -> Result<Vec<Case>> {
     Ok(cases)
 }
 
-/// Other tests need the real kinds to stay as they are, and no operator may see these objects.
+/// Renames a kind for this test. Other tests need the real CRDs to stay unchanged, and no operator
+/// may see these objects.
 fn test_kind(kind: &Value) -> String {
     kind.as_str()
         .unwrap_or_default()
@@ -150,7 +153,8 @@ fn renamed(mut definition: Value) -> Value {
     definition
 }
 
-/// A change of fields beside those that may hold a slip, in the same maps and list elements.
+/// A patch that changes the neighbours of the fields that may hold a typo, in the same maps and
+/// list elements.
 fn other_fields(stored: &Value) -> Value {
     let mut spec = stored["spec"].clone();
     let resources =
@@ -174,12 +178,13 @@ fn other_fields(stored: &Value) -> Value {
     json!({"metadata": {"labels": {"changed": "yes"}}, "spec": merged(spec, &change)})
 }
 
-/// Installs today's definitions over the released ones, and waits until their rules apply.
+/// Installs the current CRDs over the released CRDs, and waits until the new rules apply.
 fn upgrade(server: &Server) -> Result<()> {
     for definition in dynomite_api::crd::definitions() {
         let definition = renamed(json!(definition));
         server.define(&definition)?;
-        // The release answers each of these slips with a pattern.
+        // The release rejects each of these typos by quoting a regular expression. So a readable
+        // error shows that the new rules apply.
         let probe = json!({"kind": definition["spec"]["names"]["kind"], "spec": {
             "cluster": "A", "from": {"latest": true}, "pod": {"labels": {"a": "a b"}},
         }});

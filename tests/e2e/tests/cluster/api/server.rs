@@ -11,7 +11,7 @@ use kube::{Client, Config};
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 
-/// The API server with all our definitions, and a namespace for one test.
+/// The API server with all our CRDs, and a namespace for one test.
 pub struct Server {
     pub cluster: TestCluster,
     namespace: Namespace,
@@ -35,7 +35,8 @@ impl fmt::Display for Refusal {
 impl std::error::Error for Refusal {}
 
 impl Refusal {
-    /// Whether it shows the right form, and neither a pattern nor a rule.
+    /// Whether the error explains the correct format in a sentence, instead of quoting a regular
+    /// expression or a CEL rule.
     pub fn is_sentence(&self) -> bool {
         let has = |words: &[&str]| words.iter().any(|word| self.0.contains(word));
         let cryptic = [
@@ -59,8 +60,8 @@ impl Refusal {
     }
 }
 
-/// The cluster, with all our definitions. The server takes seconds to compile their rules, so only
-/// the first test applies them.
+/// The cluster, with all our CRDs. The server takes seconds to compile their rules, so only the
+/// first test applies them.
 pub fn cluster_with_definitions() -> Result<TestCluster> {
     static IS_DEFINED: Mutex<bool> = Mutex::new(false);
     let cluster = TestCluster::from_env()?;
@@ -69,7 +70,8 @@ pub fn cluster_with_definitions() -> Result<TestCluster> {
         for definition in dynomite_api::crd::definitions() {
             define(&cluster, &json!(definition))?;
         }
-        // The server lists a new kind a moment after it accepts objects of that kind.
+        // A new kind appears in API discovery only a moment after the server accepts objects of
+        // that kind.
         wait_for("the kind to be listed", Duration::from_mins(1), || {
             cluster.kubectl(&["explain", "dyn"]).map(Ok)
         })?;
@@ -115,7 +117,7 @@ impl Server {
         })
     }
 
-    /// Installs or upgrades a definition, and waits until its kind is served.
+    /// Installs or upgrades a CRD, and waits until its kind is served.
     pub fn define(&self, definition: &Value) -> Result<()> {
         define(&self.cluster, definition)
     }

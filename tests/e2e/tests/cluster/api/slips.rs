@@ -1,5 +1,6 @@
-//! Every field of the three definitions with the typing slips of its type. A slip gets the right
-//! value or a sentence with the right form, and never a pattern.
+//! Tries typical typos ("slips") in every field of the three CRDs. A typo must either be read as
+//! the intended value, or be rejected with a sentence that explains the correct format, never with
+//! a regular expression.
 
 use std::collections::BTreeSet;
 
@@ -13,9 +14,9 @@ use serde_json::{Value, json};
 use super::fields;
 use super::server::Server;
 
-/// Parts of the paths of fields that take any text.
+/// Parts of the paths of fields that accept any text.
 const FREE_TEXT: &[&str] = &[
-    // Names of things elsewhere: the operator looks for the thing and reports what is missing.
+    // Names of other objects: the operator looks the object up, and reports if it is missing.
     ".restoreFrom.store",
     ".sourceCluster.",
     ".from.backup",
@@ -24,16 +25,16 @@ const FREE_TEXT: &[&str] = &[
     ".manager.datacenter",
     ".manager.rack",
     "spec.nodes",
-    // Each service has its own form.
+    // Each storage provider has its own format.
     ".roleArn",
     ".audience",
-    // The operator checks these, and answers in the status.
+    // The operator validates these fields, and reports errors in the status.
     ".settings",
     ".cron",
     ".from.time",
     "spec.time",
-    // Kubernetes' own types: Kubernetes checks them when the operator tries the pod, or writes
-    // the policy.
+    // Kubernetes' own types: Kubernetes validates them when the operator creates the pod in a dry
+    // run, or writes the network policy.
     "From[].",
     ".egress[].",
     ".affinity.",
@@ -49,7 +50,8 @@ const FREE_TEXT: &[&str] = &[
     ".annotations",
 ];
 
-/// Large parts of a ring, each with the other parts that share a rule with it.
+/// Large sections of a ring's spec, each with the other sections that share a validation rule with
+/// it.
 const LARGE_PARTS: &[(&str, &[&str])] = &[
     ("/spec/access", &[]),
     ("/spec/backup", &["/spec/racks", "/spec/refresh"]),
@@ -68,8 +70,8 @@ const LARGE_PARTS: &[(&str, &[&str])] = &[
     ("/spec/tls", &[]),
 ];
 
-/// The manifest without the large parts that have no bearing on the field at `pointer`. The server
-/// would validate them again for each of a thousand slips.
+/// The manifest without the large sections that do not affect the field at `pointer`. The server
+/// would otherwise validate them again for each of a thousand typos.
 pub fn narrowed(manifest: &Value, pointer: &str) -> Value {
     let mut manifest = manifest.clone();
     for (part, related) in LARGE_PARTS {
@@ -205,7 +207,7 @@ fn text_slips(text: &str) -> Vec<String> {
     all
 }
 
-/// Whether an accepted slip has the meaning of the right value, or is a valid value itself.
+/// Whether an accepted typo means the same as the correct value, or is a valid value itself.
 fn is_harmless(field: &Field, slip: &Value) -> bool {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let (typed, right) = (text(slip), text(&field.right));
@@ -254,7 +256,7 @@ fn no_slip_in_any_field_is_answered_with_a_pattern() -> Result<()> {
     Ok(())
 }
 
-/// The fields with this path suffix; at least one.
+/// The fields with this path suffix. Panics if there are none.
 pub fn ending<'a>(all: &'a [Field], end: &str) -> Vec<&'a Field> {
     let found: Vec<_> = all
         .iter()

@@ -1,4 +1,4 @@
-//! A stored object does not differ from its manifest, by the rule of Argo CD.
+//! Argo CD must see no difference between a stored object and its manifest.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -6,8 +6,9 @@ use serde_json::{Value, json};
 use super::server::Server;
 use super::{fields, merged, valid};
 
-/// Argo CD lays the manifest over a custom resource as a merge patch, and compares the result with
-/// the resource. So the server may add to a map, but a list must be equal as a whole.
+/// Argo CD applies the manifest to a custom resource as a merge patch, and compares the result with
+/// the resource. So the server may add defaults to a map, but a list must stay exactly as it is in
+/// the manifest.
 #[test]
 fn a_stored_ring_with_a_backup_does_not_differ_from_its_manifest() -> Result<()> {
     let server = Server::new("e2e-api-stored")?;

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::server::Server;
 
-/// The part of the spec to change, and what the refusal says.
+/// Each typo as a patch of the spec, with texts that the error must contain.
 pub(super) fn slips() -> Vec<(Value, &'static [&'static str])> {
     let limit = |amount: Value| json!({"store": {"resources": {"limits": {"memory": amount}}}});
     vec![

@@ -1,4 +1,4 @@
-//! The chart's admission policy, as a person sees it with `kubectl apply`.
+//! The warnings of the chart's admission policy, as a user sees them with `kubectl apply`.
 
 use std::time::Duration;
 
@@ -21,7 +21,8 @@ const WORDS: [&str; 5] = [
 fn apply_warns_of_unsafe_settings_and_refuses_none() -> Result<()> {
     let cluster = cluster_with_definitions()?;
     let namespace = Namespace::create(&cluster, "e2e-warnings")?;
-    // Another name leaves the policy of the chart alone, which other tests may have installed.
+    // Install the policy under another name, so as not to disturb the chart's own policy, which
+    // other tests may have installed.
     let policy = POLICY.replace("dynomite-warnings", "warnings-under-test");
     let installed = cluster.try_kubectl(&["apply", "-f", "-"], Some(&policy))?;
     ensure!(installed.success, "{}", installed.stderr);

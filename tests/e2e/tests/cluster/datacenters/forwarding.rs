@@ -1,5 +1,5 @@
-//! Two datacenters without a home: replication both ways, a cut and its healing, discovery by
-//! URL, and no warm-up across datacenters.
+//! Two datacenters without a home: replication in both directions, a partition and its healing,
+//! discovery by URL, and no warm-up across datacenters.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,8 +16,8 @@ const NAMESPACE: &str = "e2e-datacenters";
 const REPLICATED_WITHIN: Duration = Duration::from_mins(1);
 const FAR: &str = "far-dc2-a-0";
 
-/// The keys with a prefix in a node's own store; either ring
-/// knows the pods of both.
+/// The keys with a prefix in a node's own store. Both rings share a namespace, so `pod` may belong
+/// to either.
 fn keys(ring: &TestRing, pod: &str, word: &str) -> Result<BTreeSet<String>> {
     let text = ring.redis_cli(pod, &["keys", &format!("{word}:*")])?;
     Ok(text.lines().map(str::to_owned).collect())
@@ -47,8 +47,9 @@ fn wait_in_sync(ring: &TestRing, from: &str, to: &str, word: &str) -> Result<usi
     )
 }
 
-/// Waits until all writes of a load through `ring` get from one node to the others. Each attempt
-/// has keys of its own, because a write that an earlier attempt has missed never arrives.
+/// Waits until all writes of a load through `ring` are replicated from the node `from` to the nodes
+/// `to`. Each attempt uses new keys, because a write that was not replicated in an earlier attempt
+/// never arrives.
 fn wait_forwarded(ring: &TestRing, from: &str, to: &[&str], word: &str) -> Result<()> {
     let mut attempt = 0;
     wait_for(
@@ -84,7 +85,7 @@ fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
         Load::wait_routed(&target)?;
     }
 
-    // Until each has found the other, a write reaches its own datacenter only.
+    // Until the rings have discovered each other, a write reaches only its own datacenter.
     wait_forwarded(&near, "near-dc1-a-0", &[FAR], "hello")?;
     wait_forwarded(&far, FAR, &["near-dc1-a-0", "near-dc1-b-0"], "reply")?;
     for ring in [&near, &far] {
@@ -110,8 +111,8 @@ fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
     far.wait_ready()?;
     wait_forwarded(&near, "near-dc1-a-0", &[FAR], "again")?;
 
-    // A restarted store uses only its own datacenter's data, here its own volume. The
-    // writes that it missed during the cut must not appear.
+    // A restarted store uses only its own datacenter's data, here its own volume. So the writes
+    // that it missed during the partition must still be missing afterwards.
     let before = keys(&near, FAR, "alone")?;
     let written = keys(&near, "near-dc1-a-0", "alone")?;
     assert!(
@@ -146,9 +147,8 @@ fn wait_followed(near: &TestRing, wanted: &BTreeSet<String>, answers: &str) -> R
     .map_err(|error| error.context(near.describe()))
 }
 
-/// The near ring knows the far one by its describing URL alone: a rack that is
-/// added there and a pod that is replaced are found, and nothing is forgotten
-/// when nobody answers.
+/// The near ring knows the far ring only by its `describe` URL. It must discover an added rack and
+/// a replaced pod, and must keep the known addresses while the URL does not answer.
 fn follow(cluster: &TestCluster, near: &TestRing, far: &TestRing) -> Result<()> {
     let url = |name: &str| {
         let host = format!("{name}.{NAMESPACE}.svc.cluster.local:8080");

@@ -1,4 +1,5 @@
-//! A ring whose published address leads through a delaying relay to its gateway Service.
+//! One simulated region: a ring whose published address is a relay, which adds latency and forwards
+//! to the ring's gateway Service.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -57,7 +58,8 @@ impl<'a> Region<'a> {
         port: u16,
         size: usize,
     ) -> Result<Self> {
-        // Programs that run in the cluster's network have the API server's address.
+        // The relay runs in the control plane's network, so it has the same IP address as the API
+        // server.
         let slice = cluster.json(&["get", "endpointslice", "kubernetes", "-n", "default"])?;
         let host = slice["endpoints"][0]["addresses"][0].as_str();
         let address = endpoint(host.context("an address")?, port);
@@ -133,7 +135,7 @@ impl<'a> Region<'a> {
         )
     }
 
-    /// Starts a client with all kinds of plain write, whose keys are the same in every region.
+    /// Starts a client that sends every kind of plain write, to the same keys in every region.
     pub fn start_sharing(&self, stage: &str) -> Result<Load> {
         let target = service(self.namespace, "ring", 8102)?;
         Load::start_program(
@@ -149,7 +151,7 @@ impl<'a> Region<'a> {
         ))
     }
 
-    /// Waits until each engine's report on its local writes is as wanted.
+    /// Waits until each engine's report on its local writes satisfies `is_wanted`.
     pub fn wait_journals(&self, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Result<()> {
         self.ring.pod_uids()?.keys().try_for_each(|pod| {
             wait_for(what, LIMIT, || {
@@ -173,7 +175,7 @@ impl<'a> Region<'a> {
         Ok(all)
     }
 
-    /// By pod: its last warm-up, if that was a copy.
+    /// The last warm-up of each pod, for the pods where that was a full copy.
     pub fn copies(&self) -> Result<BTreeMap<String, Value>> {
         let mut copies = BTreeMap::new();
         for pod in self.ring.pod_uids()?.into_keys() {
@@ -185,7 +187,7 @@ impl<'a> Region<'a> {
         Ok(copies)
     }
 
-    /// Waits until `status.home` is as wanted, and returns it.
+    /// Waits until `status.home` satisfies `is_wanted`, and returns it.
     pub fn wait_home(&self, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Result<Value> {
         wait_for(what, LIMIT, || {
             let home = self.ring.get()?["status"]["home"].take();

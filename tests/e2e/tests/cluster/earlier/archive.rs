@@ -1,4 +1,5 @@
-//! A ring with an archive and `durability: Disk` is upgraded and goes back. Both came with 0.4.
+//! A ring with an archive and `durability: Disk` is upgraded and rolled back. Both features need
+//! release 0.4 or later.
 
 use anyhow::{Result, ensure};
 use dynomite_e2e::data::{self, DataDigest};
@@ -16,7 +17,8 @@ use crate::snapshots::point_in_time::wait_for_window;
 type Moment = (Timestamp, DataDigest);
 
 impl World<'_> {
-    /// Notes the present, and writes further keys, which a restore of that time must take away.
+    /// Records the current time and data. Then writes further keys, which a restore to that time
+    /// must remove.
     fn moment(&self, later: &str) -> Result<Moment> {
         let (held, now) = (self.held()?, Timestamp::now());
         self.fill(later)?;
@@ -31,7 +33,7 @@ impl World<'_> {
         wait_for_window(&self.ring, begun)
     }
 
-    /// Kills all processes under load. The pods that follow have the same image.
+    /// Kills all processes under load. The replacement pods run the same image.
     fn outlives_a_crash(&self, name: &str) -> Result<()> {
         let (pods, load) = (self.ring.pod_uids()?, Load::new_keys(&self.ring, name, 2)?);
         let line = format!("EXISTS {name}:1:250\n");

@@ -1,7 +1,7 @@
-//! Rings, volumes and backups of an earlier release go on under this one:
-//! `cargo xtask test e2e --from COMMIT`.
+//! Upgrade tests: the rings, volumes and backups of an older release must still work with this
+//! release. Run them with `cargo xtask test e2e --from COMMIT`.
 //!
-//! If `DYNOMITE_E2E_RECORD` names a folder, the test also saves that release's documents there.
+//! If `DYNOMITE_E2E_RECORD` is set to a folder, the test also saves that release's documents there.
 
 mod archive;
 
@@ -48,20 +48,22 @@ fn manifest() -> Result<Value> {
     }))
 }
 
-/// Whether the earlier release's definition of a ring has this field.
+/// Whether the older release's `DynomiteCluster` CRD has this field.
 fn earlier_release_knows(field: &str) -> Result<bool> {
     let root = variable("DYNOMITE_E2E_EARLIER_ROOT")?;
     let definition = Path::new(&root).join("crds/dynomiteclusters.dynomite.io.yaml");
     Ok(std::fs::read_to_string(definition)?.contains(&format!("  {field}:\n")))
 }
 
-/// Whether the ring gets a stray: a user's key in the store's database 1, beside the engine's own keys.
-/// The other releases show that a ring without such a key goes back without a setting.
+/// Whether the test adds a "stray": a user's key in the store's database 1, where the engine keeps
+/// its own records. The runs from other releases show that a ring without such a key can be rolled
+/// back without an extra setting.
 fn has_stray() -> Result<bool> {
     earlier_release_knows("home")
 }
 
-/// The store's database in which the earlier release keeps the stray. Databases came with `durability`.
+/// The store database in which the older release keeps the stray key. A release that has
+/// `durability` also supports databases, and keeps a user's database 1 under another number.
 fn first_place_of_stray() -> Result<u32> {
     let has_databases = earlier_release_knows("durability")?;
     Ok(if has_databases {
@@ -77,7 +79,7 @@ struct World<'a> {
 }
 
 impl World<'_> {
-    /// Makes a backup or a restore, and waits for its end.
+    /// Creates a backup or a restore, and waits until it is completed.
     fn completes(&self, kind: &str, name: &str, spec: &Value) -> Result<()> {
         let namespace = self.ring.namespace();
         let object = json!({
@@ -96,7 +98,7 @@ impl World<'_> {
         })
     }
 
-    /// Returns the data that the backup must hold.
+    /// Takes a backup, and returns the digest of the data that it must hold.
     fn backup(&self, name: &str) -> Result<DataDigest> {
         let held = self.held()?;
         self.completes("DynomiteBackup", name, &json!({"cluster": "ring"}))?;
@@ -180,7 +182,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Clients have database 1. It holds the stray, and no key of the engine.
+    /// Checks that clients can select database 1, and find the stray key there but none of the
+    /// engine's keys.
     fn has_databases(&self) -> Result<()> {
         let pod = "ring-dc1-b-0";
         databases::wait_on(self.cluster, &self.ring, pod)?;
@@ -216,7 +219,7 @@ impl World<'_> {
     }
 }
 
-/// A ring with a file of users, if the earlier release knows users.
+/// Creates a ring with an ACL file of users, if the older release supports users.
 fn ring_with_users<'a>(
     cluster: &'a TestCluster,
     namespace: &'a Namespace,
@@ -241,7 +244,8 @@ fn ring_with_users<'a>(
     Ok(Some(ring))
 }
 
-/// The earlier operator has not noted the file of its user in the access record.
+/// Waits until the access record says which file a user comes from. The older operator did not
+/// record that.
 fn access_record_learns_the_file(ring: &TestRing<'_>) -> Result<()> {
     wait_for("the access record to name the file", DONE_WITHIN, || {
         let record = ring.secret("closed-access-record")?;
@@ -274,7 +278,8 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     world.leave_stray()?;
     let first = world.backup("first")?;
     if let Some(folder) = std::env::var_os("DYNOMITE_E2E_RECORD") {
-        // Node a then has a proof from a restore, and node b a proof from a warm-up.
+        // This gives the samples both kinds of proof: node a gets its proof from a restore, and
+        // node b from a warm-up.
         world.restore("recorded", "first", first)?;
         let pods = world.ring.pod_uids()?;
         harm::kill_and_see_others(&pods["ring-dc1-b-0"], harm::STORE, DONE_WITHIN)?;
@@ -338,7 +343,8 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     cluster.kubectl(&delete)?;
     let mut again = manifest()?;
     if has_stray()? {
-        // This prepares the way back: the earlier release's stores would lack the place of database 1.
+        // Prepare the rollback: with the default of 16 databases, the older release's stores could
+        // not load database 16, where the user's database 1 is kept.
         again["spec"]["store"]["settings"] = json!({"databases": "18"});
     }
     cluster.apply(&namespace.name, &again.to_string())?;

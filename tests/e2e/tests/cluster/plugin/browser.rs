@@ -17,7 +17,8 @@ pub struct Browser {
 
 impl Browser {
     pub fn open(url: &str) -> Result<Self> {
-        // With port 0, the driver takes a port for IPv6 and fails if a connection has it for IPv4.
+        // Do not pass port 0: the driver would pick a port that is free for IPv6, and fail if a
+        // connection uses the same port for IPv4.
         let port = workshop::ports::free(1)?.start;
         let (driver, address) = Background::server(
             Command::new("chromedriver").arg(format!("--port={port}")),
@@ -68,7 +69,7 @@ impl Browser {
         )
     }
 
-    /// Waits until exactly `count` elements match the selector and have these words.
+    /// Waits until exactly `count` elements match the selector and contain this text.
     pub fn wait(&self, count: usize, selector: &str, words: &str) -> Result<()> {
         let query = format!(
             "[...document.querySelectorAll({selector:?})].filter(it => it.textContent.includes({words:?})).length"
@@ -86,7 +87,8 @@ impl Browser {
         )
     }
 
-    /// Saves the page in a wide and a narrow window. Neither may scroll sideways.
+    /// Takes screenshots of the page in a wide and a narrow window. The page must not scroll
+    /// sideways in either.
     pub fn photograph(&self, name: &str) -> Result<()> {
         for (shape, width, height) in [("wide", 1280, 820), ("narrow", 390, 2000)] {
             let size =

@@ -1,5 +1,5 @@
-//! The plugin with its page, the chart's alerts and dashboard, hibernation and maintenance windows.
-//! The tests of this file share one ring with passwords and TLS.
+//! Tests the kubectl plugin and its web page, the chart's alerts and dashboard, hibernation and
+//! maintenance windows. The tests of this file share one ring with passwords and TLS.
 
 pub mod browser;
 pub mod programs;
@@ -52,7 +52,8 @@ fn shared() -> Result<(&'static TestCluster, &'static Namespace, TestRing<'stati
     Ok((cluster, namespace, ring))
 }
 
-/// Sends a command for each of 500 numbers, which replace `#`, and returns the replies.
+/// Sends `command` 500 times, with `#` replaced by a different number each time, and returns the
+/// replies.
 fn for_many_keys(command: &str) -> Result<String> {
     let lines: Vec<_> = (0..500)
         .map(|n| command.replace('#', &n.to_string()) + "\n")
@@ -186,7 +187,8 @@ fn open_rings_that_only_take_snapshots_keep_their_last_write_through_hibernation
             },
         });
         TestRing::manifest(&cluster, &namespace, &manifest.to_string())?.wait_ready()?;
-        // A later round stops right after the copies of the start.
+        // From the second round on, the ring hibernates right after its nodes have copied their
+        // data on resuming.
         for round in 1..=if test_tier::is_long() { 3 } else { 1 } {
             plugin.run(&format!("cli {name} -- INCR rounds"))?;
             plugin.run(&format!("hibernate {name} --yes --timeout 4m"))?;
@@ -261,7 +263,8 @@ fn lose_a_leader(
     prometheus.wait_alerts(&ALERTS, false)?;
     page.photograph("healed")?;
 
-    // The operator quotes a wrong value in the status.
+    // The operator quotes an invalid value in the status, and the page must show it as text, not as
+    // HTML.
     let markup = "<img src=x>";
     ring.patch(&json!({"metadata": {"annotations": {"dynomite.io/update-images": markup}}}))?;
     page.wait(1, "#details", markup)?;
@@ -271,7 +274,8 @@ fn lose_a_leader(
     page.wait(1, ".outdated", "does not answer")
 }
 
-/// Repeats a command until its node stops. `words` begin with the pause in seconds.
+/// Repeats a Redis command until its node stops. `words` has the interval in seconds, followed by
+/// the command.
 fn repeat(node: &str, words: &str, replies: Stdio) -> Result<Background> {
     let exec = format!(
         "exec -n {} {node} -c store -- redis-cli -s /run/dynomite/engine.sock -r -1 -i {words}",
@@ -340,7 +344,7 @@ fn hibernate(cluster: &TestCluster, ring: &TestRing<'_>, prometheus: &Prometheus
     prometheus.wait_result("dynomite_cluster_hibernated{namespace='$namespace'} == 1")?;
     prometheus.wait_alerts(&ALERTS, false)?;
 
-    // A ring that should run and cannot is an outage.
+    // A ring that should be running but cannot be scheduled is an outage, so the alerts must fire.
     let cordon = Cordon::all(cluster)?;
     PLUGIN.run("resume --no-wait")?;
     prometheus.wait_alerts(&ALERTS, true)?;

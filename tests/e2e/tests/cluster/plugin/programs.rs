@@ -12,7 +12,8 @@ use serde_json::Value;
 
 pub const LIMIT: Duration = Duration::from_mins(4);
 
-/// The plugin, set to a namespace. Its arguments are separated by blanks.
+/// Runs the plugin in a namespace. Its methods take the arguments as one string, separated by
+/// spaces.
 #[derive(Clone, Copy)]
 pub struct Plugin<'a>(pub &'a str);
 
@@ -54,7 +55,7 @@ impl Plugin<'_> {
     }
 }
 
-/// A program that ends when this is dropped.
+/// A program that is killed when this is dropped.
 pub struct Background(Child);
 
 impl Background {
@@ -62,11 +63,13 @@ impl Background {
         Ok(Self(command.stdin(Stdio::null()).spawn()?))
     }
 
-    /// Starts a server that chooses its port, and prints it after `mark`. Returns `host:port`.
+    /// Starts a server that chooses its own port and prints it after the text `mark`. Returns the
+    /// process and `host:port`.
     pub fn server(command: &mut Command, mark: &str) -> Result<(Self, String)> {
         let (reader, writer) = std::io::pipe()?;
         let server = Self::start(command.stdout(writer.try_clone()?).stderr(writer))?;
-        // The command holds the pipe open, which would hide the end of a server that fails.
+        // Close the copies of the pipe that `command` holds. Otherwise the read below would block
+        // for ever if the server fails.
         command.stdout(Stdio::null()).stderr(Stdio::null());
         let mut lines = BufReader::new(reader).lines().map_while(Result::ok);
         let port = lines.find_map(|line| {
@@ -115,7 +118,7 @@ pub fn curl(arguments: &[&str]) -> Result<Value> {
     Ok(serde_json::from_str(&output(command, None)?)?)
 }
 
-/// A path among the files that stay after the tests, for people to look at.
+/// A path in the directory of artifacts, which are kept after the tests for inspection.
 pub fn artifact(name: &str) -> Result<PathBuf> {
     let directory = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("plugin");
     std::fs::create_dir_all(&directory)?;

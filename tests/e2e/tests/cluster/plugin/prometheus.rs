@@ -22,7 +22,8 @@ const VALUES: &str = "metrics:
     enabled: true
     for: {DynomiteUnavailable: 2s, DynomiteNoHeadroom: 2s, DynomiteNotReady: 2s}";
 
-/// Whether a query needs another datacenter, an archive or a store on disk, which the ring of these tests lacks.
+/// Whether a query needs another datacenter, an archive or a disk-based store, none of which the
+/// ring of these tests has.
 fn needs_another_ring(query: &str) -> bool {
     [
         "cluster_archive_",
@@ -171,7 +172,8 @@ impl Prometheus {
         })
     }
 
-    /// Waits until the alerts fire or are silent. A failed scrape does not count as silence.
+    /// Waits until the alerts fire or, if `fire` is false, do not fire. An alert that is absent
+    /// only because a scrape failed does not count.
     pub fn wait_alerts(&self, names: &[&str], fire: bool) -> Result<()> {
         let operator = if fire { "and" } else { "unless" };
         names.iter().try_for_each(|name| self.wait_result(&format!(

@@ -1,4 +1,4 @@
-//! Real troubles, and the first line that `status` prints for each.
+//! Causes real failures, and checks the first line that the plugin's `status` prints for each.
 
 use anyhow::{Context as _, Result};
 use dynomite_e2e::cluster::variable;
@@ -30,7 +30,8 @@ fn manifest(racks: &[&str]) -> Result<Value> {
     }))
 }
 
-/// Also records the status, which the plugin's own tests replay.
+/// Waits until the first line of `status` contains `cause`. Also records the ring's status, which
+/// the plugin's own tests replay.
 fn expect(ring: &TestRing<'_>, trouble: &str, cause: &str) -> Result<()> {
     std::fs::write(
         artifact(&format!("{trouble}.txt"))?,
@@ -76,7 +77,8 @@ fn the_first_line_names_the_cause_of_five_troubles() -> Result<()> {
         &format!("Kubernetes node {machine} is NotReady"),
     )
     .and_then(|()| {
-        // Without its hard state, the second node cannot know what it has promised.
+        // Delete the second node's ballot file (Raft's hard state), so that it cannot know how it
+        // has voted.
         std::fs::remove_file(
             small_disk::root(text(&other["metadata"]["uid"]))?.join("data/log/ballot"),
         )?;

@@ -1,4 +1,4 @@
-//! Restores that are interrupted: part after part of the system is killed on the way.
+//! Interrupted restores: one part of the system after another is killed while a restore runs.
 
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ const PHASES: [&str; 6] = [
     "Completed",
 ];
 
-/// The part to kill, and the earliest phase for it. The test may miss a phase and strike
-/// in a later one.
+/// The part to kill, and the earliest phase in which to kill it. If the test misses that phase, it
+/// kills the part in a later phase.
 const STRIKES: [(Part, &str); 3] = [
     (Part::OperatorAndSidecar, "Staging"),
     (Part::Pod, "Holding"),

@@ -1,4 +1,4 @@
-//! Backups into a real S3 server, and what comes back out of them.
+//! Backups to a real S3 server, and restores from them.
 //!
 //! All tests share one ring and one server.
 
@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 
 /// How long a backup or a restore of little data may take.
 pub(crate) const DONE_WITHIN: Duration = Duration::from_mins(2);
-/// Keys of one kind that each filling writes, besides those of every type.
+/// The `keys` argument of each call of `fill`: how many keys it writes besides its fixed samples.
 const KEYS: usize = 500;
 
 struct Fixture {
@@ -32,7 +32,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// Server and ring, made when they are asked for first.
+    /// Returns the S3 server and the ring, and creates them on first use.
     fn get() -> Result<&'static Self> {
         static FIXTURE: OnceLock<Fixture> = OnceLock::new();
         if let Some(fixture) = FIXTURE.get() {
@@ -49,7 +49,8 @@ impl Fixture {
         ObjectStorage::of(&self.cluster, self.namespace)
     }
 
-    /// A ring that may be backed up, Ready. It differs from the example in `changes`.
+    /// Applies the example ring with a backup store and with `changes`, and waits until it is
+    /// Ready.
     fn ring(&self, name: &str, changes: &Value) -> Result<TestRing<'_>> {
         let ring = TestRing::manifest(&self.cluster, self.namespace, &manifest(name, changes)?)?;
         ring.wait_ready()?;
@@ -91,7 +92,8 @@ impl Fixture {
         self.completed("dynb", name)
     }
 
-    /// Asks for a backup to be loaded, and waits until it is found out what it is worth.
+    /// Requests the verification of a backup, and waits until its condition `Verified` has the
+    /// `expected` status.
     fn verified(&self, name: &str, expected: &str) -> Result<Value> {
         let what = format!("dynb/{name}");
         let request = r#"{"spec":{"verify":true}}"#;
@@ -116,7 +118,8 @@ impl Fixture {
         self.cluster.json(&["-n", NAMESPACE, "get", "dynb", name])
     }
 
-    /// Asks for a restore of some of the ring, or of all of it: `of` is added to its spec.
+    /// Creates a restore. `of` is merged into its spec, and can limit the restore to a part of the
+    /// ring.
     fn begin_restore(&self, name: &str, from: &Value, of: &Value) -> Result<()> {
         let mut object = json!({
             "apiVersion": "dynomite.io/v1alpha1",
@@ -130,7 +133,7 @@ impl Fixture {
         self.cluster.apply(NAMESPACE, &object.to_string())
     }
 
-    /// The same, and waits for its end.
+    /// Like [`Self::begin_restore`], and waits until the restore is completed.
     fn restore_some(&self, name: &str, from: &Value, of: &Value) -> Result<Value> {
         self.begin_restore(name, from, of)?;
         self.completed("dynr", name)
@@ -140,7 +143,7 @@ impl Fixture {
         self.restore_some(name, from, &json!({}))
     }
 
-    /// Fills a ring through one of its nodes with what `seed` names.
+    /// Fills a ring through one of its nodes, with data derived from `seed`.
     fn fill(&self, ring: &TestRing<'_>, seed: &str) -> Result<()> {
         let pods = ring.pod_uids()?;
         let pod = pods.keys().next().context("the ring has pods")?;
@@ -153,7 +156,7 @@ fn whole(ring: &TestRing<'_>) -> Result<DataDigest> {
     Ok(in_sync(ring)?.into_iter().sum())
 }
 
-/// The time, as a person would write it.
+/// The current time in whole seconds, as a user would write it in a restore.
 fn now() -> Result<String> {
     let date = std::process::Command::new("date")
         .args(["-u", "+%Y-%m-%dT%H:%M:%SZ"])
@@ -161,7 +164,7 @@ fn now() -> Result<String> {
     Ok(String::from_utf8(date.stdout)?.trim().to_owned())
 }
 
-/// The bucket of the server, as `spec.backup` names it.
+/// The S3 server's bucket, as a value for `spec.backup.stores`.
 pub(crate) fn stores() -> Value {
     json!([{
         "name": "main",
@@ -190,7 +193,8 @@ fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
         .unwrap_or_default()
 }
 
-/// Backups by object and by annotation are there, with a manifest that counts every key.
+/// Backups requested by a resource and by an annotation are in the bucket, with a manifest that
+/// counts every key.
 #[test]
 fn a_backup_that_is_completed_lies_in_the_bucket() -> Result<()> {
     let fixture = Fixture::get()?;
@@ -248,7 +252,8 @@ fn a_backup_that_is_completed_lies_in_the_bucket() -> Result<()> {
     refuse_a_backup(fixture, &ring)
 }
 
-/// A bucket refuses a wrong key, at an endpoint with a password in it. No open place shows either.
+/// Makes a backup fail with a wrong access key, at an endpoint URL that contains a password.
+/// Neither secret may leak into logs, Events or statuses.
 fn refuse_a_backup(fixture: &Fixture, ring: &TestRing<'_>) -> Result<()> {
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "wrong"},
@@ -275,14 +280,15 @@ fn refuse_a_backup(fixture: &Fixture, ring: &TestRing<'_>) -> Result<()> {
         Ok(status.contains("Forbidden").then_some(()).ok_or(status))
     })?;
     canary::check(&fixture.cluster, NAMESPACE, &[CANARY])?;
-    // With the wrong key, the deletion would try for five minutes to clean the bucket.
+    // Correct the key first. With the wrong key, the deletion would keep trying to clean up the
+    // bucket for five minutes.
     refusing["credentialsSecret"] = SECRET.into();
     ring.patch(&json!({"spec": {"backup": {"stores": [stores()[0], refusing]}}}))?;
     fixture.kubectl(&["delete", "dynb", "refused"])?;
     ring.patch(&json!({"spec": {"backup": {"stores": stores()}}}))
 }
 
-/// A store loads what was backed up, and one bit that is another one in the bucket is found.
+/// Verification loads a good backup into a store, and detects a single flipped bit in the bucket.
 #[test]
 fn a_backup_is_proven_and_a_changed_one_is_found() -> Result<()> {
     let fixture = Fixture::get()?;
@@ -320,7 +326,7 @@ fn a_backup_is_proven_and_a_changed_one_is_found() -> Result<()> {
     canary::check(&fixture.cluster, NAMESPACE, &[CANARY])
 }
 
-/// A node's answer to the old REST call `status`.
+/// A node's answer to Dynomite-manager's REST call `status`.
 fn rest_status(fixture: &Fixture, pod: &str) -> Result<Value> {
     let pods = format!("/api/v1/namespaces/{NAMESPACE}/pods");
     let path = format!("{pods}/{pod}:8080/proxy/REST/v1/admin/status");
@@ -328,7 +334,8 @@ fn rest_status(fixture: &Fixture, pod: &str) -> Result<Value> {
     Ok(serde_json::from_str(&text)?)
 }
 
-/// Waits until a node says that a process of it runs, or does not.
+/// Waits until a node reports that one of its processes is running or, if `alive` is false,
+/// stopped.
 fn wait_alive(fixture: &Fixture, pod: &str, process: &str, alive: bool) -> Result<()> {
     let what = format!("{process} of {pod} to be {alive}");
     wait_for(&what, DONE_WITHIN, || {
@@ -355,13 +362,14 @@ fn wait_last_run(fixture: &Fixture, field: &str, object: &Value) -> Result<()> {
     })
 }
 
-/// The old REST calls: a person stops and starts a node's processes, and has the ring backed up.
+/// Tests Dynomite-manager's REST calls: an administrator stops and starts a node's processes, and
+/// requests a backup.
 #[test]
 fn people_stop_start_and_back_up_by_rest() -> Result<()> {
     let fixture = Fixture::get()?;
     let ring = fixture.ring("ring", &json!({}))?;
     fixture.fill(&ring, "rest")?;
-    // Not the node that takes the writes.
+    // Use a different node from the one through which the test writes.
     let pod = "ring-dc1-b-0";
     let back = Duration::from_mins(1);
     let admin = Person::with(&fixture.cluster, &ring, "admin-tls")?;
@@ -426,8 +434,8 @@ fn people_stop_start_and_back_up_by_rest() -> Result<()> {
     Ok(())
 }
 
-/// A wrong deploy is taken back by a date, as a person in a hurry does it: what was written later
-/// is gone, what was deleted is there, and the backup that was taken since is another one.
+/// Undoes a bad deploy by restoring to a date, as an administrator in a hurry would. Later writes
+/// must be gone, deleted keys must be back, and a backup taken after that date must not be used.
 #[test]
 fn a_ring_is_restored_in_place() -> Result<()> {
     let fixture = Fixture::get()?;
@@ -435,7 +443,8 @@ fn a_ring_is_restored_in_place() -> Result<()> {
     fixture.fill(&ring, "good")?;
     let before = in_sync(&ring)?;
     let good = fixture.backup("in-place")?;
-    // Times have whole seconds: one in which it ended could be before its end.
+    // Timestamps have whole seconds. Wait for the next second, so that the restore's date is
+    // certainly after the end of the backup.
     let ended = text(&good, "/status/completedAt").to_owned();
     let then = wait_for("the next second", Duration::from_secs(5), || {
         let now = now()?;
@@ -495,8 +504,8 @@ fn a_token_comes_back_after_losing_all_replicas() -> Result<()> {
     Ok(())
 }
 
-/// A refresh discards the writes to a test ring. `source` selects one of several rings
-/// that had the same name.
+/// Checks that a refresh from a backup discards the writes to a test ring. `source` selects one of
+/// several source rings that had the same name.
 fn refreshed(
     fixture: &Fixture,
     ring: &TestRing<'_>,
@@ -526,8 +535,9 @@ fn refreshed(
     Ok(())
 }
 
-/// All is lost, volumes included: a ring of another name and size begins with the backup, and so
-/// does one of the same name, though the record of its tokens says that it has served.
+/// A ring is lost with all its volumes. A new ring with another name and size starts from the
+/// backup. So does a ring with the same name, although the old token record says that this ring has
+/// already served.
 #[test]
 fn a_lost_ring_comes_back_under_another_name_and_size_and_under_its_own() -> Result<()> {
     let fixture = Fixture::get()?;
@@ -562,20 +572,22 @@ fn a_lost_ring_comes_back_under_another_name_and_size_and_under_its_own() -> Res
         refreshed(fixture, &again, &source, before)?;
     }
     fixture.kubectl(&["delete", "dyn", "again", "--timeout=120s"])?;
-    // The tests that follow find it there.
+    // Recreate the shared ring, which the following tests need.
     let ring = fixture.ring("ring", &of_bootstrap)?;
     let after = whole(&ring)?;
     ensure!(before == after, "{before:?} was there, {after:?} came back");
     if has_databases {
         databases::check(&fixture.cluster, &ring, "lost")?;
-        // Later tests compare a backup's count of keys with database 0.
+        // Clear the other databases, because later tests compare a backup's key count with that of
+        // database 0.
         databases::clear(&fixture.cluster, &ring)?;
     }
     Ok(())
 }
 
-/// Three restores keep every key, type and expiry: the file of a standalone Redis; one token from
-/// a backup that lost its resource, while the other token serves; and Dynomite-manager's files.
+/// Three restores keep every key, type and expiry time: from the RDB file of a standalone Redis; of
+/// one token, from a backup whose resource was deleted, while the other token serves; and from
+/// Dynomite-manager's files.
 #[test]
 fn files_of_others_and_single_tokens_are_restored() -> Result<()> {
     let fixture = Fixture::get()?;

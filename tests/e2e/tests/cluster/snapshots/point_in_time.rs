@@ -1,4 +1,5 @@
-//! A ring with an archive undoes a mistake, undoes a restore, and outlives all its volumes.
+//! Point-in-time recovery: a ring with an archive undoes a mistake, undoes a restore, and survives
+//! the loss of all its volumes.
 
 use std::time::{Duration, Instant};
 
@@ -17,9 +18,10 @@ const PLUGIN: Plugin<'_> = Plugin(NAMESPACE);
 const POD: &str = "past-dc1-a-0";
 /// Enough keys to reach every token.
 const COUNTERS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
-/// So many rounds of increments go through one `kubectl exec`.
+/// How many increments of each counter are sent through one `kubectl exec`.
 const ROUND: usize = 20;
-/// What the loss of a whole ring may cost with the default interval.
+/// How many seconds of writes may be lost with a whole ring, at the archive's default upload
+/// interval.
 const LOSS: Duration = Duration::from_secs(15);
 
 /// Gives a ring an encrypted archive. `None` with Netflix's engine, which keeps no log.
@@ -62,11 +64,12 @@ fn an_archive_undoes_a_deletion_and_a_restore() -> Result<()> {
     ensure!(whole(&ring)? == data_later, "the restore is not undone");
     databases::check(&fixture.cluster, &ring, "later")?;
     wait_for_window(&ring, text(&forth, "/status/committedAt").parse()?)?;
-    // The window from before the restores is still there.
+    // The recovery window from before the restores must still be listed.
     let listed = PLUGIN.run("backups ring")?;
     ensure!(listed.matches("Z to ").count() >= 2, "{listed}");
     canary::check(&fixture.cluster, NAMESPACE, &[CANARY, "canary:"])?;
-    // Later tests compare a backup's count of keys with database 0.
+    // Clear the other databases, because later tests compare a backup's key count with that of
+    // database 0.
     databases::clear(&fixture.cluster, &ring)
 }
 
@@ -110,7 +113,8 @@ fn restore(fixture: &Fixture, ring: &TestRing<'_>, name: &str, time: &str) -> Re
     Ok(done)
 }
 
-/// The steps of the guide. One of the deleted keys is written anew, and must keep its new value.
+/// Follows the guide's steps for undoing a deletion. One of the deleted keys is written again, and
+/// must keep its new value.
 fn undo_a_deletion(fixture: &Fixture, ring: &TestRing<'_>) -> Result<()> {
     let ask = |text: &str| ask_engine(&fixture.cluster, ring, "ring-dc1-a-0", text);
     let keys: Vec<_> = (0..KEYS).map(|it| format!("canary:plain:{it}")).collect();
@@ -150,7 +154,7 @@ fn lose_under_load(fixture: &Fixture, ring: &TestRing<'_>) -> Result<Vec<Instant
         ask_engine(&fixture.cluster, ring, POD, &round)?;
         rounds.extend([Instant::now(); ROUND]);
     }
-    // A sidecar that is told to end would upload the rest.
+    // Freeze the pods first, because a sidecar that gets SIGTERM would upload the remaining writes.
     harm::signal_all(pods.values(), "STOP")?;
     let own = "app.kubernetes.io/instance=past";
     fixture.kubectl(&["delete", "dyn", "past", "--wait=false"])?;

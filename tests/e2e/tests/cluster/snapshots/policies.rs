@@ -35,7 +35,8 @@ fn backups_are_sealed_and_go_when_the_spec_says_so() -> Result<()> {
         "--from-literal=password=p@ss",
     ];
     fixture.kubectl(&[&["create", "secret", "generic", "proxy-login"], &login[..]].concat())?;
-    // The server answers requests for other hosts, as a proxy does. The endpoint's port is closed.
+    // The S3 server also acts as the proxy, because it answers requests for any host. The
+    // endpoint's own port is closed, so the backup can succeed only through the proxy.
     let mut stores = stores();
     stores[0]["s3"]["endpoint"] = "http://127.0.0.1:8333".into();
     stores[0]["proxy"] = json!({"url": super::ENDPOINT, "credentialsSecret": "proxy-login"});
@@ -61,7 +62,7 @@ fn backups_are_sealed_and_go_when_the_spec_says_so() -> Result<()> {
     ring.wait_ready()?;
     ensure!(whole(&ring)? == before, "the ring has what was sealed");
 
-    // One is kept: the next one takes its place.
+    // The retention keeps only one backup, so the next backup replaces the first.
     let object = json!({
         "apiVersion": "dynomite.io/v1alpha1",
         "kind": "DynomiteBackup",
@@ -75,7 +76,7 @@ fn backups_are_sealed_and_go_when_the_spec_says_so() -> Result<()> {
     // A cancelled backup leaves nothing behind, and neither does a backup that is
     // deleted with its resource.
     let target = &ring.rack_targets()?[0];
-    // Without more data, even a limited backup could end between two polls.
+    // Add data, because otherwise even a bandwidth-limited backup could finish between two polls.
     Load::start_program("dynomite-history", &["bulk", target, "4"])?.output()?;
     backup["bandwidthLimit"] = "64Ki".into();
     fixture.ring("ring", &json!({"backup": backup}))?;

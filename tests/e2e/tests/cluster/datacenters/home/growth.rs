@@ -1,4 +1,4 @@
-//! Linked rings grow, lose their home and rebuild it, by the commands of the manual.
+//! Linked rings grow, lose their home datacenter and rebuild it, using the commands of the manual.
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
@@ -29,7 +29,8 @@ fn grow(regions: &Regions<'_>) -> Result<()> {
         far.namespace.name
     );
 
-    // Only the following ring sees this request, which needs its keys on one node.
+    // Only the follower datacenter sees this request. It needs both keys on one node, so the
+    // rescale must ask for consent.
     ensure!(far.cli(&["MSETNX", "left", "1", "right", "2"])? == "1");
     let refusal = Plugin(&near.namespace.name).try_run(&command)?;
     let is_told = refusal.stderr.contains("datacenter dc2") && refusal.stderr.contains("allow");
@@ -45,7 +46,7 @@ fn grow(regions: &Regions<'_>) -> Result<()> {
     regions.check()
 }
 
-/// `spec` is from before the growth and the failover.
+/// Recreates the former home from `spec`, its spec from before the rescale and the failover.
 fn rebuild_home(regions: &mut Regions<'_>, spec: &Value) -> Result<()> {
     let (near, far) = (&mut regions.near, &regions.far);
     near.namespace

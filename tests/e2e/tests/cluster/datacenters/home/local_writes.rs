@@ -1,4 +1,5 @@
-//! Both regions write the same keys, and the following region answers its writes itself.
+//! Local writes: both regions write the same keys, and the follower region acknowledges its writes
+//! without waiting for the home.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -90,7 +91,8 @@ impl Regions<'_> {
         self.check_delivery()
     }
 
-    /// The clients end first, because the home may lose its own writes of the last second.
+    /// Cuts the power during a partition. The clients are stopped first, because the home may lose
+    /// its own writes of the last second.
     fn cut_power_in_partition(&mut self) -> Result<()> {
         let partition = Partition::begin()?;
         let loads = self.share("power-apart")?;
@@ -104,7 +106,8 @@ impl Regions<'_> {
         self.check_delivery()
     }
 
-    /// The home's stores lose the last deliveries, and the journals keep them.
+    /// Cuts the power while local writes are being delivered to the home. The home's stores lose
+    /// the last of those writes, but the follower's journals still have them.
     fn cut_power_while_delivering(&mut self) -> Result<()> {
         let load = self.far.start_sharing("power-linked")?;
         self.cut_power()?;
@@ -165,7 +168,8 @@ impl Regions<'_> {
         power::cut(&pods).map(drop)
     }
 
-    /// Writes become pending again when a node copies a home that has lost them, so the check may repeat.
+    /// Waits until all local writes have reached the home. The check is retried, because writes
+    /// become pending again when a node copies its data from a home that has lost them.
     fn check_delivery(&self) -> Result<()> {
         self.far
             .wait_journals("the delivery", |it| it["pending"] == 0)?;

@@ -34,7 +34,7 @@ fn regions_with_a_home_lose_no_write_and_end_up_equal() -> Result<()> {
     })
 }
 
-/// Runs a test on two regions that have joined.
+/// Runs a test on two linked regions.
 fn with_regions(prefix: &str, size: usize, test: fn(&mut Regions<'_>) -> Result<()>) -> Result<()> {
     let cluster = TestCluster::from_env()?;
     let _operator = Operator::ensure(&cluster)?;
@@ -85,7 +85,7 @@ impl Regions<'_> {
         Ok(())
     }
 
-    /// Runs a fault while a client counts in each region, and then checks all data.
+    /// Injects a fault while a client increments counters in each region, and then checks all data.
     fn stage(&mut self, name: &str, fault: impl Fn(&Self) -> Result<()>) -> Result<Vec<Counters>> {
         let began = Instant::now();
         let loads = [
@@ -109,7 +109,7 @@ impl Regions<'_> {
         Ok(clients)
     }
 
-    /// Ends the clients, and adds their `INCR`s to the expected counts.
+    /// Stops the clients, and adds their `INCR`s to the expected counts.
     fn count(&mut self, loads: impl IntoIterator<Item = Load>) -> Result<Vec<Counters>> {
         let mut clients = Vec::new();
         for load in loads {
