@@ -111,8 +111,8 @@ impl Load {
     }
 
     /// Starts a load that writes through `targets`, a comma-separated list, and reads all keys back
-    /// when it stops. Its keys begin with `prefix`, and `more` are options of `dynomite-load
-    /// hammer`.
+    /// when it stops. Its keys begin with `prefix`, and `more` are options of
+    /// `dynomite-load hammer`.
     pub fn writing(ring: &TestRing, targets: &str, prefix: &str, more: &[&str]) -> Result<Self> {
         let mut args = vec!["hammer", "--targets", targets, "--prefix", prefix];
         let is_local = ring.get()?["spec"]["consistency"]["read"] == "DC_ONE";

@@ -18,8 +18,8 @@ use crate::{filesystem, process, tools, workspace};
 const MAX_DEPTH: usize = 12;
 
 /// The public key with which Debian signs the package lists of Debian 13, valid until 2033. Other
-/// distributions do not ship it. Its fingerprint is `4158 7F7D B8C7 74BC CF13 1416 762F 67A0 B2C3
-/// 9DE4`.
+/// distributions do not ship it. Its fingerprint is
+/// `4158 7F7D B8C7 74BC CF13 1416 762F 67A0 B2C3 9DE4`.
 const RELEASE_KEY: &str = include_str!("../../config/debian-13-release-key.asc");
 
 pub const DEBIAN_13: &str = "trixie";

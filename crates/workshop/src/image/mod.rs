@@ -191,8 +191,8 @@ pub fn build(arguments: &Arguments, stages: &mut Stages) -> Result<()> {
     Ok(())
 }
 
-/// The archives built so far, sorted by name. Each is accepted by `ctr images import`, `kind load
-/// image-archive` and `docker load`.
+/// The archives built so far, sorted by name. Each is accepted by `ctr images import`,
+/// `kind load image-archive` and `docker load`.
 pub fn built() -> Vec<PathBuf> {
     records().keys().map(|name| archive(name)).collect()
 }
