@@ -329,7 +329,7 @@ pub fn find(options: &ClusterOptions) -> Result<RunningCluster> {
     if options.is_existing() {
         ensure!(
             options.provider.is_none(),
-            "--provider makes a cluster, --context and --kubeconfig name an existing one: choose"
+            "--provider creates a cluster, but --context and --kubeconfig select an existing cluster: use only one of the two"
         );
         return existing::find(options, &mut stages);
     }
@@ -386,7 +386,7 @@ pub fn load(cluster: &RunningCluster, archives: &[PathBuf], stages: &mut Stages)
             }
             ClusterOrigin::Kind(name) => kind::load(name, &archive),
             ClusterOrigin::Named => bail!(
-                "images cannot be loaded into a cluster that we did not make: push them to a \
+                "images cannot be loaded into an existing cluster: push them to a \
                  registry it can pull from"
             ),
         })?;

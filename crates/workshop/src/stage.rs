@@ -117,7 +117,7 @@ impl Stages {
         );
         if ended.processor.as_secs() > 0 {
             line = format!(
-                "{line}, with {} of processor time",
+                "{line}, with {} of CPU time",
                 seconds(ended.processor)
             );
         }
@@ -291,7 +291,7 @@ impl Latest {
         let message: String = self.message.trim().chars().take(LONGEST).collect();
         let separator = if message.is_empty() { "" } else { ": " };
         format!(
-            "    {name}: goes on after {}{}{separator}{message}",
+            "    {name}: still running after {}{}{separator}{message}",
             seconds(took),
             position.unwrap_or_default()
         )
@@ -355,12 +355,12 @@ mod tests {
             processor: Duration::ZERO,
         };
         let took = Duration::from_secs(30);
-        assert_eq!(latest.line("x", took), "    x: goes on after 30.0 s");
+        assert_eq!(latest.line("x", took), "    x: still running after 30.0 s");
         latest.message = "  Compiling serde\n".to_owned();
         latest.position = Some((3, 9));
         assert_eq!(
             latest.line("x", took),
-            "    x: goes on after 30.0 s, 3 of 9: Compiling serde"
+            "    x: still running after 30.0 s, 3 of 9: Compiling serde"
         );
     }
 

@@ -97,7 +97,7 @@ fn lock(layout: &Layout) -> Result<File> {
     }
     let file = File::create(&path).with_context(|| format!("creating {}", path.display()))?;
     if file.try_lock().is_err() {
-        println!("another command is changing this cluster; waiting for it to end");
+        println!("another command is changing this cluster; waiting for it to finish");
         file.lock()?;
     }
     Ok(file)

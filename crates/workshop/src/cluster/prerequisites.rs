@@ -15,11 +15,11 @@ const NEEDS: &[NeededProgram] = &[
     need("ctr", "containerd", "loads images into the nodes"),
     need("runc", "runc", "starts one container"),
     need("catatonit", "catatonit", "holds a pod's namespaces"),
-    need("curl", "curl", "makes volumes at the API server"),
+    need("curl", "curl", "creates volumes through the API server"),
     need("nft", "nftables", "kube-proxy routes Services with it"),
-    need("ip", "iproute2", "makes the nodes' network"),
+    need("ip", "iproute2", "creates the nodes' network"),
     need("nsenter", "util-linux", "enters a node's network"),
-    need("unshare", "util-linux", "makes the cluster's namespaces"),
+    need("unshare", "util-linux", "creates the cluster's namespaces"),
     need("mount", "mount", "kubelet mounts volumes with it"),
 ];
 
@@ -43,7 +43,7 @@ pub(super) fn check() -> Result<()> {
     ensure!(
         cfg!(target_os = "linux") && rustix::process::geteuid().is_root(),
         "the embedded cluster needs Linux and root, for its namespaces and mounts; run this as \
-         root, or install Docker and kind, or name an existing cluster with --context"
+         root, or install Docker and kind, or select an existing cluster with --context"
     );
     Hierarchies::find()?;
     if process::find("unshare").is_some() {

@@ -75,7 +75,7 @@ impl Client {
             .context("redis-cli has no input")?;
         input
             .write_all(format!("{command}\n").as_bytes())
-            .context("redis-cli has ended")?;
+            .context("redis-cli has exited")?;
         self.answers
             .recv_timeout(ANSWERS_WITHIN)
             .context("redis-cli gave no answer")

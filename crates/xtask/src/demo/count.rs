@@ -70,7 +70,7 @@ impl Count {
         say(&format!("\n{}\n", self.view));
         let under_faults = self.writes.acknowledged.len();
         say(&format!(
-            "During the faults, {under_faults} writes were acknowledged and {} got an error. The longest pause was {:.1} s.",
+            "During the faults, {under_faults} writes were acknowledged and {} got an error. The longest gap between two acknowledged writes was {:.1} s.",
             self.writes.failed,
             self.writes.longest_pause.as_secs_f64()
         ));

@@ -35,7 +35,7 @@ pub(super) fn inject(
     if !matches!(cluster.origin, ClusterOrigin::Embedded(_)) {
         stages.skip(
             "switch a zone off",
-            "only the embedded cluster has a power switch",
+            "only the embedded cluster can power off a zone",
         );
         return announce(
             stages,
@@ -53,7 +53,7 @@ pub(super) fn inject(
                 ]);
                 process::run(delete.args(pods.map(|node| &node.name)), stage)?;
                 heal(
-                    &ring.follow(cluster, "miss its pods", |ring| !ring.is_whole(), stage)?,
+                    &ring.follow(cluster, "become unready", |ring| !ring.is_whole(), stage)?,
                     stage,
                 )
             },

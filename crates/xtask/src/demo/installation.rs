@@ -29,7 +29,7 @@ pub(super) fn install_operator(
     stages: &mut Stages,
 ) -> Result<()> {
     let helm = cluster::helm(stages)
-        .inspect_err(|error| println!("    no helm ({error:#}): plain manifests instead"))
+        .inspect_err(|error| println!("    Helm is unavailable ({error:#}), so the demo installs the plain manifests"))
         .ok();
     stages.run("operator", |stage| {
         for namespace in [OPERATOR_NAMESPACE, NAMESPACE] {

@@ -151,7 +151,7 @@ impl LocalRing {
         process::run(&mut self.command(&words), stage)?;
         let before = load.acknowledged();
         let goes_on = |ring: &Self| load.acknowledged() >= before + WRITES && is_reached(ring);
-        self.wait("go on", goes_on, stage)?;
+        self.wait("keep serving", goes_on, stage)?;
         for line in self.printed()?.lines().skip(known) {
             say(&format!("      {line}"));
         }

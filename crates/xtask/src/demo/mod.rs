@@ -93,12 +93,12 @@ pub(crate) fn archives() -> [PathBuf; 2] {
 fn check_prerequisites(arguments: &Arguments) -> Result<()> {
     ensure!(
         arguments.image.is_some() || !arguments.cluster.is_existing(),
-        "images cannot be loaded into a cluster that we did not make: build one by `cargo xtask \
-         images ours`, push it to a registry that the cluster can pull from, and name it by --image"
+        "images cannot be loaded into an existing cluster: build the image with `cargo xtask \
+         images ours`, push it to a registry that the cluster can pull from, and pass it with --image"
     );
     cluster::check_prerequisites(&arguments.cluster)?;
     if arguments.image.is_none() {
-        image::check_prerequisites().context("this machine cannot build the demo's images: build ours by `docker build`, push it, and name it by --image")?;
+        image::check_prerequisites().context("this machine cannot build the demo's images: build the operator's image with `docker build`, push it, and pass it with --image")?;
     }
     Ok(())
 }

@@ -76,7 +76,7 @@ impl Ring {
         Self {
             ready: current && condition.is_some_and(|condition| condition["status"] == "True"),
             message: condition.map_or_else(
-                || "the operator has not looked at it yet".to_owned(),
+                || "the operator has not reconciled the ring yet".to_owned(),
                 |condition| text(&condition["message"]),
             ),
             size: racks * usize::try_from(nodes_per_rack).unwrap_or(0),

@@ -27,8 +27,8 @@ const FOREIGN: [&str; 12] = [
 pub(super) fn page(definitions: &[Value]) -> Result<String> {
     let mut page = format!(
         "# Fields\n\n{GENERATED}\n\n\
-         This page lists the fields of the custom resources. A cluster gives the same texts, as in\n\
-         `kubectl explain dynomitecluster.spec.racks`. That command also shows the parts of\n\
+         This page lists the fields of the custom resources. You can read the same descriptions with\n\
+         `kubectl explain`, as in `kubectl explain dynomitecluster.spec.racks`. That command also shows the subfields of\n\
          Kubernetes' own types, such as `affinity`. See also [how to write values](values.md).\n"
     );
     for definition in definitions {

@@ -40,12 +40,12 @@ const SECTIONS: [(&str, &[&str]); 6] = [
 ];
 
 const INTRODUCTION: &str = "\
-Search this page for a word from `kubectl describe dyn NAME` or `kubectl events --for dyn/NAME`.
-The message beside the word names the object. The [runbooks](../runbooks/index.md) have the remedies.
+Search this page for a condition or a reason that you see in `kubectl describe dyn NAME` or `kubectl events --for dyn/NAME`.
+The message next to the reason tells you which object is affected. The [runbooks](../runbooks/index.md) explain how to fix each problem.
 
-A condition may also have the reason of a wait or of a node. A failure of the API server, of a
-bucket or of a node's transfer keeps its own reason, which is not listed here. Read its message, and
-the runbook for [backups](../runbooks/backup-fails.md) or [restores](../runbooks/restore-fails.md).";
+The reason of a condition may also be listed under \"Waits and warnings\" or \"Reasons and findings of a node\".
+Errors from the API server, from a bucket or from a node's data transfer are reported with their own reasons, which are not listed here.
+For such an error, read its message and the runbook for [backups](../runbooks/backup-fails.md) or [restores](../runbooks/restore-fails.md).";
 
 pub(super) fn page(root: &Path) -> Result<String> {
     let crates = root.join("crates");
