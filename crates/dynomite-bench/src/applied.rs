@@ -1,5 +1,6 @@
-//! Waits until all stores of a candidate have applied its writes. A server may answer before its
-//! replicas have done their work, and that work belongs to the cost of a write.
+//! Waits until all stores of a candidate (a setup under test) have applied its writes. A server may
+//! reply before its replicas have applied a write, and their work is part of the cost of that
+//! write.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -7,17 +8,19 @@ use std::time::{Duration, Instant};
 
 use dynomite_rig::{Connection, PATIENCE, Reply};
 
-/// The pause of `eventually` would be a large part of a turn.
+/// The poll interval. That of `eventually` is too long: it would add much to a short measurement.
 const PAUSE: Duration = Duration::from_micros(200);
 
-/// The stores that have the same keys.
+/// A group of stores that replicate the same keys.
 pub struct Replicas {
-    /// A key of these stores that no load uses.
+    /// A key that these stores own and that no benchmark load uses. It is written last, to mark the
+    /// end of the writes.
     pub marker: String,
     pub stores: Vec<Connection>,
 }
 
-/// Stores apply writes in order, so a store that has a new marker has all earlier writes.
+/// Writes a new value to each marker key, and waits until every store has it. Stores apply writes
+/// in order, so a store with the new value also has all earlier writes.
 pub fn wait_until_applied(client: &mut Connection, all: &mut [Replicas]) {
     static MARKED: AtomicU64 = AtomicU64::new(0);
     let (value, began) = (

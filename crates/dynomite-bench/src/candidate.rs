@@ -1,4 +1,5 @@
-//! The programs that a benchmark compares. Each candidate has its own stores.
+//! A *candidate* is one of the setups that a benchmark compares, such as a bare store or a ring.
+//! Each candidate has its own stores.
 
 use std::any::Any;
 use std::fs;
@@ -31,7 +32,7 @@ pub const PRIMARY: &str = "primary";
 /// See [`Replicas::marker`].
 const MARKER: &str = "applied";
 
-/// The time of a message between far racks, in one direction.
+/// The one-way network latency between distant racks.
 pub const BETWEEN_RACKS: Duration = Duration::from_millis(1);
 
 #[derive(Clone)]
@@ -39,9 +40,10 @@ pub struct Candidate {
     pub name: &'static str,
     /// Where clients connect.
     pub address: SocketAddr,
-    /// Further nodes, which share the connections of a uniform load with `address`.
+    /// More nodes for clients. A uniform load spreads its connections over these addresses and
+    /// `address`.
     pub further_addresses: Vec<SocketAddr>,
-    /// The ports whose traffic is counted as that between racks.
+    /// The peer ports. Bytes received on them count as traffic between racks.
     peer_addresses: Vec<SocketAddr>,
     pub protocol: Protocol,
     /// The processes between clients and stores. The process at `address` comes first.
@@ -49,30 +51,32 @@ pub struct Candidate {
     pub stores: Vec<Pid>,
     /// What clients need, if the candidate requires TLS and a password.
     pub credentials: Option<Rc<Credentials>>,
-    /// The databases that the connections of a uniform load take in turn.
+    /// The databases that the connections of a uniform load select, round robin.
     pub databases: &'static [u8],
     /// Connects to all stores that replicate.
     pub replicas: Rc<dyn Fn() -> Vec<Replicas>>,
-    /// The processes and directories, which end with the candidate.
+    /// Owns the processes and directories, which are killed and removed when the candidate is
+    /// dropped.
     _running: Rc<dyn Any>,
 }
 
-/// What a client has observed of one load.
+/// The results of one load, as the client has measured them.
 pub struct Served {
     pub requests: u32,
     pub rate: f64,
-    /// The client's own seconds of a processor.
+    /// The CPU time of the client itself, in seconds.
     pub client: f64,
 }
 
-/// The cost of one load. The times are microseconds of a processor per request.
+/// The cost of one load. The times are microseconds of CPU time per request.
 pub struct Cost {
     /// Thousand requests per second.
     pub rate: f64,
     pub proxies: f64,
     pub stores: f64,
     pub client: f64,
-    /// The process with the most time. It limits the rate where each process has a processor of its own.
+    /// The CPU time of the busiest process. That process limits the rate if each process has its
+    /// own CPU.
     pub busiest: f64,
     /// Bytes between racks for each request.
     pub bytes: f64,
@@ -83,7 +87,8 @@ impl Cost {
         self.proxies + self.stores
     }
 
-    /// The time in the proxies, or in a bare store.
+    /// The CPU time of the processes that clients talk to: the proxies, or the store if there is no
+    /// proxy.
     pub fn of_front(&self) -> f64 {
         if self.proxies > 0.0 {
             self.proxies
@@ -112,7 +117,8 @@ impl Candidate {
         let ports = [(); 3].map(|()| free_port());
         let stores = ports.map(|port| {
             let dir = Dir::fresh();
-            // Redis' default, because nothing slows the primary down for its slower replica.
+            // Use Redis' default limit, because nothing throttles the primary when a replica falls
+            // behind.
             let mut settings = vec!["client-output-buffer-limit replica 256mb 64mb 60".to_owned()];
             settings
                 .extend((port != ports[0]).then(|| format!("replicaof 127.0.0.1 {}", ports[0])));
@@ -188,7 +194,8 @@ impl Candidate {
         }
     }
 
-    /// The same for a ring with one node in each rack, whose traffic between racks is counted.
+    /// Like [`Self::at_all_nodes`], for a ring with one node in each rack. Also counts the traffic
+    /// between racks.
     pub fn at_all_racks(name: &'static str, ring: &Rc<Ring>) -> Self {
         Self {
             peer_addresses: ring.nodes().iter().map(|it| ring.node(*it).peers).collect(),
@@ -301,7 +308,7 @@ impl Candidate {
         connect(self.address, self.credentials.as_deref())
     }
 
-    /// Connects to each address in turn, without end.
+    /// An endless iterator of new connections, round robin over the addresses.
     pub fn clients(&self) -> impl Iterator<Item = Connection> {
         let addresses = std::iter::once(&self.address).chain(&self.further_addresses);
         addresses
@@ -309,7 +316,7 @@ impl Candidate {
             .map(|it| connect(*it, self.credentials.as_deref()))
     }
 
-    /// The same candidate, once it requires these credentials.
+    /// The same candidate, with clients that log in with these credentials.
     pub fn requiring(self, credentials: Option<&Rc<Credentials>>) -> Self {
         Self {
             credentials: credentials.cloned(),
@@ -326,7 +333,7 @@ impl Candidate {
         }
     }
 
-    /// Seconds of a processor that the proxies and the stores have had.
+    /// The CPU seconds that the proxies and the stores have used so far.
     pub fn seconds(&self) -> [f64; 2] {
         [seconds(&self.proxies), seconds(&self.stores)]
     }
@@ -363,7 +370,8 @@ fn connect(address: SocketAddr, credentials: Option<&Credentials>) -> Connection
     }
 }
 
-/// Each round begins with another candidate, because a load can leave work for the next turn.
+/// Rotates the candidates, so that each round begins with a different candidate. Background work
+/// left by one load can slow down the next load, and must not always hit the same candidate.
 pub fn rotated<T>(mut candidates: Vec<T>, round: u32) -> Vec<T> {
     let first = round as usize % candidates.len();
     candidates.rotate_left(first);

@@ -45,7 +45,7 @@ impl Credentials {
         format!("tls-port {port}\ntls-cert-file {path}\ntls-key-file {path}\ntls-auth-clients no\n")
     }
 
-    /// The settings of a store that has no clear port, and requires the password.
+    /// The settings of a store that has no plaintext port, and requires the password.
     pub fn requiring_store(&self, dir: &Path, port: u16) -> String {
         let trusted = dir.join("ca.pem");
         fs::write(&trusted, self.0.pem()).unwrap();

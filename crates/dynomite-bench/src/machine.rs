@@ -1,4 +1,4 @@
-//! The processors of this machine, and their load.
+//! The CPUs of this machine: their number, their load, and pinning processes to them.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use dynomite_rig::usage;
 
-/// The processors that this thread may use.
+/// The CPUs that this thread may use.
 pub fn processors() -> Vec<usize> {
     let allowed = sched_getaffinity(None).unwrap();
     (0..CpuSet::MAX_CPU)
@@ -22,13 +22,14 @@ pub fn processor_count() -> u32 {
     processors().len().try_into().unwrap()
 }
 
-/// How many programs wanted a processor in the last minute, on average.
+/// The load average of the last minute.
 pub fn load() -> f64 {
     let text = fs::read_to_string("/proc/loadavg").unwrap();
     text.split(' ').next().unwrap().parse().unwrap()
 }
 
-/// The sentence that lets a reader judge the figures.
+/// A sentence with the number of CPUs and the load average, which a reader needs to judge the
+/// results.
 pub fn circumstances() -> String {
     format!(
         "{} processors for all programs; programs that ran or waited in the last minute: {}.",
@@ -37,7 +38,7 @@ pub fn circumstances() -> String {
     )
 }
 
-/// Keeps this thread, and all programs that it starts, on these processors.
+/// Pins this thread, and all programs that it starts, to these CPUs.
 pub fn stay_on(processors: &[usize]) {
     sched_setaffinity(None, &set_of(processors)).unwrap();
 }
@@ -45,7 +46,7 @@ pub fn stay_on(processors: &[usize]) {
 pub fn move_to(processors: &[usize], process: Pid) {
     for thread in usage::threads(process) {
         let moved = sched_setaffinity(Some(thread), &set_of(processors));
-        // A thread may have ended meanwhile.
+        // The thread may have exited since it was listed.
         assert!(matches!(moved, Ok(()) | Err(Errno::SRCH)), "{moved:?}");
     }
 }
@@ -58,7 +59,7 @@ fn set_of(processors: &[usize]) -> CpuSet {
     set
 }
 
-/// The processor time that these processes have had.
+/// The CPU seconds that these processes have used so far.
 pub fn seconds(processes: &[Pid]) -> f64 {
     processes
         .iter()
@@ -67,7 +68,8 @@ pub fn seconds(processes: &[Pid]) -> f64 {
         .sum()
 }
 
-/// The payload that both ends of the open connections to these addresses have received, by the kernel's count.
+/// The payload bytes that have been received on the open connections to these addresses, summed
+/// over both ends. The numbers are the kernel's, read with `ss`.
 pub fn received_bytes(addresses: &[SocketAddr]) -> f64 {
     if addresses.is_empty() {
         return 0.0;

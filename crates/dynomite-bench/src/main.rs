@@ -1,14 +1,14 @@
-//! The benchmarks. Each measures the project beside a baseline, and most write a section of
+//! The benchmarks. Each compares the project with a baseline, and most write a section of
 //! `docs/reference/performance.md`. `cargo xtask bench` builds and starts this program.
 //!
 //! - `writes`, `durability`, `power_cut`, `order`, `protocols`, `search`, `slow_leader`, `engine`, `stores`, `datacenters`, `rescale`, `snapshot`, `archive`: benchmarks on loopback
 //! - `cluster`: benchmarks on Kubernetes
-//! - `programs`: builds and fetches what a benchmark starts; `candidate`, `credentials`: starts it
+//! - `programs`: builds and fetches binaries; `candidate`, `credentials`: starts the setups to compare
 //! - `uniform_load`, `redis_benchmark`: the clients; `applied`: waits for the replicas
-//! - `machine`: the processors; `samples`, `page`: the results
+//! - `machine`: the CPUs; `samples`, `page`: the results
 //!
-//! The program has no tests, so that a test run need not compile it. Like the rig, it panics when a
-//! request fails.
+//! The program has no tests, so that a test run need not compile it. Like `dynomite-rig`, it panics
+//! when a request fails.
 
 mod applied;
 mod archive;
@@ -40,7 +40,7 @@ use clap::{Args, Parser, Subcommand, value_parser};
 
 use page::Page;
 
-/// Measures side by side with a baseline, and writes docs/reference/performance.md.
+/// Runs a benchmark against its baseline, and writes the results to docs/reference/performance.md.
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask bench")]
 struct Arguments {
@@ -52,17 +52,18 @@ struct Arguments {
 
 #[derive(Args)]
 struct Common {
-    /// Uses the development build, which builds sooner and runs slower. The page stays as it is.
+    /// Uses the development build, which compiles faster and runs slower. Does not update
+    /// performance.md.
     #[arg(long, global = true)]
     quick: bool,
     /// Number of rounds, of which the medians are reported. The default is 7 for `writes`, 5 for
     /// `stores` and `durability`, and otherwise 3.
     #[arg(long, global = true, value_parser = value_parser!(u32).range(1..))]
     rounds: Option<u32>,
-    /// A `dynomite` that is already built, for the rings on loopback.
+    /// The path of a prebuilt `dynomite` binary, for the rings that run on loopback.
     #[arg(long, global = true, value_name = "PATH", value_parser = programs::existing)]
     engine: Option<PathBuf>,
-    /// A `dynomite-sidecar` that is already built, for `archive` and `power-cut`.
+    /// The path of a prebuilt `dynomite-sidecar` binary, for `archive` and `power-cut`.
     #[arg(long, global = true, value_name = "PATH", value_parser = programs::existing)]
     sidecar: Option<PathBuf>,
 }
@@ -79,48 +80,52 @@ impl Common {
 
 #[derive(Subcommand)]
 enum Benchmark {
-    /// Quorum writes against a primary with two replicas and `WAIT 1`: throughput, processor time, memory
-    /// and latency. Then a failover, and rings of 12 and 48 nodes.
+    /// Compares quorum writes with a primary that has two replicas and `WAIT 1`: throughput, CPU
+    /// time, memory and latency. Also measures a failover, and rings of 12 and 48 nodes.
     Writes(writes::WritesOptions),
-    /// A ring with `durability: Disk` against a primary with `WAITAOF` and against etcd: writes a second on
-    /// this machine's disk, and with syncs of 2 ms.
+    /// Compares the write throughput of a ring with `durability: Disk`, a primary with `WAITAOF`,
+    /// and etcd: on this machine's disk, and on a simulated disk whose fsync takes 2 ms.
     Durability(durability::DurabilityOptions),
-    /// A power cut of a ring with `durability: Disk`: how long writes fail, beside the time to load the files.
+    /// Measures how long writes fail after a power cut of a ring with `durability: Disk`, and how
+    /// long loading the files takes.
     PowerCut(power_cut::PowerCutOptions),
-    /// One order against the classical mode and an earlier release: rates, processor time, latency, and a
-    /// leader's failover.
+    /// Compares the mode with leaders (one order) with the classical mode and an older release:
+    /// throughput, CPU time and latency. Also measures a failover.
     Order(order::OrderOptions),
-    /// Processor time in RESP2 and RESP3, and the latency of writes beside vector searches, against an earlier
-    /// release.
+    /// Compares this engine with an older release: CPU time in RESP2 and RESP3, and write latency
+    /// during vector searches.
     Protocols(protocols::ProtocolsOptions),
-    /// The rate of a small query of the module Search, and the latency of writes beside it, against a bare store.
+    /// Compares a ring with a bare store: the throughput of a small query of the Search module, and
+    /// write latency during those queries.
     Search(search::SearchOptions),
-    /// A leader whose engine, store, disk or network is twenty times slower: how soon other racks have half
-    /// of their rate again. Then the elections of a healthy ring under a saturating load.
+    /// Makes a leader's engine, store, disk or network twenty times slower, and measures how soon
+    /// clients in other racks regain half of their throughput. Also counts the elections of a
+    /// healthy ring under a saturating load.
     SlowLeader(slow_leader::SlowLeaderOptions),
-    /// The engine against nutcracker, a bare store, and Netflix's engine: processor time, throughput, and
-    /// memory with idle clients.
+    /// Compares the engine with nutcracker, a bare store and Netflix's engine: CPU time,
+    /// throughput, and memory with idle clients.
     Engine(engine::EngineOptions),
-    /// Each kind of store against its bare store, and memcached against nutcracker: throughput and
-    /// processor time.
+    /// Compares each kind of store with and without the engine, and memcached also behind
+    /// nutcracker: throughput and CPU time.
     Stores(stores::StoresOptions),
-    /// Two datacenters against a ring without a remote datacenter: latency, processor time, lag, catching
-    /// up, and the pause of a switchover.
+    /// Compares two linked datacenters with a ring that has no remote datacenter: latency, CPU
+    /// time, replication lag, catch-up speed, and how long a switchover delays writes.
     Datacenters(datacenters::DatacentersOptions),
-    /// The move of a range against a bare `REPLICAOF`: its time, its pause, the latency of other writes,
-    /// and the memory of the engines.
+    /// Compares moving a range of keys (resharding) with a bare `REPLICAOF`: its duration, how long
+    /// it blocks the range, the latency of other writes, and the memory of the engines.
     Rescale(rescale::RescaleOptions),
-    /// Snapshots and their loading against `redis-cli --rdb`, a plain upload, and a start from a file.
+    /// Compares backups and restores with `redis-cli --rdb`, a plain upload, and a store that
+    /// starts from an RDB file.
     Snapshot(snapshot::SnapshotOptions),
-    /// Writes with and without the archive of the log: throughput, processor time, memory and lag. Then a
-    /// replay against a bare store.
+    /// Compares writes with and without archiving of the log: throughput, CPU time, memory and
+    /// archive lag. Also compares a replay of the archive with a bare store.
     Archive(archive::ArchiveOptions),
-    /// On a cluster: warm-ups against a bare `REPLICAOF`, how soon a dead node leaves the endpoints, and
-    /// the cost of a roll.
+    /// On Kubernetes: compares warm-ups with a bare `REPLICAOF`, and measures how soon a dead node
+    /// leaves the endpoints, and the cost of a rolling restart.
     Operator(cluster::warm_up::OperatorOptions),
-    /// On a cluster: the processor time of a ring without clients.
+    /// On Kubernetes: measures the CPU time of a ring without clients.
     Idle,
-    /// On a cluster: the operator's cost for many rings.
+    /// On Kubernetes: measures the operator's CPU time and memory with many rings.
     Rings(cluster::rings::RingsOptions),
 }
 

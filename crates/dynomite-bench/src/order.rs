@@ -1,4 +1,5 @@
-//! One order against the classical mode and an earlier release, on loopback.
+//! Compares the mode with leaders (one order) with the classical mode and with an older release, on
+//! loopback.
 
 use std::rc::Rc;
 
@@ -15,10 +16,11 @@ use crate::uniform_load::Workload;
 use crate::writes::failover;
 use crate::{Common, programs};
 
-/// This release has only the classical mode.
+/// The commit of the first release, which has only the classical mode.
 const FIRST_RELEASE: &str = "d68b99e";
 const MODES: [&str; 3] = ["earlier", "classical", "ordered"];
-/// `bench writes` measures a quorum `SET`.
+/// The commands to measure at each consistency level. `SET` at `DC_QUORUM` is missing because
+/// `bench writes` measures it.
 const LEVELS: [(&str, &[&str]); 2] = [
     ("DC_ONE", &["SET", "GET", "INCR"]),
     ("DC_QUORUM", &["GET", "INCR"]),
@@ -26,10 +28,12 @@ const LEVELS: [(&str, &[&str]); 2] = [
 
 #[derive(clap::Args)]
 pub struct OrderOptions {
-    /// The earlier commit. It runs with a leader too, except for the first release, which has none.
+    /// The older commit to compare with. Its ring has leaders too, unless it is the first release,
+    /// which has only the classical mode.
     #[arg(long, value_name = "COMMIT", default_value = FIRST_RELEASE)]
     from: String,
-    /// Requests of one measurement without pipelining; four times as many with it.
+    /// The number of requests in a measurement without pipelining. Pipelined measurements send four
+    /// times as many.
     #[arg(long, default_value_t = 30_000)]
     requests: u32,
 }
@@ -46,7 +50,8 @@ fn rows(requests: u32) -> Vec<Row> {
     for (level, commands) in LEVELS {
         for command in commands {
             let load = |pipeline| Workload::new(command, 100, pipeline);
-            // Between far racks latency is measured, so few clients leave the processors idle.
+            // The row with distant racks measures latency, so it uses only three clients, which do
+            // not saturate the CPUs.
             let kinds = [
                 (false, load(1), requests),
                 (false, load(16), requests * 4),
@@ -85,7 +90,7 @@ pub fn run(OrderOptions { from, requests }: &OrderOptions, common: &Common) -> R
                     shape
                 };
                 let ring = Rc::new(Ring::start(engine, &store, shape));
-                // The stores' own files would hide what the engines' logs cost.
+                // Turn off the stores' AOF, because its cost would hide that of the engines' logs.
                 ring.configure_stores("appendonly", "no");
                 ring.set_level(&level.to_lowercase());
                 let node = if has_order {

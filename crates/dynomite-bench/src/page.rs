@@ -1,4 +1,4 @@
-//! The page of figures: its sections, tables and pictures.
+//! Writes the generated sections, tables and charts of `docs/reference/performance.md`.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -6,8 +6,8 @@ use std::fs;
 use anyhow::{Context as _, Result};
 use workshop::{filesystem, workspace};
 
-/// `docs/reference/performance.md`. It has the figures that users ask for, and a benchmark prints
-/// the others. A quick run only prints.
+/// `docs/reference/performance.md`. It has the results that users ask for; a benchmark prints its
+/// other results. A run with `--quick` only prints, and writes nothing.
 #[derive(Clone, Copy)]
 pub struct Page {
     is_written: bool,
@@ -18,7 +18,8 @@ impl Page {
         Self { is_written }
     }
 
-    /// The page of a run whose figures are not those of the manual.
+    /// Turns off writing if `is_other` is true, which means that the run's settings differ from
+    /// those that the page describes.
     pub fn unless(self, is_other: bool) -> Self {
         Self::new(self.is_written && !is_other)
     }
@@ -40,7 +41,8 @@ impl Page {
         )?)
     }
 
-    /// Draws horizontal bars, and returns the line that shows them in the page.
+    /// Writes a horizontal bar chart as an SVG file, and returns the Markdown line that embeds the
+    /// chart.
     pub fn bars(
         self,
         file: &str,
@@ -108,7 +110,7 @@ impl Page {
     }
 }
 
-/// The head and each row have ` | ` between their cells.
+/// Formats a Markdown table. In `head` and in each row, ` | ` separates the cells.
 pub fn table(head: &str, rows: impl IntoIterator<Item = String>) -> String {
     let rule = "---|".repeat(head.split('|').count());
     let text = format!("| {head} |\n|{rule}\n");
@@ -121,7 +123,7 @@ pub fn cells(cells: impl IntoIterator<Item = String>) -> String {
     cells.into_iter().collect::<Vec<_>>().join(" | ")
 }
 
-/// The cell is empty if a figure was not measured.
+/// Formats `ours / theirs` as a table cell. The cell is empty if either value was not measured.
 pub fn ratio(ours: Option<f64>, theirs: Option<f64>) -> String {
     ours.zip(theirs).map_or(String::new(), |(ours, theirs)| {
         format!("{:.2}", ours / theirs)

@@ -1,4 +1,4 @@
-//! How soon a ring with `Disk` takes writes after a power cut of all its nodes.
+//! Measures how soon a ring with `Disk` accepts writes again after a power cut of all its nodes.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,12 +18,13 @@ const ALL: [usize; 3] = [0, 1, 2];
 const VALUE_BYTES: usize = 1 << 10;
 const BATCH: u64 = 512;
 const WRITERS: usize = 12;
-/// Rounds of the rig's waits, which take a tenth of a second each. A quiet store has its last applied position by then.
+/// How many polls of `wait_until`, a tenth of a second each, pass before the power cut. An idle
+/// store has recorded its last applied log position by then.
 const SETTLING: u32 = 25;
 
 #[derive(clap::Args)]
 pub struct PowerCutOptions {
-    /// The data of each node, MiB.
+    /// The amount of data on each node, in MiB.
     #[arg(long, default_value_t = 1024, value_parser = value_parser!(u64).range(1..=4096))]
     mebibytes: u64,
 }

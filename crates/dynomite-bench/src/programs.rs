@@ -13,7 +13,7 @@ use crate::Common;
 
 const RELEASE_BUILD: [&str; 4] = ["build", "--release", "-p", "dynomite-server"];
 
-/// The absolute path of a program that a person has named.
+/// Checks that a program given on the command line exists, and returns its absolute path.
 pub fn existing(program: &str) -> Result<PathBuf> {
     ensure!(Path::new(program).is_file(), "{program} is not a file");
     Ok(fs::canonicalize(program)?)
@@ -55,7 +55,8 @@ fn build(common: &Common, package: &str, program: &str) -> Result<PathBuf> {
     Ok(workspace::target().join(folder).join(program))
 }
 
-/// `commit` may also be the path of an engine that is already built.
+/// Builds the engine of an older commit. `commit` may also be the path of an engine that is already
+/// built.
 pub fn earlier_engine(commit: &str) -> Result<Engine> {
     if let Ok(program) = existing(commit) {
         return Ok(Engine::new(program));
@@ -64,7 +65,8 @@ pub fn earlier_engine(commit: &str) -> Result<Engine> {
         let checkout = image::check_out(commit, stage)?;
         let engine = checkout.with_extension("dynomite");
         if !engine.is_file() {
-            // In a shared folder, Cargo would take the crates of one commit for those of the other.
+            // Use a separate target directory. In a shared directory, Cargo would mistake the
+            // crates of one commit for those of the other.
             let target = checkout.join("target");
             let mut build = process::cargo();
             build
@@ -81,7 +83,7 @@ pub fn store(name: Name, program: &str) -> Result<PathBuf> {
     image::server(name, program, &mut Stages::new())
 }
 
-/// The store of README's ring.
+/// The store of the example ring in the README.
 pub fn default_store() -> Result<PathBuf> {
     store(Name::Valkey8, "valkey-server")
 }
@@ -93,13 +95,13 @@ pub fn redis() -> Result<PathBuf> {
 /// twemproxy from Debian's package.
 pub struct Nutcracker {
     pub program: PathBuf,
-    /// This machine may lack the library.
+    /// The unpacked libyaml, which nutcracker needs and this machine may not have installed.
     pub libyaml: PathBuf,
 }
 
 pub fn nutcracker() -> Result<Nutcracker> {
     let unpacked = std::path::absolute(workspace::target().join("images/nutcracker"))?;
-    // A whole path, because a plain name is looked up in `usr/bin`.
+    // Pass an absolute path, because a plain name is looked up in `usr/bin`.
     let program = unpacked.join("usr/sbin/nutcracker");
     let program = Stages::new().run("nutcracker", |stage| {
         image::debian_program("nutcracker", &program.to_string_lossy(), stage)

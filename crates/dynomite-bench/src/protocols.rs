@@ -1,4 +1,4 @@
-//! What RESP3 and searches cost, against an earlier engine.
+//! Measures the cost of RESP3 and of vector searches, compared with an older engine.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -23,7 +23,8 @@ const EARLIER: &str = "earlier";
 const PRESENT: &str = "present";
 const KEYS: u32 = 1000;
 
-/// The last command gets the store's own RESP3, and the others the engine's.
+/// In RESP3, the store itself produces the reply to the last command. For the other commands, the
+/// engine produces the RESP3 reply.
 const COMMANDS: [&str; 4] = [
     "SET",
     "GET",
@@ -36,10 +37,11 @@ const DIMENSIONS: u32 = 512;
 
 #[derive(clap::Args)]
 pub struct ProtocolsOptions {
-    /// The earlier commit, or the path of its engine.
+    /// The older commit to compare with, or the path of its engine.
     #[arg(long, value_name = "COMMIT")]
     from: String,
-    /// Requests of one measurement without pipelining; four times as many with it.
+    /// The number of requests in a measurement without pipelining. Pipelined measurements send four
+    /// times as many.
     #[arg(long, default_value_t = 30_000)]
     requests: u32,
 }
@@ -119,7 +121,8 @@ fn request_costs(
     let row = |(at, (protocol, _, load)): (usize, &(u8, _, Workload))| {
         let median = |figure: fn(&[f64; 2]) -> f64| samples.median(at, PRESENT, figure).unwrap();
         let (name, pipeline) = (load.command.split(' ').next().unwrap(), load.pipeline);
-        // The machine's speed drifts, so each round has its own ratio.
+        // The machine's speed drifts, so the ratio is computed within each round, before the median
+        // is taken.
         format!(
             "`{name}`, RESP{protocol}, P={pipeline} | {:.2} | {:.2} | {:.2}",
             median(|it| it[0]),
@@ -130,7 +133,8 @@ fn request_costs(
     Ok(rows.iter().enumerate().map(row).collect())
 }
 
-/// A sparse graph is built quickly, and an exact search does not use it.
+/// Fills a vector set. The options give it a sparse HNSW graph, which is quick to build. The exact
+/// search of the benchmark does not use the graph.
 fn add_vectors(candidate: &Candidate) {
     let mut client = candidate.client();
     for element in 0..VECTORS {
@@ -159,7 +163,8 @@ fn add_vectors(candidate: &Candidate) {
     }
 }
 
-/// In milliseconds, while so many other clients repeat an exact search.
+/// The median latency of a write in milliseconds, while `searchers` other clients repeat an exact
+/// vector search.
 fn write_latency(candidate: &Candidate, searchers: usize) -> f64 {
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {

@@ -20,8 +20,8 @@ pub struct RedisBenchmark {
 }
 
 impl RedisBenchmark {
-    /// `redis` is a script that runs the server with its image's libraries. This writes the same script
-    /// for `redis-benchmark`.
+    /// `redis` is a wrapper script that runs the server with the libraries of its container image.
+    /// This function writes the same kind of script for `redis-benchmark`.
     pub fn beside(redis: &Path, keys: u32) -> Result<Self> {
         let text = filesystem::read_text(redis)?.replace("/redis-server'", "/redis-benchmark'");
         let program = redis.with_file_name("redis-benchmark");
@@ -40,7 +40,7 @@ impl RedisBenchmark {
         }
     }
 
-    /// Only the program of Redis 7 or later has this option.
+    /// Only the `redis-benchmark` of Redis 7 or later has this option.
     pub fn with_resp3(&self) -> Self {
         Self {
             flags: &["-3"],
@@ -48,7 +48,8 @@ impl RedisBenchmark {
         }
     }
 
-    /// Writes every key that the loads use. A `GET` of a missing key would measure no value.
+    /// Writes every key that the loads use, so that each `GET` returns a value of the size that is
+    /// to be measured.
     pub fn fill(&self, candidate: &Candidate, bytes: usize) {
         let (mut client, value) = (candidate.client(), "x".repeat(bytes));
         let writes: Vec<_> = (0..self.keys)
@@ -83,10 +84,10 @@ impl RedisBenchmark {
         );
         let mut program = Command::new(&self.program);
         program.args(arguments.split(' ')).args(self.flags);
-        // A single word names one of the program's own tests.
+        // A command without arguments selects one of the built-in tests of `redis-benchmark`.
         let choice = (!command.contains(' ')).then_some("-t");
         program.args(choice).args(command.split(' '));
-        // It warns about every proxy that refuses `CONFIG`.
+        // Hide stderr, where `redis-benchmark` warns about every proxy that refuses `CONFIG`.
         program.stderr(Stdio::piped());
         let child = program.stdout(Stdio::piped()).spawn().unwrap();
         let client = usage::processor_seconds_at_end(Pid::from_child(&child));

@@ -1,4 +1,5 @@
-//! The move of a range against a bare `REPLICAOF`, on loopback.
+//! Compares moving a range of keys to other nodes, as in a rescale, with a bare `REPLICAOF`, on
+//! loopback.
 
 use std::path::Path;
 use std::thread;
@@ -21,16 +22,17 @@ const BEFORE_MOVE: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args)]
 pub struct RescaleOptions {
-    /// Data of the range, MiB.
+    /// The amount of data in the range that moves, in MiB.
     #[arg(long, default_value_t = 1024)]
     mebibytes: usize,
-    /// The size of each value.
+    /// The size of each value, in bytes.
     #[arg(long, default_value_t = 10_240, value_parser = value_parser!(u32).range(1..))]
     value_bytes: u32,
-    /// Clients' writes a second, half of them in the range.
+    /// The clients' writes per second. Half of them go to the range that moves.
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(2..))]
     writes: u32,
-    /// MiB a second of the second move in each round. The first move has no limit.
+    /// The rate limit of the second move in each round, in MiB per second. The first move has no
+    /// limit.
     #[arg(long, default_value_t = 64)]
     limit: u64,
     /// Thousands of elements in each large collection.
@@ -129,7 +131,7 @@ fn move_range(
     }
 }
 
-/// Returns the result in words.
+/// Moves large collections while a client edits them. Returns the result as sentences for printing.
 fn move_collections(mut groups: Groups, thousands: u32) -> String {
     let collections = BusyCollections::fill(&groups, thousands);
     let mut stores = [OLD, NEW].map(|it| groups.store(it));
@@ -142,7 +144,7 @@ fn move_collections(mut groups: Groups, thousands: u32) -> String {
     let resident = engine_mebibytes(&groups, "VmRSS");
     let moved = collections.move_while_edited(&mut groups).as_secs_f64();
     let number = |entry: &Reply, at: usize| entry.list()[at].text().parse::<u64>().unwrap();
-    // A store names only commands that take 10 ms or more.
+    // The slow log contains only commands that take 10 ms or more.
     let logs = stores
         .each_mut()
         .map(|it| it.ask(&["SLOWLOG", "GET", "128"]));
@@ -169,7 +171,8 @@ fn move_collections(mut groups: Groups, thousands: u32) -> String {
     )
 }
 
-/// The time from a primary's one fork until as many replicas as a group has have loaded its data.
+/// The baseline: the time from a primary's single fork until its replicas, one for each rack, have
+/// loaded its data.
 fn replicate(program: &Path, keys: usize, bytes: usize) -> Duration {
     let dir = Dir::fresh();
     let store = Store::start(program, &dir, "primary");
@@ -178,7 +181,7 @@ fn replicate(program: &Path, keys: usize, bytes: usize) -> Duration {
     primary.expect("CONFIG SET repl-diskless-sync-delay 1000", "+OK");
     let replicas: [_; RACKS] =
         std::array::from_fn(|it| Store::start(program, &dir, &format!("replica{it}")));
-    // Like the stores of the ring, they write no files.
+    // The replicas load without a disk, because the stores of the ring write no files either.
     let follow = format!(
         "CONFIG SET repl-diskless-load on-empty-db; REPLICAOF 127.0.0.1 {}",
         store.port
@@ -205,7 +208,7 @@ fn longest_hold(groups: &Groups) -> f64 {
     u32::try_from(holds.max().unwrap()).unwrap().into()
 }
 
-/// The most MiB by which an engine has exceeded its earlier memory.
+/// The largest growth of any engine, in MiB: its peak memory minus its memory in `earlier`.
 fn growth(groups: &Groups, earlier: &[f64]) -> f64 {
     let peaks = engine_mebibytes(groups, "VmHWM").into_iter().zip(earlier);
     peaks.map(|(peak, it)| peak - it).fold(0.0, f64::max)

@@ -18,13 +18,13 @@ use crate::samples::{Samples, median};
 use crate::{Common, programs};
 
 const DOCUMENTS: u32 = 10_000;
-/// So many documents share a tag.
+/// The number of documents that share a tag.
 const HITS: u32 = 10;
 const SEARCHERS: usize = 8;
 
 #[derive(clap::Args)]
 pub struct SearchOptions {
-    /// The file of the module, built for Redis 8.8.
+    /// The path of the Search module, built for Redis 8.8.
     #[arg(long, value_name = "FILE")]
     module: PathBuf,
 }
@@ -77,7 +77,8 @@ fn add_documents(candidate: &Candidate) {
     }
 }
 
-/// The queries each second of so many clients, and the milliseconds of a `SET` beside them.
+/// Returns the queries per second of `searchers` clients, and the median latency of a concurrent
+/// `SET` in milliseconds.
 fn measure(candidate: &Candidate, searchers: usize) -> (f64, f64) {
     let (stop, queries, began) = (AtomicBool::new(false), AtomicU32::new(0), Instant::now());
     let latency = thread::scope(|scope| {

@@ -1,6 +1,8 @@
-//! Snapshots: the sidecar's own code, a real store and a real S3 server, on loopback.
+//! Measures backups and restores with the sidecar's own code, a real store and a real S3 server, on
+//! loopback.
 //!
-//! The measurement calls private code of the sidecar, so it is one of the sidecar's unit tests.
+//! The measurement calls private code of the sidecar, so it is written as a unit test of the
+//! sidecar. This module runs that test.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -19,7 +21,7 @@ const BUCKET: &str = "backups";
 
 #[derive(clap::Args)]
 pub struct SnapshotOptions {
-    /// Data of the store, MiB.
+    /// The amount of data in the store, in MiB.
     #[arg(long, default_value_t = 1024)]
     mebibytes: u64,
     /// `cargo xtask bench` starts the S3 server, and sets these variables.
@@ -161,7 +163,7 @@ fn measure(options: &SnapshotOptions, common: &Common) -> Result<Vec<Value>> {
     Ok(serde_json::from_str(line)?)
 }
 
-/// Each directory below `/buckets` of the server's files is a bucket.
+/// Creates the bucket. SeaweedFS treats each directory below `/buckets` as a bucket.
 fn make_bucket(filer: &str) -> Result<()> {
     let mut stream = TcpStream::connect(filer)?;
     write!(

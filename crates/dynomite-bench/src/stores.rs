@@ -1,4 +1,5 @@
-//! Each kind of store behind the engine and bare, and memcached also behind nutcracker, on loopback.
+//! Measures each kind of store with and without the engine, and memcached also behind nutcracker,
+//! on loopback.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ const BYTES: usize = 512;
 
 #[derive(clap::Args)]
 pub struct StoresOptions {
-    /// The length of one measurement, milliseconds. A round has 36 of them.
+    /// The length of one measurement, in milliseconds. A round has 36 measurements.
     #[arg(long, default_value_t = 500, value_parser = value_parser!(u64).range(10..=60_000))]
     millis: u64,
 }
@@ -37,7 +38,8 @@ pub fn run(options: &StoresOptions, common: &Common) -> Result<()> {
     let (rounds, time) = (common.rounds_or(5), Duration::from_millis(options.millis));
     for _ in 0..rounds {
         for (_, store, samples) in &mut kinds {
-            // Each load runs on all candidates before the next load, so that noise hits them alike.
+            // Each load runs on all candidates before the next load starts, so that noise affects
+            // all candidates equally.
             let mut run = |candidates: &[Candidate], commands: &[&str]| {
                 let loads = LOADS.into_iter().enumerate();
                 for (row, (command, pipeline)) in loads.filter(|(_, it)| commands.contains(&it.0)) {

@@ -1,6 +1,8 @@
-//! The same load in the protocols of Redis and of memcached. It checks every reply.
+//! A load generator that sends the same load in the Redis protocol or the memcached protocol, and
+//! checks every reply.
 //!
-//! Each connection repeats a few prepared pipelines, so the client is fast without optimisation.
+//! Each connection repeats a few prepared pipelines, so the client is fast even in an unoptimised
+//! build.
 
 use std::fmt;
 use std::io::{self, BufRead, Read};
@@ -25,10 +27,11 @@ pub const MISS: &str = "GET, missing";
 /// The command of a load whose clients send nine reads for each write.
 pub const MOSTLY_GET: &str = "9 GET, SET";
 
-/// In a ring of many nodes, a client takes so many sets of keys in turn, which belong to different nodes.
+/// In a ring of many nodes, each client cycles through this many sets of keys, so that its requests
+/// go to different nodes.
 const KEY_SETS: u32 = 16;
 
-/// It has no timeout, so its reply counts one replica or both.
+/// `WAIT 1 0`. It has no timeout, so its reply is 1 or 2, and never 0.
 pub const WAIT: &str = "*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -127,7 +130,8 @@ fn is_read(command: &str) -> bool {
 struct Pipeline {
     requests: String,
     replies: String,
-    /// How many positive numbers follow `replies`. They answer `INCR` and `WAIT`.
+    /// How many positive integer replies follow `replies`. They are the replies to `INCR` and
+    /// `WAIT`.
     numbers: usize,
 }
 
@@ -149,7 +153,7 @@ impl Pipeline {
 struct Client {
     stream: Connection,
     pipelines: Vec<Pipeline>,
-    /// The index of the first pipeline without replies.
+    /// The index of the pipeline whose replies are read next.
     next: usize,
     buffer: Vec<u8>,
 }
@@ -206,8 +210,9 @@ impl UniformLoad {
         candidate.cost_of(|| load.run(time))
     }
 
-    /// Like [`Self::measure`], but time and processor time count until all stores have applied the writes.
-    /// The load borrows its connections from `pool`, because TLS handshakes would take longer than the load.
+    /// Like [`Self::measure`], but elapsed time and CPU time are counted until all stores have
+    /// applied the writes. The load borrows its connections from `pool`, because TLS handshakes
+    /// would take longer than the load.
     pub fn measure_until_applied(
         candidate: &Candidate,
         workload: Workload,
@@ -229,7 +234,8 @@ impl UniformLoad {
         cost
     }
 
-    /// The connections keep their order, and so their databases.
+    /// Returns the connections to the pool, in an order that gives each connection the same
+    /// database in the next load.
     fn give_back(self, pool: &mut Vec<Connection>) {
         pool.extend(self.clients.into_iter().rev().map(|it| it.stream));
     }
@@ -267,7 +273,7 @@ impl UniformLoad {
         Self::from_pool(candidate, workload, &mut Vec::new())
     }
 
-    /// Opens the connections that the pool lacks.
+    /// Takes connections from the pool, and opens new connections if the pool has too few.
     fn from_pool(candidate: &Candidate, workload: Workload, pool: &mut Vec<Connection>) -> Self {
         let Workload {
             command,

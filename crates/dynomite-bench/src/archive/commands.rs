@@ -1,4 +1,5 @@
-//! Writes of random values. The other loads repeat one letter, which an archive compresses to nothing.
+//! Writes of random values. The values of the other loads repeat one letter, so the archive would
+//! compress them to almost nothing.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{Read as _, Write as _};
@@ -9,7 +10,8 @@ use dynomite_rig::Connection;
 
 use crate::uniform_load::Workload;
 
-/// The commands repeat after so many bytes, which is far more than the compression looks back.
+/// The commands repeat after this many bytes. That is far larger than the compression window, so
+/// the repetition does not help the compression.
 const CYCLE_BYTES: usize = 8 << 20;
 
 pub struct Commands {
@@ -42,7 +44,8 @@ impl Commands {
         }
     }
 
-    /// Writes until the number of sent writes `is_enough`, and returns that number.
+    /// Sends writes until `is_enough` returns true for the number of writes sent, and returns that
+    /// number.
     pub fn send(&self, connect: impl Fn() -> Connection, is_enough: impl Fn(u32) -> bool) -> u32 {
         let mut clients: Vec<_> = (0..self.load.connections).map(|_| connect()).collect();
         let expected = b"+OK\r\n".repeat(self.load.pipeline as usize);

@@ -1,4 +1,5 @@
-//! What the archive costs a ring with real sidecars, and how fast it is replayed.
+//! Measures the overhead of archiving writes in a ring with real sidecars, and how fast the archive
+//! is replayed.
 
 mod commands;
 mod replay;
@@ -28,20 +29,24 @@ const LOADS: [Workload; 3] = [
     Workload::new("SET", 100, 16),
     Workload::new("SET", 4096, 1),
 ];
-/// Frequent reports would count as the sidecars' work.
+/// The interval between two requests for the sidecars' reports. Frequent requests would add to the
+/// CPU time that is measured.
 const REPORT_PAUSE: Duration = Duration::from_millis(400);
-/// The default of a volume of 10 GiB.
+/// The default size of the backlog for a volume of 10 GiB.
 const BACKLOG_BYTES: u64 = 512 << 20;
 
-/// In memory, because a real bucket does not make the stores wait for their disk.
+/// The bucket is a directory in memory, because a real bucket does not compete with the stores for
+/// their disk.
 const BUCKETS: &str = "/dev/shm";
 
 #[derive(clap::Args)]
 pub struct ArchiveOptions {
-    /// Seconds between two uploads, and of one measurement. The default is 10, or 1 with --quick.
+    /// Seconds between two uploads, which is also the length of one measurement. The default is 10,
+    /// or 1 with --quick.
     #[arg(long, value_parser = value_parser!(u32).range(1..=60))]
     interval: Option<u32>,
-    /// Writes in the shorter log that is replayed. The default is 300000, or 20000 with --quick.
+    /// The number of writes in the shorter of the two logs that are replayed. The default is
+    /// 300000, or 20000 with --quick.
     #[arg(long, value_parser = value_parser!(u32).range(1..=2_000_000))]
     writes: Option<u32>,
 }
@@ -49,11 +54,11 @@ pub struct ArchiveOptions {
 struct Sample {
     /// Thousand writes a second.
     rate: f64,
-    /// Microseconds of a processor for each write, in all processes of the ring.
+    /// Microseconds of CPU time per write, summed over all processes of the ring.
     time: f64,
-    /// The sidecars' percentage of that time.
+    /// The percentage of that CPU time that the sidecars use.
     share: f64,
-    /// The peak of the largest sidecar, in MiB.
+    /// The highest peak memory of any sidecar, in MiB.
     memory: f64,
     lag: f64,
     gaps: usize,
@@ -112,12 +117,14 @@ pub fn run(options: &ArchiveOptions, common: &Common) -> Result<()> {
 fn start_ring(programs: &Programs) -> SidecarRing {
     SidecarRing::start(programs.clone(), 1, |it| {
         it.log.backlog_bytes = Some(BACKLOG_BYTES);
-        // A store under full load must not count as hanging.
+        // A long timeout, so that the health check does not mistake a store under full load for a
+        // hung store.
         it.health.timeout_ms = 5000;
     })
 }
 
-/// Each measurement has a new ring, because a peak of memory stays with its process.
+/// Each measurement starts a new ring, because the peak memory of a process covers its whole run,
+/// including earlier measurements.
 fn measure(programs: &Programs, commands: &Commands, interval: u32, archives: bool) -> Sample {
     let mut ring = start_ring(programs);
     let archive =
@@ -153,7 +160,8 @@ fn measure(programs: &Programs, commands: &Commands, interval: u32, archives: bo
     };
     let time = Duration::from_secs(interval.into());
     let [(first_writes, _), (writes, rate)] = thread::scope(|scope| {
-        // After the warm-up, the measurement has the uploads of one whole interval.
+        // The first, short load is only a warm-up. The second is measured, and spans one full
+        // upload interval.
         let load = scope.spawn(|| [time / 5, time].map(write_for));
         ring.wait_until("the load ends", |ring| {
             note_lag(ring);
@@ -163,7 +171,7 @@ fn measure(programs: &Programs, commands: &Commands, interval: u32, archives: bo
         load.join().unwrap()
     });
     let (end, of_servers) = (Timestamp::now(), used(&servers) - before.1);
-    // The uploads that the load has left behind belong to its cost.
+    // Uploads that are still pending when the load ends are part of its cost.
     ring.wait_until("all writes are archived", |ring| {
         let is_archived = !archives || note_lag(ring) >= Some(end);
         thread::sleep(REPORT_PAUSE);
@@ -183,7 +191,8 @@ fn measure(programs: &Programs, commands: &Commands, interval: u32, archives: bo
     sample
 }
 
-/// It includes the pages of the program's code. It is 0 for a process that has ended.
+/// The peak resident memory of a process, including the pages of its code. Returns 0 if the process
+/// has exited.
 fn peak_mebibytes(process: Pid) -> f64 {
     let peak = usage::try_kibibytes(process, "VmHWM").unwrap_or(0);
     f64::from(u32::try_from(peak).unwrap()) / 1024.0

@@ -1,4 +1,5 @@
-//! A replay against a bare store that gets the same commands.
+//! Compares the speed of a replay of the archive with that of a bare store that executes the same
+//! commands.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -12,13 +13,13 @@ use crate::page::table;
 use crate::samples::median;
 use crate::uniform_load::Workload;
 
-/// The table for a log of so many writes, and for ten times that log.
+/// Returns a table with two rows: for a log of `writes` writes, and for a log ten times as long.
 pub fn measure(programs: &Programs, writes: u32, rounds: u32) -> String {
     let mut ring = start_ring(programs);
     let archive = Archive::start(&mut ring, 1);
     let (bases, _) = archive.back_up(&mut ring);
     let commands = Commands::new(Workload::new("SET", 100, 16));
-    // Like `redis-cli --pipe`, these pipelines never let the store wait.
+    // As with `redis-cli --pipe`, the pipelines are so deep that the store is never idle.
     let in_bulk = Commands::new(Workload::new("SET", 100, 500).over(4));
     let (mut rows, mut total) = (Vec::new(), 0);
     for more in [writes, 9 * writes] {
@@ -52,13 +53,15 @@ pub fn measure(programs: &Programs, writes: u32, rounds: u32) -> String {
     )
 }
 
-/// Thousand writes a second. The work returns its number of writes.
+/// Runs `work`, which returns its number of writes, and returns the rate in thousands of writes a
+/// second.
 fn rate_of(work: impl FnOnce() -> u32) -> f64 {
     let began = Instant::now();
     f64::from(work()) / began.elapsed().as_secs_f64() / 1e3
 }
 
-/// The store ends with the replay, so its memory must be read meanwhile.
+/// Returns the result of `replay` and the peak memory of the store. The store exits when the replay
+/// ends, so its memory is polled during the replay.
 fn with_peak_of_store(scratch: &Scratch, replay: impl FnOnce() -> f64 + Send) -> (f64, f64) {
     thread::scope(|scope| {
         let (replay, mut peak) = (scope.spawn(replay), 0.0);

@@ -1,4 +1,4 @@
-//! The processor time of a ring without clients, by program.
+//! Measures the CPU time that each program of a ring uses without clients.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use serde_json::json;
 use super::three_zones;
 use crate::page::Page;
 
-/// The time for the last steps of the ring's start.
+/// The delay before the measurement, in which the ring finishes starting up.
 const SETTLE: Duration = Duration::from_secs(30);
 const MEASURED: Duration = Duration::from_mins(1);
 

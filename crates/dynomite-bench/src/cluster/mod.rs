@@ -11,7 +11,7 @@ use anyhow::{Result, ensure};
 use dynomite_e2e::Load;
 use serde_json::{Value, json};
 
-/// How long filling and copying may take.
+/// The timeout for filling a ring with data, or for copying that data.
 const COPY_WITHIN: Duration = Duration::from_mins(5);
 const VALUE_BYTES: u64 = 10 * 1024;
 
@@ -29,7 +29,7 @@ fn three_zones(nodes_per_rack: u32, store: &Value) -> Value {
     })
 }
 
-/// Writes so much data to `target`, and returns the number of keys.
+/// Writes `mebibytes` of data to `target`, and returns the number of keys.
 fn fill(target: &str, mebibytes: u64) -> Result<String> {
     let [keys, bytes] = [(mebibytes << 20) / VALUE_BYTES, VALUE_BYTES].map(|it| it.to_string());
     let tally = Load::run(&[

@@ -1,4 +1,5 @@
-//! A roll of three racks on volumes under a load: with nodes that resume, and with nodes that copy.
+//! Measures a rolling restart of three racks with volumes, under load. In one roll the nodes resume
+//! from their own files, and in the other they copy all data.
 
 use std::fs;
 use std::time::Instant;
@@ -22,10 +23,11 @@ struct Roll {
     seconds: f64,
     writes: u32,
     failed: u64,
-    /// What the new pods had received over the network when they were ready, all together.
+    /// The total bytes that the new pods had received over the network when they became ready.
     received_bytes: u64,
     copies: u32,
-    /// The longest time from the end of a store's loading until its node was ready, in seconds.
+    /// The longest time from the moment a store had loaded its data until its node was ready, in
+    /// seconds.
     ready_after_load: f64,
 }
 
@@ -35,7 +37,8 @@ pub fn measure(cluster: &TestCluster, mebibytes: u64) -> Result<String> {
     let namespace = Namespace::create(cluster, "bench-roll")?;
     let store = json!({
         "resources": {"requests": {"memory": "64Mi"}, "limits": {"memory": format!("{}Mi", mebibytes * 3)}},
-        // The values are mostly blanks, and real values do not shrink to nothing.
+        // The test values are mostly blanks, so compression would shrink them far more than real
+        // values.
         "settings": {"rdbcompression": "no"},
     });
     let mut manifest = three_zones(1, &store);
@@ -52,7 +55,8 @@ pub fn measure(cluster: &TestCluster, mebibytes: u64) -> Result<String> {
     let row = |name: &str, cell: &dyn Fn(&Roll) -> String| {
         format!("{name} | {}", cells(rolls.iter().map(cell)))
     };
-    // The times depend more on the machine and its Kubernetes than on the ring.
+    // The times are in a separate table, because they depend more on the machine and on Kubernetes
+    // than on the ring.
     let times = [
         row("from a loaded store to a ready node, at most", &|it| {
             format!("{:.1} s", it.ready_after_load)
@@ -129,7 +133,7 @@ fn roll(cluster: &TestCluster, ring: &TestRing, order: &str) -> Result<Roll> {
     Ok(roll)
 }
 
-/// By the kernel's count for the pod's network interface.
+/// The bytes that a pod has received, from the kernel's counter for its network interface.
 fn received_bytes(pod_uid: &str) -> Result<u64> {
     let pid = harm::processes(pod_uid, ENGINE)?
         .pop()

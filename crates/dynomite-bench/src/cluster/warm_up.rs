@@ -1,4 +1,5 @@
-//! A node that loses its store and warms up, beside a bare `REPLICAOF`.
+//! Compares the warm-up of a node whose store was killed with a `REPLICAOF` between two bare
+//! stores.
 
 use std::fmt::Write as _;
 use std::thread;
@@ -20,7 +21,7 @@ const NODE: &str = "bench-dc1-a-0";
 
 #[derive(clap::Args)]
 pub struct OperatorOptions {
-    /// Data of one token, MiB.
+    /// The amount of data of one token, in MiB.
     #[arg(long, default_value_t = 1024)]
     mebibytes: u64,
 }
@@ -34,7 +35,7 @@ struct Round {
     copied: f64,
     /// From the store's death until its node is back in the endpoints.
     back: f64,
-    /// `REPLICAOF` between two bare stores until both have the same offset.
+    /// From `REPLICAOF` between two bare stores until the replica has finished its full sync.
     bare: f64,
     /// The sidecar's largest resident memory, MiB.
     resident: f64,
@@ -88,7 +89,8 @@ fn publish(page: Page, mebibytes: u64, rounds: &[Round]) -> Result<()> {
     page.publish("warm-up", &picture)
 }
 
-/// Two racks of one node in memory, with the room that the data needs.
+/// The manifest of a ring of two racks with one node each, without volumes, and with enough memory
+/// for the data.
 fn ring(mebibytes: u64) -> String {
     format!(
         "apiVersion: dynomite.io/v1alpha1
@@ -166,7 +168,8 @@ impl Bench<'_> {
         })
     }
 
-    /// How long the node says that it copies, and the sidecar's memory meanwhile.
+    /// How long the node reports the phase `WarmingUp`, and the sidecar's peak resident memory in
+    /// that time.
     fn watch_copy(&self, uid: &str) -> Result<(Duration, f64)> {
         let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{NODE}:8080/proxy/metrics");
         let mut since: Option<Instant> = None;

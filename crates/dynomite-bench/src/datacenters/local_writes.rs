@@ -1,4 +1,5 @@
-//! Local writes in a following datacenter, against a ring without a remote datacenter.
+//! Compares local writes in a following datacenter with writes in a ring that has no remote
+//! datacenter.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -16,10 +17,12 @@ const KINDS: [(&str, Writes); 3] = [
     ("EXPIRE", Writes::Extensions),
 ];
 const TURNS: usize = 3;
-/// No rate fills it during the partition.
+/// The size of the journal of local writes. It is large enough not to fill up during the partition,
+/// at any write rate.
 const JOURNAL_BYTES: u64 = 1 << 30;
 
-/// Each pair is for a ring without a remote datacenter, and for local writes.
+/// In each pair, the first value is for a ring without a remote datacenter, and the second is for
+/// local writes.
 #[derive(Default)]
 struct Row {
     turns: Vec<[WriteFigures; 2]>,
@@ -40,8 +43,9 @@ pub fn measure(bench: &DatacentersBench, rate: u32, time: Duration) -> Tables {
         bench.reserve_for(&both.following);
         equal_after = equal_after.max(time_until_equal(&both, rate, time));
         let deliver = || wait_for_all(&both.following, "no write is pending", |it| it.pending == 0);
-        // The rings take turns, because a machine's speed changes within seconds. `rest` keeps the
-        // remaining work of one load out of the next load.
+        // The two rings are measured alternately, because a machine's speed changes within seconds.
+        // `rest` waits for work that one load has left pending, so that this work does not slow
+        // down the next load.
         let mut each_kind = |column: usize, rest: &dyn Fn()| {
             for ((_, writes), row) in KINDS.into_iter().zip(&mut rows) {
                 let rings = [&single, &both.following];

@@ -1,4 +1,5 @@
-//! Two datacenters against a ring without a remote datacenter, on loopback.
+//! Compares two linked datacenters with a ring that has no remote datacenter. All processes run on
+//! the loopback interface.
 
 mod local_writes;
 
@@ -22,11 +23,12 @@ pub struct DatacentersOptions {
     /// Writes a second.
     #[arg(long, default_value_t = 5000, value_parser = value_parser!(u32).range(10..))]
     rate: u32,
-    /// The time of a message between the datacenters, in one direction.
+    /// The one-way network latency between the datacenters, in milliseconds.
     #[arg(long, default_value_t = 50)]
     delay_ms: u64,
-    /// The length of each load; an eighth of it for local writes. Engines hang up after 5 s of silence, so
-    /// catching up includes a reconnect.
+    /// The length of each load in seconds; loads of local writes take an eighth of that. Engines
+    /// close a connection that is unresponsive for 5 s, so the time to catch up includes a
+    /// reconnect.
     #[arg(long, default_value_t = 8, value_parser = value_parser!(u64).range(1..))]
     seconds: u64,
 }
@@ -36,13 +38,13 @@ struct DatacentersBench {
     store: PathBuf,
     delay: Duration,
     rounds: u32,
-    /// The processors of the ring that is measured.
+    /// The CPUs that are reserved for the ring that is measured.
     reserved: Vec<usize>,
 }
 
 struct WriteFigures {
     latency: Percentiles,
-    /// Microseconds of the measured ring's engines and stores per write.
+    /// Microseconds of CPU time per write, in the engines and stores of the measured ring.
     processor: f64,
 }
 
@@ -73,10 +75,12 @@ pub fn run(
         rounds: common.rounds_or(3),
         reserved,
     };
-    // Otherwise the measured ring would wait for the work of the other datacenter.
+    // Everything else runs on the other CPUs, so that the measured ring does not compete with the
+    // other datacenter.
     machine::stay_on(&others);
     let rounds: Vec<_> = (0..bench.rounds).map(|_| bench.round(rate, time)).collect();
-    // At the full rate, writes mostly wait for a processor.
+    // Also measure at a fifth of the rate, because at the full rate the latency is mostly time
+    // spent waiting for a CPU.
     let local = [rate.div_ceil(5), rate].map(|rate| local_writes::measure(&bench, rate, time / 8));
     machine::stay_on(&[bench.reserved, others].concat());
 
@@ -190,8 +194,8 @@ fn processes(ring: &Ring) -> Vec<Pid> {
         .collect()
 }
 
-/// Writes to `ring` for as long as `meanwhile` runs, which is told the start of the load.
-/// The processor time is that of `busy`.
+/// Writes to `ring` while `meanwhile` runs, and measures the CPU time of the ring `busy`.
+/// `meanwhile` gets the start time of the load.
 fn measure(
     ring: &Ring,
     busy: &Ring,

@@ -1,4 +1,4 @@
-//! The disks under the candidates, and the syncs that reach them.
+//! The real or simulated disk that a candidate writes to, and a count of its fsync calls.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,8 @@ impl Disk {
         }
     }
 
-    /// A program that runs `program` on this disk, in the same process.
+    /// Returns the path of a launcher that runs `program` on this disk. The program keeps the
+    /// launcher's process id.
     pub fn launcher(&self, program: &Path) -> Result<PathBuf> {
         let Self::Imitated(dir) = self else {
             return Ok(program.to_owned());
@@ -46,8 +47,9 @@ impl Disk {
         Ok(launcher)
     }
 
-    /// The syncs of a process so far. For the real disk it is an upper limit: Linux counts the pages
-    /// that a process makes dirty, and a log's last page counts again after each sync.
+    /// The number of syncs that a process has done so far. For the real disk this is an upper
+    /// bound: Linux counts the pages that a process dirties, and the last page of a log is counted
+    /// again after each sync.
     pub fn syncs(&self, process: Pid) -> u64 {
         let id = process.as_raw_nonzero();
         match self {

@@ -60,7 +60,7 @@ impl Etcd {
         self.members[member].1.pid()
     }
 
-    /// The values in a member's own copy.
+    /// Reads the values from a member's local copy, without asking the leader.
     pub fn values(&self, member: usize) -> Vec<String> {
         let output = Command::new(&self.etcdctl)
             .arg(format!("--endpoints={}", self.members[member].0))

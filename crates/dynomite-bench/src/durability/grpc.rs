@@ -1,4 +1,5 @@
-//! Just enough HTTP/2 for etcd's `Put`. A full client would take processor time from the servers.
+//! Just enough HTTP/2 for etcd's `Put`. A full gRPC client would take CPU time away from the
+//! servers.
 
 use std::io;
 
@@ -16,7 +17,8 @@ const ACK: u8 = 1;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 
-/// Method, scheme, path, authority and content type in HPACK. The last three enter the server's table.
+/// Method, scheme, path, authority and content type in HPACK. The server adds the last three to its
+/// dynamic table, so later calls send only their indexes.
 const FIRST_HEADERS: &[u8] =
     b"\x83\x86\x44\x14/etcdserverpb.KV/Put\x41\x04etcd\x5f\x10application/grpc";
 const LATER_HEADERS: &[u8] = b"\x83\x86\xc0\xbf\xbe";
@@ -48,7 +50,7 @@ impl Put {
             headers = FIRST_HEADERS;
             bytes.extend(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
             bytes.extend(frame(SETTINGS, 0, 0, &[]));
-            // The window lasts for all replies of a turn.
+            // This flow-control window is large enough for all replies of one measurement.
             bytes.extend(frame(WINDOW_UPDATE, 0, 0, &(1_u32 << 30).to_be_bytes()));
         }
         bytes.extend(frame(HEADERS, END_HEADERS, self.stream_id, headers));

@@ -1,5 +1,6 @@
-//! Writes that a majority has on disk: a ring with `Disk`, against a primary with two replicas, etcd, and
-//! the same ring without `Disk`.
+//! Measures writes that are acknowledged only once a majority has them on disk. A ring with `Disk`
+//! is compared with a Redis primary with two replicas, with etcd, and with the same ring without
+//! `Disk`.
 
 mod disk;
 mod etcd;
@@ -39,7 +40,7 @@ const LOADS: [(&str, u32); 2] = [("one client", 1), ("48 clients", CONNECTIONS)]
 
 #[derive(clap::Args)]
 pub struct DurabilityOptions {
-    /// The length of one turn, milliseconds. A round takes about 25 times as long.
+    /// The length of one measurement, in milliseconds. A round takes about 25 times as long.
     #[arg(long, default_value_t = 800, value_parser = value_parser!(u64).range(100..=60_000))]
     millis: u64,
 }
@@ -116,7 +117,7 @@ fn start(
     });
     let primary = || {
         let primary = Candidate::primary(&store, None, "appendonly yes\nappendfsync always");
-        // A replica first rewrites its file, and syncs no write until then.
+        // A new replica first rewrites its AOF, and syncs no write until the rewrite has finished.
         eventually("both replicas sync a write", || {
             primary
                 .client()

@@ -14,7 +14,7 @@ use super::writer::{Request, VALUE_BYTES, Writer};
 use crate::candidate::Candidate;
 use crate::uniform_load::CONNECTIONS;
 
-/// The writes of [`Servers::check`].
+/// The number of writes that [`Servers::check`] sends.
 pub const CHECKED_WRITES: u32 = 20;
 
 pub enum Servers {
@@ -24,7 +24,8 @@ pub enum Servers {
 }
 
 impl Servers {
-    /// Where clients connect. A starved leader is replaced, so each turn asks again.
+    /// Where clients connect. Call this before each measurement, because the leader changes if it
+    /// is starved of CPU.
     pub fn address(&self) -> SocketAddr {
         match self {
             Self::Ring(ring) => Candidate::at_follower("ring", ring).address,

@@ -1,5 +1,5 @@
-//! Clients that do not wait for each other. `UniformLoad` serves its connections in turn, so one late
-//! `WAITAOF` would stop all of them.
+//! Clients that write independently of each other. `UniformLoad` does not fit here: it reads its
+//! connections one after another, so one slow `WAITAOF` would block all of them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,8 +21,9 @@ const WAITAOF: &str = "*4\r\n$7\r\nWAITAOF\r\n$1\r\n1\r\n$1\r\n1\r\n$1\r\n0\r\n"
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Request {
     Set,
-    /// `WAITAOF` follows the reply to `SET`. In one pipeline, the replicas would report before their
-    /// sync, and then not for up to a second.
+    /// The client sends `WAITAOF` only after the reply to `SET`. If both were in one pipeline, the
+    /// replicas would acknowledge before their fsync, and their next acknowledgement would take up
+    /// to a second.
     SetThenWaitAof,
     SetWithWait,
     Put,

@@ -36,8 +36,8 @@ pub fn measure(bench: &EngineBench) -> String {
     )
 }
 
-/// The resident KiB of the process that clients connect to: without clients, and with clients that are
-/// idle after one request.
+/// Returns the resident KiB of the process that clients connect to, twice: first without clients,
+/// and then with `clients` connections that are idle after one request.
 pub fn with_idle_clients(
     candidate: Candidate,
     clients: u32,
@@ -58,7 +58,8 @@ pub fn with_idle_clients(
         }
     }
     let after = resident();
-    // The proxy closes first. Otherwise each client's port stays in TIME_WAIT, and ports run out.
+    // Stop the proxy before the clients close. Otherwise each client's port stays in TIME_WAIT, and
+    // ports run out.
     drop(candidate);
     [before, after]
 }

@@ -1,4 +1,4 @@
-//! The engine against nutcracker, a bare store and Netflix's engine, on loopback.
+//! Compares the engine with nutcracker (twemproxy), a bare store and Netflix's engine, on loopback.
 
 mod memory;
 mod threads;
@@ -20,23 +20,25 @@ use crate::samples::Samples;
 use crate::uniform_load::Workload;
 use crate::{Common, machine};
 
-/// The size of the values in the summary, the picture, and the tables of threads and TLS.
+/// The value size that is used for the summary, the chart, and the tables about threads and TLS.
 const TYPICAL_BYTES: usize = 512;
 /// Few keys, so that writing all of them before a `GET` load takes no time.
 const KEYS: u32 = 1000;
 
 #[derive(clap::Args)]
 pub struct EngineOptions {
-    /// Netflix's engine, which is otherwise left out.
+    /// The path of Netflix's engine. Without this option, that engine is not measured.
     #[arg(long, env = "DYNOMITE_C", value_name = "PATH", value_parser = programs::existing)]
     netflix: Option<PathBuf>,
-    /// Requests of one measurement without pipelining; up to six times as many with it.
+    /// The number of requests in a measurement without pipelining. Pipelined measurements send up
+    /// to six times as many.
     #[arg(long, default_value_t = 15_000, value_parser = value_parser!(u32).range(500..=10_000_000))]
     requests: u32,
-    /// Idle clients for the measurement of memory.
+    /// The number of idle clients that are connected while memory is measured.
     #[arg(long, default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=10_000))]
     clients: u32,
-    /// Free processors without which threads are not measured. Two are for the engine.
+    /// The number of idle CPUs that the measurement of threads needs; with fewer, it is skipped.
+    /// The engine gets two of them.
     #[arg(long, default_value_t = 4)]
     free_processors: u32,
 }
@@ -52,7 +54,7 @@ struct EngineBench<'a> {
 
 pub fn run(options: &EngineOptions, common: &Common) -> Result<()> {
     let (store, needed) = (programs::redis()?, options.free_processors);
-    // Before the engine's build, which would count as load.
+    // Count the idle CPUs before the engine is built, because the build raises the load average.
     let free = (f64::from(machine::processor_count()) - machine::load())
         .max(0.0)
         .round();
@@ -119,8 +121,8 @@ pub fn run(options: &EngineOptions, common: &Common) -> Result<()> {
     )
 }
 
-/// The rows of the tables, each with a factor for its requests. The factor makes a pipelined load last
-/// about as long as a load without pipelining.
+/// The workloads, one for each table row, each with a factor for its number of requests. The factor
+/// makes a pipelined load last about as long as a load without pipelining.
 fn workloads() -> impl Iterator<Item = (usize, (Workload, u32))> {
     let of_command = |command| {
         [(64, 6), (TYPICAL_BYTES, 6), (4096, 2)]
@@ -144,7 +146,8 @@ impl EngineBench<'_> {
 
     fn loads(&self) -> Samples<Cost> {
         let mut samples = Samples::new();
-        // Each load runs on all candidates before the next load, so that noise hits them alike.
+        // Each load runs on all candidates before the next load starts, so that noise affects all
+        // candidates equally.
         let mut run = |candidates: &[Candidate], commands: &[&str], requests: u32| {
             for (row, (load, factor)) in
                 workloads().filter(|(_, it)| commands.contains(&it.0.command))
@@ -227,7 +230,8 @@ fn summary(samples: &Samples<Cost>) -> String {
     table("one node | measured", rows)
 }
 
-/// A row for each workload: the figure of each candidate, then the ratio of one node to each baseline.
+/// Returns a table with a row for each workload: each candidate's result, and then the ratio of the
+/// one-node ring to each baseline.
 fn comparison(
     samples: &Samples<Cost>,
     title: &str,

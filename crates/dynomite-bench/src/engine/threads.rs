@@ -1,4 +1,5 @@
-//! `GET` at a node that may use one processor, and then two. Store and clients get the other processors.
+//! Measures `GET` at a node that is pinned to one CPU, and then to two CPUs. The store and the
+//! clients get the other CPUs.
 
 use std::thread;
 use std::time::Instant;
@@ -15,12 +16,13 @@ use crate::uniform_load::Workload;
 pub fn measure(bench: &EngineBench) -> String {
     let all = machine::processors();
     let others = if all.len() > 2 { &all[2..] } else { &all[..] };
-    // One `redis-benchmark` is slower than the engine.
+    // Run several clients, because a single `redis-benchmark` process cannot saturate the engine.
     let clients = u32::try_from(others.len().min(4)).unwrap();
     machine::stay_on(others);
     let node = bench.ring(ONE_NODE, Shape::ONE_NODE);
     bench.benchmark.fill(&node, TYPICAL_BYTES);
-    // The loads last a second or more, because the second thread joins only after a tick.
+    // The loads last a second or more, because the engine begins to use its second thread only
+    // after a timer tick.
     let rows = [(1, 15), (16, 60)].map(|(pipeline, factor)| {
         let load = Workload::new("GET", TYPICAL_BYTES, pipeline);
         let (address, requests) = (node.address, bench.options.requests * factor / clients);

@@ -17,7 +17,7 @@ const LOADS: [Workload; 2] = [
     Workload::new("GET", TYPICAL_BYTES, 16),
     Workload::new("SET", TYPICAL_BYTES, 16),
 ];
-/// Each idle client needs a handshake, so there are fewer than without TLS.
+/// The limit on idle clients. It is lower than without TLS, because each client needs a handshake.
 const MAX_IDLE: u32 = 1000;
 
 pub fn measure(bench: &EngineBench) -> String {
@@ -36,7 +36,8 @@ pub fn measure(bench: &EngineBench) -> String {
                 loads.iter().map(time).collect::<Vec<_>>()
             };
             bench.benchmark.fill(candidate, TYPICAL_BYTES);
-            // The log of the order takes its memory during the first writes.
+            // A warm-up run, because the replicated log allocates its memory during the first
+            // writes.
             run(&bench.benchmark, candidate.address);
             let clear = run(&bench.benchmark, candidate.address);
             let tls = run(&bench.benchmark.with_tls(), turn_on_tls());

@@ -1,4 +1,5 @@
-//! A slow leader hands over, and a saturated leader does not.
+//! Checks that a slow leader hands over its leadership, and that a leader which is merely saturated
+//! keeps it.
 
 mod slowdown;
 
@@ -13,7 +14,7 @@ use self::slowdown::Slowdown;
 use crate::page::table;
 use crate::{Common, programs};
 
-/// The seconds within which clients must have half of their rate again.
+/// The seconds within which clients must regain half of their normal throughput.
 const GOAL: f64 = 15.0;
 
 #[derive(clap::Args)]
@@ -37,7 +38,8 @@ pub fn run(options: &SlowLeaderOptions, common: &Common) -> Result<()> {
     }
 
     let ring = Ring::start(&engine, &store, Shape::THREE_AT_QUORUM.on_volumes());
-    // The preferred rack would take the lead by an election of its own.
+    // The first rack is the preferred leader. Wait until it leads, so that its takeover is not
+    // counted as an election under load.
     dynomite_rig::eventually("the first rack leads", || ring.leader() == 0);
     let (before, seconds) = (term(&ring), options.load_seconds);
     let rate = under_load(&ring, &ring.racks().repeat(16), 16, |it| it.rate(seconds));
@@ -70,7 +72,7 @@ fn slow_down(ring: &Ring, slowdown: Slowdown, seconds: u32) -> (String, Option<f
             (usual, rates.collect::<Vec<_>>())
         })
     });
-    // One good second may be luck.
+    // Require three good seconds in a row, because one good second may be luck.
     let is_good = |three: &&[(f64, f64)]| three.iter().all(|(rate, _)| *rate >= usual / 2.0);
     let recovery = rates.windows(3).find(is_good).map(|it| it[0].1);
     let row = format!(
@@ -92,7 +94,7 @@ fn term(ring: &Ring) -> u64 {
 struct Acknowledged(AtomicU32);
 
 impl Acknowledged {
-    /// The writes per second in the next seconds.
+    /// Measures the writes per second over the next `seconds` seconds.
     fn rate(&self, seconds: u32) -> f64 {
         let start = Instant::now();
         self.0.store(0, Ordering::Relaxed);

@@ -44,7 +44,7 @@ impl Slowdown {
         }
     }
 
-    /// A ring that can be slowed in this way. `dir` must outlast the ring.
+    /// Starts a ring that can be slowed in this way. `dir` must outlive the ring.
     pub fn ring(self, engine: &Engine, store: &Path, dir: &Path) -> Result<Ring> {
         let shape = Shape::THREE_AT_QUORUM.on_volumes();
         Ok(match self {

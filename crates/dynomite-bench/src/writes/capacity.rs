@@ -1,6 +1,8 @@
-//! What a ring could serve on separate machines, and what it sends between racks.
+//! Estimates the throughput that a ring would have on separate machines, and measures its traffic
+//! between racks.
 //!
-//! Here all processes share a few processors. Elsewhere the busiest process is the limit.
+//! In this benchmark all processes share a few CPUs. On separate machines the busiest process would
+//! limit the throughput, so the estimate uses the CPU time of that process.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +17,7 @@ use crate::uniform_load::{MISS, MOSTLY_GET, UniformLoad, Workload};
 
 const QUORUM: &str = "dc_quorum";
 
-/// Each load with its label and the level of its reads.
+/// Each load with its label and the consistency level of its reads.
 const LOADS: [(&str, Workload, &str); 10] = [
     ("GET", Workload::new("GET", 100, 1), QUORUM),
     ("GET, pipelined", Workload::new("GET", 100, 16), QUORUM),

@@ -1,11 +1,13 @@
-//! The table that compares the present engine with the earlier engines. It is only printed.
+//! The table that compares the current engine with the older engines of `--from`. It is printed,
+//! and never written to the page.
 
 use super::{RING, WritesBench};
 use crate::page::{cells, ratio, table};
 use crate::samples::Samples;
 
 impl WritesBench<'_> {
-    /// Prints the medians of one figure, if there are earlier engines.
+    /// Prints the medians of one metric for each engine. Prints nothing if there are no older
+    /// engines.
     pub(super) fn compare<T>(
         &self,
         title: &str,

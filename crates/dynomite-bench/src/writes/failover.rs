@@ -20,7 +20,7 @@ struct Fault {
     follows_write: bool,
 }
 
-/// A frozen engine keeps its connections open, so its peers notice only its silence.
+/// A frozen engine keeps its connections open, so its peers detect the failure only by a timeout.
 const FAULTS: [Fault; 3] = [
     Fault {
         label: "frozen after a write",
@@ -39,7 +39,7 @@ const FAULTS: [Fault; 3] = [
     },
 ];
 
-/// Each pause needs a new ring, so this part has fewer rounds.
+/// Each failover needs a new ring, so this part has fewer rounds than the other parts.
 const MOST_ROUNDS: u32 = 3;
 
 pub(super) fn run(bench: &WritesBench<'_>) -> Result<()> {
@@ -77,7 +77,8 @@ pub(super) fn run(bench: &WritesBench<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Sends the signal to the leader's engine, and returns the seconds of the next write at a follower.
+/// Sends the signal to the leader's engine, and returns how many seconds the next write at a
+/// follower takes.
 pub fn pause(ring: &Ring, mut follower: Connection, signal: Signal) -> f64 {
     let leader = ring.leader();
     let start = Instant::now();

@@ -1,4 +1,5 @@
-//! The latency of README's ring at a steady rate, with near and with far racks.
+//! Measures the write latency of the README's example ring at a steady rate, with and without
+//! network latency between racks.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -18,7 +19,8 @@ const FAR_RING: &str = "ring, 2 ms round trip between racks";
 
 /// Writes per second while latency is measured.
 const STEADY_RATE: u32 = 2000;
-/// The same between far racks. The writes overlap, and the relays still leave the processors free.
+/// Writes per second with latency between racks. The rate is high enough that writes overlap, and
+/// low enough that the relays, which add the latency, do not saturate the CPUs.
 const FAR_RATE: u32 = 500;
 
 /// The percentiles of each candidate.
@@ -56,7 +58,8 @@ fn latency_table(
     )
 }
 
-/// The turns are longer here, because the 99.9th percentile needs many writes.
+/// Measures without added latency. Each measurement is three times as long as usual, because the
+/// 99.9th percentile needs many writes.
 fn near(bench: &WritesBench<'_>, settings: &Settings) -> Latencies {
     let servers = Servers::start(bench, settings);
     servers.check_primary(1, |primary| {
@@ -100,7 +103,7 @@ fn latencies(
     candidates: impl Fn() -> Vec<Candidate>,
     write: impl Fn(&Candidate) -> Vec<Duration>,
 ) -> Latencies {
-    // The first writes load code and take memory.
+    // A warm-up, because the first writes page in code and allocate memory.
     for candidate in candidates() {
         write(&candidate);
     }
@@ -116,8 +119,8 @@ fn latencies(
         .collect()
 }
 
-/// Writes at a fixed rate over many connections in turn, because `WAIT` blocks its connection.
-/// Returns the latency of each write, from the time at which it was due.
+/// Writes at a fixed rate, round robin over many connections, because `WAIT` blocks its connection.
+/// Returns the latency of each write, counted from the time at which the write was scheduled.
 fn write_through_pool(candidate: &Candidate, rate: u32, time: Duration) -> Vec<Duration> {
     /// The time for starting the threads.
     const LEAD: Duration = Duration::from_millis(30);

@@ -1,4 +1,5 @@
-//! What a quorum write costs, beside a primary with two replicas and `WAIT 1`, and beside earlier engines.
+//! Measures the cost of a quorum write. The baselines are a primary with two replicas and `WAIT 1`,
+//! and older engines.
 //!
 //! - `requests`, `capacity`, `latency`, `failover`, `widths`: the parts
 //! - `servers`: starts the rings and the primary
@@ -30,53 +31,58 @@ use servers::Settings;
 const RING: &str = "ring";
 const KVROCKS: &str = "ring of Kvrocks";
 
-/// An idle ring has had no request for so long, which leaves time for the work of its start.
+/// A ring counts as idle after this time without a request, in which it finishes its startup work.
 const UNTIL_IDLE: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
     /// Throughput and memory without files, TLS and a password.
     Bare,
-    /// The same for README's ring.
+    /// Throughput and memory with files, TLS and a password, as in the README's example ring.
     Requests,
-    /// The busiest process and the bytes between racks, with clients in all racks.
+    /// The CPU time of the busiest process and the traffic between racks, with clients in all
+    /// racks.
     Capacity,
-    /// The latency of README's ring at a steady rate.
+    /// The latency of the README's example ring at a steady rate.
     Latency,
-    /// The pause after a leader is frozen or killed.
+    /// How long a write waits after its leader is frozen or killed.
     Failover,
-    /// The processor time of a write in rings of several widths.
+    /// The CPU time of a write in rings with different numbers of nodes.
     Wide,
-    /// The processor time and the memory of those rings without clients.
+    /// The CPU time and memory of idle rings with different numbers of nodes.
     Idle,
 }
 
 #[derive(clap::Args)]
 pub struct WritesOptions {
-    /// Adds the rings of an earlier commit, of a `dynomite` that is already built, or of a script that ends
-    /// with `exec dynomite`. That engine must have leaders and TLS. The option can be repeated.
+    /// Also measures another engine: an older commit, a prebuilt `dynomite` binary, or a script
+    /// that ends with `exec dynomite`. That engine must support leaders and TLS. The option can be
+    /// repeated.
     #[arg(long, value_name = "COMMIT|PATH")]
     from: Vec<String>,
-    /// Runs only these parts, and leaves out Kvrocks unless the page is written.
+    /// Runs only these parts. Skips Kvrocks, unless you also pass `--publish`.
     #[arg(long, value_name = "PARTS", value_delimiter = ',')]
     only: Vec<Part>,
-    /// Writes the page despite `--from` or `--only`. The page never shows earlier engines.
+    /// Updates performance.md even with `--from` or `--only`. That page never shows older engines.
     #[arg(long, conflicts_with_all = ["loads", "nodes", "redis", "databases"])]
     publish: bool,
-    /// Runs only these loads in `bare` and `requests`. The page stays as it is.
+    /// Runs only these loads in the parts `bare` and `requests`. Does not update performance.md.
     #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(requests::LOADS.map(|it| it.id)))]
     loads: Vec<String>,
-    /// The widths for `wide` and `idle`, instead of 3,12,48. The page stays as it is.
+    /// The numbers of nodes for the parts `wide` and `idle`, instead of 3,12,48. Does not update
+    /// performance.md.
     #[arg(long, value_delimiter = ',', value_parser = widths::parse)]
     nodes: Vec<u32>,
-    /// Takes Debian's Redis instead of Valkey 8, for ring and primary. The page stays as it is.
+    /// Uses Debian's Redis instead of Valkey 8, for both the ring and the primary. Does not update
+    /// performance.md.
     #[arg(long)]
     redis: bool,
-    /// Adds the ring's throughput with all clients in database 1, and with every other client there. The
-    /// page stays as it is.
+    /// Also measures the ring's throughput with all clients in database 1, and with half of the
+    /// clients in database 1. Does not update performance.md.
     #[arg(long)]
     databases: bool,
-    /// The length of one turn, milliseconds. A round of all parts takes about 150 times as long.
+    /// The length of one measurement, in milliseconds. A round of all parts takes about 150 times
+    /// as long.
     #[arg(long, default_value_t = 150, value_parser = value_parser!(u64).range(10..=60_000))]
     millis: u64,
 }
@@ -102,7 +108,7 @@ struct Contender {
 
 struct WritesBench<'a> {
     options: &'a WritesOptions,
-    /// The present engine, and then the earlier engines.
+    /// The current engine, followed by the older engines of `--from`.
     engines: Vec<Contender>,
     kvrocks: Option<Contender>,
     rounds: u32,

@@ -1,4 +1,4 @@
-//! Throughput, processor time and memory of three racks.
+//! Measures the throughput, CPU time and memory of a ring of three racks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::uniform_load::{SET_THEN_GET, UniformLoad, Workload};
 
 const DATABASE_1: &str = "ring, database 1";
 const TWO_DATABASES: &str = "ring, databases 0 and 1";
-/// The order of the candidates in tables and pictures.
+/// The order of the candidates in tables and charts.
 const ORDER: [&str; 5] = [RING, PRIMARY, KVROCKS, DATABASE_1, TWO_DATABASES];
 
 #[derive(Clone, Copy)]
@@ -69,7 +69,7 @@ pub(super) const LOADS: [Load; 12] = [
     )
     .reading_at_one(),
 ];
-/// The picture has room for so many loads.
+/// The chart shows only this many loads, counted from the first.
 const PICTURED: usize = 7;
 
 const MEMORY: [&str; 3] = ["at the start", "at the peak", "after the loads"];
@@ -142,7 +142,7 @@ fn measure(bench: &WritesBench<'_>, servers: &Servers, loads: &[Load]) -> Sample
     costs
 }
 
-/// The candidates that have run, without the earlier engines.
+/// The names of the candidates that have run, without the older engines.
 fn names(costs: &Samples<Cost>) -> Vec<&'static str> {
     let has_run = |name: &&'static str| costs.median(0, name, |it| it.rate).is_some();
     ORDER.into_iter().filter(has_run).collect()
@@ -191,7 +191,8 @@ fn picture(page: Page, labels: &[&str], costs: &Samples<Cost>) -> Result<String>
     )
 }
 
-/// Where the ring spends its time, and whether the client was the limit.
+/// A table with the CPU time of the ring's stores, and the client's CPU usage, which shows whether
+/// the client was the bottleneck.
 fn details(labels: &[&str], costs: &Samples<Cost>) -> String {
     let rows = labels.iter().enumerate().map(|(row, label)| {
         let stores = costs.median(row, RING, |it| it.stores).unwrap_or_default();

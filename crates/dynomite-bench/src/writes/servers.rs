@@ -11,7 +11,7 @@ use crate::credentials::Credentials;
 
 pub(super) enum Settings {
     Bare,
-    /// TLS, a password and files.
+    /// TLS, a password and append-only files, as in the README's example ring.
     Readme(Rc<Credentials>),
 }
 
@@ -27,7 +27,7 @@ impl Settings {
         }
     }
 
-    /// The engines ask for their seeds as seldom as in pods.
+    /// Starts a ring whose engines poll their seed list once a second, as they do in pods.
     pub(super) fn ring(
         &self,
         Contender { engine, store, .. }: &Contender,
@@ -60,7 +60,8 @@ impl Servers {
         }
     }
 
-    /// Looks for the followers at each call, because a starved leader is replaced.
+    /// Returns the candidates, with clients at a follower. Each call finds the followers again,
+    /// because the leader changes if it is starved of CPU.
     pub(super) fn candidates(&self) -> Vec<Candidate> {
         let credentials = self.primary.credentials.as_ref();
         let rings = self
@@ -70,7 +71,7 @@ impl Servers {
         rings.chain([self.primary.clone()]).collect()
     }
 
-    /// The level holds for connections that are opened later.
+    /// Sets the consistency level of reads. It applies to connections that are opened later.
     pub(super) fn set_read_level(&self, level: &str) {
         for member in self.rings.iter().flat_map(|(_, ring)| ring.members()) {
             let (status, body) = member
@@ -93,7 +94,7 @@ impl Servers {
     }
 }
 
-/// A size such as `VmRSS` of the ring's largest engine.
+/// A memory size such as `VmRSS`, in MiB, of the engine for which it is largest.
 pub(super) fn mebibytes(ring: &Ring, field: &str) -> f64 {
     let sizes = ring
         .members()

@@ -1,4 +1,5 @@
-//! Bare rings of three racks with several nodes each: the cost of a write, and the cost without clients.
+//! Measures the cost of a write and the idle cost in rings of different *widths*, that is, numbers
+//! of nodes. The rings have three racks, and no TLS or files.
 
 use std::rc::Rc;
 use std::thread;
@@ -16,7 +17,8 @@ use crate::uniform_load::{CONNECTIONS, UniformLoad, Workload};
 
 const RACKS: u32 = 3;
 const WIDTHS: [u32; 3] = [3, 12, 48];
-/// Wider rings run one after the other, because even an idle ring would take much of the processors.
+/// Rings with more nodes than this run one at a time, because even an idle ring of that size uses
+/// much of the CPUs.
 const WIDEST_SIDE_BY_SIDE: u32 = 12;
 const LOADS: [(&str, Workload); 2] = [
     ("SET", Workload::new("SET", 100, 1)),
@@ -25,7 +27,8 @@ const LOADS: [(&str, Workload); 2] = [
 /// Most periodic work of an engine repeats within this time.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// A width on the command line. Each node needs a client.
+/// Parses a number of nodes from the command line. It cannot exceed the number of clients, because
+/// each node needs a client.
 pub(super) fn parse(text: &str) -> Result<u32> {
     let nodes: u32 = text.parse()?;
     ensure!(
@@ -41,7 +44,8 @@ pub(super) fn run_writes(bench: &WritesBench<'_>) {
         for round in 0..bench.rounds {
             for ((_, load), costs) in LOADS.into_iter().zip(&mut costs) {
                 for (it, _) in rotated(rings.to_vec(), round) {
-                    // The wait for many stores must remain a small part of a turn.
+                    // Measure for twice as long, so that the final wait for all stores stays a
+                    // small part of the measurement.
                     let (turn, pool) = (2 * bench.turn, &mut Vec::new());
                     let cost = UniformLoad::measure_until_applied(&it, load, turn, pool);
                     costs.add(row, it.name, cost);
@@ -89,7 +93,7 @@ pub(super) fn run_idle(bench: &WritesBench<'_>) {
         thread::sleep(UNTIL_IDLE);
         let began = Instant::now();
         let before: Vec<_> = rings.iter().map(|(it, _)| it.seconds()).collect();
-        // A median of short samples would hide work that is seldom done.
+        // Take one long sample, because a median of short samples would hide infrequent work.
         thread::sleep(PERIOD * bench.rounds.div_ceil(2));
         let percent = 100.0 / began.elapsed().as_secs_f64();
         for ((it, ring), before) in rings.iter().zip(before) {
@@ -128,7 +132,8 @@ fn widths<'a>(bench: &WritesBench<'a>) -> &'a [u32] {
     }
 }
 
-/// Calls `measure` with a width's row and the rings that run side by side. Returns the labels of the rows.
+/// For each number of nodes, calls `measure` with the index of its table row and the rings that run
+/// at the same time. Returns the labels of the rows.
 fn for_each_width(
     bench: &WritesBench<'_>,
     mut measure: impl FnMut(usize, &[(Candidate, Rc<Ring>)]),

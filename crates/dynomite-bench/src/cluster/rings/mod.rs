@@ -1,4 +1,5 @@
-//! Measures an operator's cost for many rings. This program simulates their pods at a real API server.
+//! Measures the CPU and memory that one operator needs for many rings. The API server is real, and
+//! this program simulates the pods.
 //!
 //! ```text
 //! operator --- watches, writes --- API server --- StatefulSets, pods --- this program
@@ -23,17 +24,17 @@ use crate::page::{cells, table};
 use pods::Player;
 use sidecars::Nodes;
 
-/// `cargo xtask bench rings` creates it, with its default service account.
+/// `cargo xtask bench rings` creates this namespace, with its default service account.
 const NAMESPACE: &str = "bench-rings";
-/// Where the operator shows its metrics.
+/// The address of the operator's metrics endpoint.
 const METRICS: &str = "127.0.0.1:18080";
-/// How long all rings of a round may take to serve.
+/// The timeout for all rings of a round to start serving.
 const SERVE_WITHIN: Duration = Duration::from_hours(1);
-/// How long nothing changes before the operator is measured, for its last waits to be over.
+/// The quiet period before the operator is measured, in which its last timers expire.
 const SETTLE: Duration = Duration::from_secs(70);
-/// How long it is measured at least.
+/// The minimum length of the measurement.
 const MEASURED: Duration = Duration::from_mins(1);
-/// Each resting ring adds this to the operator's cycle over all rings.
+/// The operator checks all idle rings in a cycle. Each ring makes that cycle longer by this time.
 const CYCLE_PER_RING: Duration = Duration::from_millis(100);
 
 #[derive(clap::Args)]
@@ -41,10 +42,10 @@ pub struct RingsOptions {
     /// How many rings the operator manages.
     #[arg(long, default_value_t = 1000)]
     rings: usize,
-    /// Leaves out the round in which pods find no room.
+    /// Skips the round in which the pods are unschedulable.
     #[arg(long)]
     only_serving: bool,
-    /// The operator's program; by default the program that is built for the image.
+    /// The path of the operator's binary. The default is the binary that is built for the image.
     #[arg(long, value_name = "PATH", value_parser = crate::programs::existing)]
     operator: Option<PathBuf>,
 }
@@ -56,11 +57,11 @@ struct Round {
     /// Memory of a restarted operator, MiB: current and peak.
     resident: f64,
     peak: f64,
-    /// Part of one processor while nothing changes.
+    /// CPU usage while nothing changes, as a fraction of one CPU.
     processor: f64,
-    /// Passes over rings in a second while nothing changes.
+    /// Reconciles per second while nothing changes.
     passes: f64,
-    /// Seconds from the start of an operator until it has looked at every ring.
+    /// Seconds from the start of an operator until it has reconciled every ring.
     known: f64,
     /// Seconds from the start of an operator until it has created a new ring's racks.
     helped: f64,
@@ -71,7 +72,7 @@ struct OperatorProcess(Child);
 
 impl Drop for OperatorProcess {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -102,7 +103,7 @@ impl OperatorProcess {
         Ok(kib / 1024.0)
     }
 
-    /// The processor time it has had, seconds.
+    /// The CPU time that the process has used so far, in seconds.
     fn spent(&self) -> Result<f64> {
         Ok(dynomite_e2e::harm::processor_time(self.0.id())?.as_secs_f64())
     }
@@ -195,7 +196,8 @@ async fn round(arguments: &RingsOptions, player: &Player, rings: usize) -> Resul
     player.play_until_settled(SERVE_WITHIN).await?;
     sleep(SETTLE).await;
     let (spent, passes) = (operator.spent()?, metric(PASSES).await?.0);
-    // The checks bunch up after a restart, so only whole cycles give the average.
+    // After a restart the reconciles come in bursts, so a true average needs a whole number of
+    // cycles.
     let cycle = CYCLE_PER_RING * u32::try_from(rings + 1)?;
     let measured = cycle.mul_f64(MEASURED.div_duration_f64(cycle).ceil());
     sleep(measured).await;
@@ -211,5 +213,5 @@ async fn round(arguments: &RingsOptions, player: &Player, rings: usize) -> Resul
     })
 }
 
-/// How often the operator has looked at a ring.
+/// The metric that counts the operator's reconciles.
 const PASSES: &str = "dynomite_operator_reconciles_total";

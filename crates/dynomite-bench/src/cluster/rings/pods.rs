@@ -19,7 +19,7 @@ use super::sidecars::Nodes;
 
 /// The revision that all pods have.
 const REVISION: &str = "played";
-/// How many calls are under way at once.
+/// The limit on concurrent calls to the API server.
 const AT_ONCE: usize = 16;
 
 /// Simulates the pods of one namespace.
@@ -42,7 +42,7 @@ impl Player {
         })
     }
 
-    /// From now on pods find room.
+    /// Makes pods schedulable. Until this call, every pod stays `Pending`.
     pub(crate) fn make_room(&mut self) {
         self.unplaced = false;
     }
@@ -78,7 +78,7 @@ impl Player {
         })
     }
 
-    /// Makes so many rings.
+    /// Creates this number of rings.
     pub(crate) async fn make_rings(&self, rings: usize) -> Result<()> {
         let names = (0..rings).map(|ring| format!("r{ring}"));
         let made = stream::iter(names).map(|name| async move { self.make_ring(&name).await });
@@ -89,7 +89,7 @@ impl Player {
         Ok(())
     }
 
-    /// Makes a ring of three racks of two nodes.
+    /// Creates a ring of three racks with two nodes each.
     pub(crate) async fn make_ring(&self, name: &str) -> Result<()> {
         let ring = json!({
             "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteCluster",
@@ -104,7 +104,7 @@ impl Player {
         self.call(Method::POST, &path, Some(ring)).await.map(drop)
     }
 
-    /// Whether the operator has made all racks of a ring.
+    /// Whether the operator has created the `StatefulSet` of every rack of a ring.
     pub(crate) async fn has_racks(&self, ring: &str) -> Result<bool> {
         let path = self.path("apis/apps/v1", "statefulsets");
         let path =
@@ -115,7 +115,7 @@ impl Player {
             .is_some_and(|racks| racks.len() == 3))
     }
 
-    /// Simulates until every ring is as declared or cannot progress.
+    /// Simulates pods until every ring is `Ready`, or `Provisioning` while pods are unschedulable.
     pub(crate) async fn play_until_settled(&self, within: Duration) -> Result<()> {
         let begun = Instant::now();
         loop {
@@ -146,12 +146,13 @@ impl Player {
             }
             eprintln!("{} rings, {open} of them not {wanted} yet", rings.len());
             ensure!(begun.elapsed() < within, "{open} rings do not come up");
-            // The lists above cost the API server more than the operator does.
+            // Poll slowly, because the list calls above put more load on the API server than the
+            // operator does.
             sleep(Duration::from_millis(1000 + 10 * rings.len() as u64)).await;
         }
     }
 
-    /// Does the next thing for the pods of a `StatefulSet`; returns whether there was any.
+    /// Advances the pods of a `StatefulSet` by one step. Returns whether anything changed.
     async fn play(&self, set: &Value, pods: &BTreeMap<&str, &Value>) -> Result<bool> {
         let meta = &set["metadata"];
         let (name, ring) = (
@@ -207,7 +208,7 @@ impl Player {
             .map(|_| true)
     }
 
-    /// Gives a pod an address, and says that it is ready once its node serves.
+    /// Assigns an IP address to a pod, and marks the pod ready once its node serves.
     async fn run_pod(&self, ring: &str, pod: &Value) -> Result<bool> {
         let (name, uid) = (
             text(&pod["metadata"]["name"]),

@@ -1,4 +1,5 @@
-//! The sidecars of all pods: one listener that tells pods apart by loopback address.
+//! Simulates the sidecars of all pods with one listener. Each pod has its own loopback address,
+//! which identifies the pod that a request is for.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -38,7 +39,7 @@ struct Shared {
 pub(crate) struct Nodes(Arc<Mutex<Shared>>);
 
 impl Nodes {
-    /// Answers for all pods that are added from now on.
+    /// Starts the listener, which answers for every pod that [`Self::add`] registers.
     pub(crate) async fn listen() -> Result<Self> {
         let nodes = Self::default();
         let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT_SECURE)).await?;
@@ -52,14 +53,14 @@ impl Nodes {
         tokio::spawn(async move {
             while let Ok((tcp, _)) = listener.accept().await {
                 let (acceptor, nodes) = (acceptor.clone(), all.clone());
-                // The operator closes its connections as it likes.
+                // Ignore errors: the operator may close a connection at any time.
                 tokio::spawn(async move { drop(nodes.serve(tcp, acceptor).await) });
             }
         });
         Ok(nodes)
     }
 
-    /// Plays the sidecar of a pod at this address.
+    /// Simulates the sidecar of a pod at this address.
     pub(crate) fn add(&self, address: IpAddr, name: &str, pod_uid: &str) {
         let node = Node {
             name: name.to_owned(),
@@ -69,7 +70,7 @@ impl Nodes {
         self.lock().nodes.insert(address, node);
     }
 
-    /// Shows this certificate for the nodes of a ring.
+    /// Sets the TLS certificate that the nodes of a ring present.
     pub(crate) fn certify(&self, ring: &str, certificate: &[u8], key: &[u8]) -> Result<()> {
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(certificate).collect();
         let key = any_supported_type(&PrivateKeyDer::from_pem_slice(key)?)?;
@@ -144,7 +145,8 @@ impl Nodes {
 }
 
 impl ResolvesServerCert for Nodes {
-    /// Its host is `POD.RING-nodes.NAMESPACE.svc...`.
+    /// Finds the ring's certificate by the server name (SNI), which is
+    /// `POD.RING-nodes.NAMESPACE.svc...`.
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let ring = hello
             .server_name()?
