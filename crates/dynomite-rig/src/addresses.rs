@@ -12,10 +12,11 @@ pub struct Addresses {
 }
 
 impl Addresses {
-    /// Each node has a host of its own: on 127.0.0.1 a connection may take any port before the node does.
-    /// All nodes have the same ports, because some applications take one port for several hosts.
+    /// Gives each node its own loopback IP address, because on 127.0.0.1 an outgoing connection
+    /// could take a port before the node binds it. All nodes have the same ports, because some
+    /// applications accept only one port for several hosts.
     pub fn unused() -> Self {
-        /// Each process takes its hosts from a block of its own.
+        /// Each test process allocates IP addresses from its own block of this size.
         const BLOCK: u32 = 4096;
         static GIVEN: AtomicU32 = AtomicU32::new(2);
         let number = std::process::id() % BLOCK * BLOCK + GIVEN.fetch_add(1, Ordering::Relaxed);

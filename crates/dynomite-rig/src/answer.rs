@@ -1,9 +1,10 @@
-//! Answers in RESP2 and RESP3: with their exact types, or as plain values.
+//! Parsed RESP2 and RESP3 replies. An [`Answer`] keeps the exact types, and a [`Reply`] is a plain
+//! value.
 
 use std::fmt;
 use std::io::{self, BufRead};
 
-/// The first bytes of the types.
+/// The prefix byte of each RESP type.
 const KINDS: [&str; 13] = [
     "+", "-", ":", "$", "*", "=", "~", ">", "%", "_", ",", "#", "(",
 ];
@@ -11,8 +12,9 @@ const KINDS: [&str; 13] = [
 /// An answer with its exact types. It is shown as `+OK`, `$-1` or `*[:1 "text"]`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Answer {
-    /// The type's first byte on the wire. A null of RESP2 is `$-1` or `*-1`. A pair has no kind,
-    /// and neither has the rest of an error in which a store repeats a line end.
+    /// The type's first byte on the wire; a null of RESP2 has `$-1` or `*-1`. The kind is empty for
+    /// a key-value pair of a map. It is also empty for the second line of an error in which a store
+    /// has echoed a line break.
     kind: &'static str,
     text: Vec<u8>,
     /// The elements of a map are pairs.
@@ -28,7 +30,7 @@ impl Answer {
         }
     }
 
-    /// Parses without the engine's code, so that a mistake there cannot hide itself.
+    /// Parses without the engine's code, so that a bug in the engine's parser cannot go unnoticed.
     pub(crate) fn read(from: &mut impl BufRead) -> io::Result<Self> {
         let mut line = Vec::new();
         if from.read_until(b'\n', &mut line)? == 0 {
@@ -96,7 +98,8 @@ impl Answer {
         Self::new(self.kind, Vec::new(), Vec::new())
     }
 
-    /// The same answer without the texts of its errors.
+    /// The same answer with its error messages removed, so that errors compare equal whatever their
+    /// text.
     #[must_use]
     pub fn without_wording(self) -> Self {
         if self.kind == "-" {
@@ -136,7 +139,7 @@ impl fmt::Debug for Answer {
     }
 }
 
-/// The strings in the text of an answer.
+/// Extracts the quoted strings from a formatted answer such as `*["a" "b"]`.
 pub fn strings(answer: &str) -> Vec<String> {
     let quoted = answer.split('"').skip(1).step_by(2);
     quoted.map(str::to_owned).collect()

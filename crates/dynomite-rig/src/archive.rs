@@ -1,5 +1,6 @@
-//! The operator's part for a [`SidecarRing`] with an archive. The bucket is a directory, and all
-//! objects are compressed and encrypted. A group is named by the number of its node in the first rack.
+//! Does the operator's work for a [`SidecarRing`] that archives its writes. The bucket is a
+//! directory, and all objects are compressed and encrypted. A *group*, the replicas of one token,
+//! is identified by the index of its node in the first rack.
 
 use std::fs;
 use std::net::IpAddr;
@@ -22,7 +23,8 @@ const KEY_ID: &str = "zeros";
 
 pub struct Archive(Dir);
 
-/// A group's snapshot, and the key of the head that continues it.
+/// A base backup of one group: its snapshot, and the object key of the head of the archive chain
+/// that continues from the snapshot.
 pub struct Base {
     part: RestorePart,
     head: String,
@@ -31,7 +33,9 @@ pub struct Base {
 impl Archive {
     pub const KEY: [u8; 32] = [0; 32];
 
-    /// Returns when each group has a chain. Its heads stay recent, unless [`let_idle`](Self::let_idle) follows.
+    /// Turns archiving on, and returns when each group has a chain (an unbroken run of archived
+    /// writes). The chains' heads are updated even without writes, until
+    /// [`let_idle`](Self::let_idle) is called.
     pub fn start(ring: &mut SidecarRing, interval_seconds: u32) -> Self {
         Self::start_in(Dir::fresh(), ring, interval_seconds)
     }
@@ -75,25 +79,26 @@ impl Archive {
         self.0.join("bucket").join(key)
     }
 
-    /// Takes the bucket away, or brings it back. A plain file takes its place in one step, because an
-    /// upload would make a missing directory again.
+    /// Makes the bucket unavailable, or available again. The directory is swapped atomically with a
+    /// plain file. Removing it would not work, because an upload recreates a missing directory.
     pub fn switch_bucket(&self) {
         let [bucket, away] = ["bucket", "away"].map(|it| self.0.join(it));
         renameat_with(CWD, bucket, CWD, away, RenameFlags::EXCHANGE).unwrap();
     }
 
-    /// The keys of the heads of all chains.
+    /// The object keys of the heads of all archive chains.
     pub fn heads(&self) -> Vec<String> {
         let list = |under: String| {
             let found = fs::read_dir(self.file(&under)).unwrap();
             found.map(move |it| format!("{under}/{}", it.unwrap().file_name().display()))
         };
         let all = list("rig/ring_log/ring/heads".to_owned()).flat_map(list);
-        // An unfinished upload has a number after this sign.
+        // Skip unfinished uploads, whose names end with `#` and a number.
         all.filter(|it| !it.contains('#')).collect()
     }
 
-    /// The end of a group's newest chain, as its nodes have reported it during the last wait.
+    /// The end of a group's newest archive chain, from the node reports that the ring's last wait
+    /// has fetched.
     pub fn end(ring: &SidecarRing, group: usize) -> Option<&ChainEnd> {
         let ends = ring
             .replicas(group)
@@ -101,7 +106,8 @@ impl Archive {
         ends.max_by_key(|it| (&it.name, it.reach()))
     }
 
-    /// Waits until all groups are archived up to a time. Meanwhile, restarted sidecars get the key.
+    /// Waits until the writes of all groups are archived up to `time`. Meanwhile, sends the
+    /// encryption key again to sidecars that have restarted.
     pub fn wait_for(ring: &mut SidecarRing, time: Timestamp) {
         ring.wait_until("the archive reaches the time", |ring| {
             for node in ring.nodes() {
@@ -117,7 +123,8 @@ impl Archive {
         });
     }
 
-    /// Takes a follower's snapshot in each group. Also returns the first time that they can restore.
+    /// Takes a snapshot of a follower in each group. Also returns the earliest time to which these
+    /// snapshots can be restored.
     pub fn back_up(&self, ring: &mut SidecarRing) -> (Vec<Base>, Timestamp) {
         let backup = new_backup();
         let follower = |group| ring.replicas(group).rfind(|it| !ring.leads(*it)).unwrap();
@@ -165,7 +172,8 @@ impl Archive {
         (bases, from)
     }
 
-    /// Makes a snapshot of a group's data at a time.
+    /// Replays the archive on top of `base` in a scratch pod, and returns a snapshot of the group's
+    /// data at `time`.
     pub fn derive(
         &self,
         ring: &SidecarRing,
@@ -176,7 +184,7 @@ impl Archive {
         self.try_derive(ring, scratch, base, time).unwrap()
     }
 
-    /// The same. The error is the scratch pod's answer.
+    /// Like [`Self::derive`], but returns the scratch pod's answer as an error if the replay fails.
     pub fn try_derive(
         &self,
         ring: &SidecarRing,
@@ -208,7 +216,8 @@ impl Archive {
         }
     }
 
-    /// Holds the ring, loads a part for each group into the first rack, and lets the other racks copy.
+    /// Restores the ring: takes it out of service, loads each group's part into the first rack, and
+    /// makes the other racks copy from that rack.
     pub fn restore(&self, ring: &mut SidecarRing, parts: &[RestorePart]) {
         let restore = new_backup();
         let hold = Hold {
@@ -260,7 +269,8 @@ impl Archive {
             });
             ring.change(node, |it| {
                 (it.hold, it.restore, it.distrust) = (None, None, distrust);
-                // The first donor is in the first rack. The other donor may still have the old data.
+                // Keep only the first donor, which is in the restored rack. The other donor may
+                // still have the old data.
                 if node >= parts.len() {
                     it.donors.truncate(1);
                 }
@@ -278,9 +288,10 @@ impl Archive {
     }
 }
 
-/// Returns whether the sidecar has answered.
+/// Sends the encryption key to a sidecar. Returns whether the sidecar has answered.
 pub(crate) fn hand_key(host: IpAddr) -> bool {
-    // A report shows only the credentials of stores.
+    // A report lists only the credentials of backup stores. Add an empty entry, so that the report
+    // shows whether the key has arrived.
     let credentials = json!({
         "stores": {"main": {"id": "empty", "entries": {}}},
         "encryptionKeys": {KEY_ID: "A".repeat(43) + "="},

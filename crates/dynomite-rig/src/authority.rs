@@ -1,4 +1,4 @@
-//! Certificates and keys, made for each test.
+//! TLS certificates and keys, generated for each test.
 
 use std::sync::Arc;
 
@@ -66,7 +66,7 @@ impl Authority {
         }
     }
 
-    /// The state of a client that trusts this authority.
+    /// A TLS client session that trusts this certificate authority.
     pub(crate) fn client(
         &self,
         version: &'static SupportedProtocolVersion,
@@ -95,10 +95,12 @@ impl Authority {
 }
 
 impl Identity {
-    /// The certificate with the version number 1, which is checked before the signature.
+    /// Changes the certificate's X.509 version to 1. That breaks the signature, but the version is
+    /// checked before the signature.
     #[must_use]
     pub fn into_version_1(mut self) -> Self {
-        // With a long name, the version is byte 12. In Base64, `Ag` begins with a 2, and `AA` with a 0.
+        // If the certificate has a long name, its version field is byte 12 of the DER. In Base64,
+        // `Ag` encodes a first byte of 2 (version 3), and `AA` a first byte of 0 (version 1).
         let at = self.certificate.find('\n').unwrap() + 1 + 16;
         assert_eq!(&self.certificate[at..at + 2], "Ag");
         self.certificate.replace_range(at..at + 2, "AA");

@@ -4,8 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// Replaces the C library's three wall clocks. It allocates nothing, because Redis' allocator reads
-/// the clock while it starts, and hangs with libfaketime.
+/// A preloaded library that replaces the three wall-clock functions of libc. It must not allocate,
+/// because Redis' allocator reads the clock while it initialises. That is why Redis hangs with
+/// libfaketime.
 const LIBRARY: &str = r"
 #include <sys/syscall.h>
 #include <sys/time.h>
@@ -44,7 +45,8 @@ pub(crate) fn ahead(command: Command, millis: usize, dir: &Path) -> Command {
     shifted(command, millis.cast_signed(), dir)
 }
 
-/// A store with this clock loads and shows the keys that have expired during a test.
+/// Sets a program's clock back by an hour. A store with this clock still loads and returns keys
+/// that have expired during a test.
 pub fn an_hour_ago(command: Command, dir: &Path) -> Command {
     shifted(command, -3_600_000, dir)
 }

@@ -1,4 +1,4 @@
-//! The client of nodes and of stores: in clear, with TLS, or at a Unix socket.
+//! A blocking client for nodes and stores, over plain TCP, TLS or a Unix socket.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -24,7 +24,9 @@ impl Read for Stream {
     }
 }
 
-/// Requests are lists of words with plain [`Reply`]s, or texts with the texts of exact [`Answer`]s.
+/// A connection with two styles of request. Methods such as [`Self::ask`] take a list of arguments
+/// and return a plain [`Reply`]. Methods such as [`Self::ask_text`] take a line of text and return
+/// a formatted [`Answer`] with its exact types.
 pub struct Connection(BufReader<Stream>);
 
 impl Connection {
@@ -72,12 +74,12 @@ impl Connection {
         &self.0.get_ref().socket
     }
 
-    /// For answers in other protocols.
+    /// The raw stream, for reading protocols other than RESP.
     pub fn reader(&mut self) -> &mut impl BufRead {
         &mut self.0
     }
 
-    /// The next line without its end; empty at the end of the stream.
+    /// The next line without its line break; empty at the end of the stream.
     pub fn line(&mut self) -> io::Result<String> {
         let mut line = String::new();
         self.0.read_line(&mut line)?;
@@ -94,7 +96,7 @@ impl Connection {
         stream.flush()
     }
 
-    /// Sends requests of any bytes in one write.
+    /// Sends several requests in one write. Their arguments may contain any bytes.
     pub fn send_words<W: AsRef<[u8]>>(&mut self, requests: &[impl AsRef<[W]>]) -> io::Result<()> {
         let mut bytes = Vec::new();
         for words in requests {
@@ -108,13 +110,14 @@ impl Connection {
         self.write(bytes)
     }
 
-    /// Sends one request of any bytes.
+    /// Sends one request whose arguments may contain any bytes.
     #[track_caller]
     pub fn send_bytes(&mut self, words: &[&[u8]]) {
         self.send_words(&[words]).unwrap();
     }
 
-    /// `None` if the server has closed the connection. With TLS it must say so first.
+    /// `None` if the server has closed the connection. With TLS, a close without `close_notify` is
+    /// an error.
     pub fn next_answer(&mut self) -> io::Result<Option<Answer>> {
         if self.0.fill_buf()?.is_empty() {
             return Ok(None);
@@ -154,7 +157,8 @@ impl Connection {
         value.unwrap_or_default().to_owned()
     }
 
-    /// Sends requests in one write. `; ` is between requests, and `~` is a blank within a word.
+    /// Sends requests in one write. `; ` separates requests, a space separates arguments, and `~`
+    /// stands for a space within an argument.
     #[track_caller]
     pub fn send_text(&mut self, requests: &str) {
         self.send_words(&words_of(requests)).unwrap();
@@ -209,7 +213,7 @@ impl Connection {
         assert_eq!(self.ask_text(requests), answers, "{requests}");
     }
 
-    /// Asserts that a request gets an error with these words.
+    /// Asserts that a request gets an error that contains the text `words`.
     #[track_caller]
     pub fn expect_error(&mut self, request: &str, words: &str) {
         let answer = self.ask_text(request);
@@ -217,7 +221,7 @@ impl Connection {
         assert!(is_error, "{request}: {answer}");
     }
 
-    /// Ends the connection, and waits until the server has noticed that.
+    /// Shuts down the sending side, and waits until the server has closed the connection.
     pub fn leave(mut self) {
         self.socket().shutdown(std::net::Shutdown::Write).unwrap();
         assert_eq!(self.answer(), "closed");

@@ -1,4 +1,5 @@
-//! A home and a datacenter that follows it, with relays in place of their sidecars.
+//! Two linked rings: a home datacenter and a datacenter that follows it. Relays replace the
+//! sidecars' tunnel between them.
 
 use std::path::Path;
 use std::time::Duration;
@@ -21,7 +22,8 @@ impl Datacenters {
         Self::start_mixed(engine, [store; 2], shape, delay)
     }
 
-    /// With the stores of the home and of the following datacenter.
+    /// Like [`Self::start`], with one store program for the home and another for the following
+    /// datacenter.
     pub fn start_mixed(engine: &Engine, stores: [&Path; 2], shape: Shape, delay: Duration) -> Self {
         let shape = shape.with_home("dc1");
         let home = Ring::start(engine, stores[0], shape);
@@ -78,7 +80,8 @@ impl Datacenters {
         self.home.wait_until_equal_to(&[&self.following]);
     }
 
-    /// Closes the channels. A restarted node needs new ones.
+    /// Closes the channels between the datacenters. After a node has restarted, call this and then
+    /// [`Self::connect`].
     pub fn disconnect(&mut self) {
         self.channels.clear();
     }

@@ -6,7 +6,8 @@ use dynomite_protocol::database::{Database, StoreDatabase};
 
 use crate::{Connection, Reply};
 
-/// Like `DEBUG DIGEST-VALUE`, it covers whether a key expires, but not when.
+/// Computes a digest for each key. Like that of `DEBUG DIGEST-VALUE`, the digest covers whether a
+/// key has a TTL, but not the TTL's value.
 const SCRIPT: &str = "local reads={string={'get'},hash={'hgetall'},list={'lrange',0,-1},\
     set={'smembers'},zset={'zrange',0,-1,'withscores'},stream={'xrange','-','+'},\
     bitmap={'get'},hyperloglog={'pfcount'},sortedint={'sirange',0,1000},['ReJSON-RL']={'json.get'},\
@@ -16,7 +17,7 @@ const SCRIPT: &str = "local reads={string={'get'},hash={'hgetall'},list={'lrange
     digests[i]=kind=='none' and '' or redis.sha1hex(cmsgpack.pack(key,kind,\
     redis.call(read[1],key,unpack(read,2)),redis.call('pttl',key)>0)) end return digests";
 
-/// The digest of a missing key is below every other digest.
+/// Returns a digest for each key. The digest of a missing key sorts before every other digest.
 pub fn of_keys(store: &mut Connection, keys: &[String]) -> Vec<String> {
     let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
     match store.ask(&[&["DEBUG", "DIGEST-VALUE"], &keys[..]].concat()) {
@@ -37,7 +38,8 @@ pub fn of_store(store: &mut Connection) -> String {
     }
 }
 
-/// Leaves out the engine's own keys. The connection ends in database 0.
+/// A digest of all databases that clients can use, without the engine's internal keys. Leaves
+/// database 0 selected.
 pub fn of_clients_databases(store: &mut Connection) -> String {
     let counts = store.ask(&["INFO", "keyspace"]).text();
     let has_keys = |number: &StoreDatabase| counts.contains(&format!("db{number}:"));
@@ -52,7 +54,8 @@ pub fn of_clients_databases(store: &mut Connection) -> String {
     format!("{all:?}")
 }
 
-/// All keys of a Kvrocks with their values, read both from the metadata and from the elements.
+/// All keys of a Kvrocks store with their values. Kvrocks stores a collection's length apart from
+/// its elements, so both are read.
 pub fn contents(store: &mut Connection) -> BTreeMap<String, Vec<Reply>> {
     let keys = store.ask(&["KEYS", "*"]).texts();
     let read = |key: String| {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use dynomite_protocol::access::{ACCESS_FILE, AccessFile};
 
-/// It is removed when it is dropped.
+/// A temporary directory, which is removed on drop.
 pub struct Dir(PathBuf);
 
 impl Dir {

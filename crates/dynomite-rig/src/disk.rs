@@ -1,7 +1,9 @@
-//! A node's disk that fails on demand, and forgets what was not synced. It needs no root.
+//! A simulated disk for a node. It fails on demand, and loses unsynced data in a power cut. It
+//! needs no root.
 //!
-//! Store and engine preload `disk.c`, which notes the synced length of each file. The names of files, bytes that
-//! are overwritten in place, and the sidecar's own files always survive.
+//! The store and the engine preload `disk.c`, which records the synced length of each file.
+//! Directory entries, bytes that are overwritten in place, and the sidecar's own files always
+//! survive a power cut.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -15,12 +17,12 @@ use crate::eventually;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskFault {
-    /// No file gets another block, although the volume reports room.
+    /// No file can grow by another block, although the volume reports free space.
     Full,
     /// No write, sync or removal succeeds.
     Broken,
     FailedSync,
-    /// No sync returns.
+    /// Every sync hangs.
     Stall,
 }
 
@@ -47,7 +49,7 @@ impl Disk {
         }
     }
 
-    /// Puts engine and store on such disks, through scripts in `dir`.
+    /// Wraps the engine and the store in scripts, kept in `dir`, that run them on simulated disks.
     pub fn under(programs: Programs, dir: &Path) -> Programs {
         let (source, library) = (dir.join("disk.c"), dir.join("disk.so"));
         let wrap = |program: &Path, process: NodeProcess| {
@@ -90,7 +92,7 @@ impl Disk {
         self.notes.join("hit").exists()
     }
 
-    /// Whether the names in the store's folder were synced after their last change.
+    /// Whether the store's directory was synced after the last change of its entries.
     pub fn has_synced_store_folder(&self) -> bool {
         let changed = |path: PathBuf| fs::metadata(path).and_then(|it| it.modified()).ok();
         changed(self.notes.join("store-folder")) >= changed(self.data.join("store"))
@@ -100,13 +102,13 @@ impl Disk {
         let _ = fs::remove_dir_all(self.notes.join("faults"));
     }
 
-    /// Waits for the end of a node that is switched off.
+    /// Waits until the store and the engine of a node that was switched off have exited.
     pub fn wait_until_unused(&self) {
         let lock = File::open(&self.notes).unwrap();
         eventually("store and engine have ended", || lock.try_lock().is_ok());
     }
 
-    /// Discards what a node that is switched off has not synced, and ends the faults.
+    /// Discards the unsynced data of a node that is switched off, and clears all injected faults.
     pub fn lose_power(&self, tail: Tail) {
         self.wait_until_unused();
         for folder in ["store", LOG_FOLDER] {

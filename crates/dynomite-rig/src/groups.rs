@@ -1,4 +1,5 @@
-//! A ring of two groups, and the operator's steps of a move.
+//! A ring for tests of rescaling, with two *groups*; a group is the replicas of one token. This
+//! module does the operator's part in moving a range of keys from one group to the other.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -12,7 +13,7 @@ use dynomite_protocol::token::Token;
 use crate::patience::eventually_some;
 use crate::{Connection, Engine, Member, Ring, Shape, Store, eventually};
 
-/// The group that owns all keys at first, and the group that owns none.
+/// At first, `OLD` owns all keys, and `NEW` owns no key.
 pub const OLD: Token = Token(1_000_000_000);
 pub const NEW: Token = Token(3_000_000_000);
 
@@ -29,7 +30,7 @@ impl Groups {
         Self::start_mixed(engine, [store; 2], racks)
     }
 
-    /// With the stores of [`OLD`] and of [`NEW`].
+    /// Like [`Self::start`], with one store program for [`OLD`] and another for [`NEW`].
     pub fn start_mixed(engine: &Engine, stores: [&Path; 2], racks: usize) -> Self {
         let shape = Shape::new(racks, &[OLD.0, NEW.0]).with_settings(SETTINGS);
         let shape = shape.polling_every(Duration::from_millis(50));
@@ -43,7 +44,8 @@ impl Groups {
         };
         groups.set_task(None);
         groups.wait_for_leaders();
-        // Otherwise each group would elect its preferred rack half a minute later, which ends a move.
+        // Make each group's preferred rack the leader now. Otherwise that election would happen
+        // half a minute later, and a change of leader aborts a move.
         for (place, group) in [OLD, NEW].into_iter().enumerate() {
             eventually("the preferred rack leads", || {
                 let leader = groups.leader(group);
@@ -123,7 +125,7 @@ impl Groups {
         }
     }
 
-    /// Begins the move after which these groups have a range.
+    /// Starts moving a range. `after` lists the groups that own a range when the move is complete.
     pub fn begin(&mut self, after: &[Token]) {
         self.sweep();
         let owners = owners(after);
@@ -145,7 +147,8 @@ impl Groups {
         (it, self.leader(source))
     }
 
-    /// Waits for a report of the source's leader. The move must not fail meanwhile.
+    /// Waits until the report of the source group's leader satisfies `holds`. Panics if the move
+    /// fails first.
     pub fn wait_for(&self, what: &str, holds: impl Fn(&RescaleFacts) -> bool) -> RescaleFacts {
         let ((_, source), mut facts) = (self.present_move(), RescaleFacts::default());
         eventually(what, || {
@@ -163,7 +166,8 @@ impl Groups {
         self.wait_for("the range is copied", |it| it.is_copied)
     }
 
-    /// Completes the move. The source keeps the keys until the next sweep.
+    /// Completes the move. The source group keeps its copies of the moved keys until the next
+    /// [`Self::sweep`] deletes them.
     pub fn hand_over(&mut self) {
         self.wait_until_copied();
         let order = self.present_move().0.clone();
@@ -178,7 +182,7 @@ impl Groups {
         self.set_task(None);
     }
 
-    /// Waits until the move fails, and sweeps.
+    /// Waits until the move fails, and then deletes the keys that it has already copied.
     pub fn abandon(&mut self) -> MoveFailure {
         let facts = self.wait_for("the move fails", |it| it.failure.is_some());
         self.desired.map = self.desired.map.abandoned();

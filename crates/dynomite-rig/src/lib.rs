@@ -1,16 +1,16 @@
-//! Real engines and stores on loopback, for tests and benchmarks. A failure is a panic.
+//! Runs real engines and stores on loopback, for tests and benchmarks. Every failure panics.
 //!
-//! - [`Ring`] starts the nodes of a [`Shape`], does the sidecars' part, and injects faults.
-//!   [`Datacenters`] joins two rings, and [`Groups`] moves a range within a ring.
-//! - [`SidecarRing`] starts the ring of `dynomite-local` instead, which has real sidecars. A [`Disk`] fails under them,
-//!   and a [`SmallVolume`] fills.
-//!   [`Archive`] does the operator's part for its archive, which a [`Scratch`] pod replays.
-//! - [`Node`] is one [`Engine`], and [`Store`] is one of the [`stores`]. Each ends when it is dropped.
+//! - [`Ring`] starts the nodes of a [`Shape`], does the sidecars' work, and injects faults.
+//!   [`Datacenters`] links two rings, and [`Groups`] moves a range of keys within a ring.
+//! - [`SidecarRing`] starts the ring of `dynomite-local` instead, which has real sidecars. Its nodes
+//!   can run on a [`Disk`] that fails on demand, or on a [`SmallVolume`] that fills up.
+//!   [`Archive`] turns on archiving of writes, and a [`Scratch`] pod replays the archive.
+//! - [`Node`] is one running [`Engine`], and [`Store`] runs one of the [`stores`]. Each is killed on drop.
 //!   A store can load the [`TestModule`].
-//! - [`Connection`] is the client of both. It reads an [`Answer`] with its exact types, or a plain [`Reply`].
-//! - [`Relay`] cuts, delays, records or spoils the bytes between two programs.
+//! - [`Connection`] is a client for nodes and stores. It reads an [`Answer`] with its exact types, or a plain [`Reply`].
+//! - [`Relay`] blocks, delays, records or corrupts the traffic between two programs.
 //! - [`Load`] writes at a fixed rate, and [`Authority`] issues certificates.
-//! - [`eventually`] waits for a condition, and [`alone`] keeps other tests' engines away.
+//! - [`eventually`] waits for a condition, and [`alone`] keeps other tests from running engines meanwhile.
 //! - [`metrics_page`] compares a program's metrics with the manual.
 
 mod addresses;

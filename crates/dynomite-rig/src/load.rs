@@ -1,4 +1,4 @@
-//! Writes at a fixed rate, and their latencies.
+//! A load that writes at a fixed rate, and records the latency of each write.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ pub enum Writes {
     Increments {
         keys: u32,
     },
-    /// Of the keys of `Sets`.
+    /// `EXPIRE` on the keys that `Sets` writes.
     Extensions,
 }
 
@@ -81,7 +81,8 @@ impl Load {
         *self.start
     }
 
-    /// The latency of each write, from the time at which it was due.
+    /// Stops the load, and returns the latency of each write, counted from the time at which the
+    /// write was scheduled.
     pub fn finish(self) -> Vec<Duration> {
         drop(self.start);
         self.connections

@@ -10,7 +10,7 @@ const PAGE: &str = concat!(
 );
 const HEAD: &str = "| metric | type | labels | meaning |\n|---|---|---|---|\n";
 
-/// Two tests of one program may write the page at once.
+/// A lock for the page, because two tests in one test binary may write it at the same time.
 static WRITER: Mutex<()> = Mutex::new(());
 
 /// Compares the table below the heading `title` with a scrape in which every metric has a sample.
@@ -35,7 +35,7 @@ pub fn check(title: &str, scrape: &str) {
     }
 }
 
-/// The row for one metric, from its line of help, its line with the type, and its samples.
+/// The table row for one metric, built from its `HELP` line, its `TYPE` line and its samples.
 fn row(family: &str) -> String {
     let lines: Vec<_> = family.lines().collect();
     assert!(

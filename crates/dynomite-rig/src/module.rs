@@ -1,12 +1,13 @@
-//! Small modules of our own, because no distribution has builds of the real modules.
+//! Small fake Redis modules, because no distribution has builds of the real modules.
 //!
-//! Stores take `module.c` for the module JSON. Its commands have the names of real commands, declare their keys as those
-//! do, and reach replicas as they were sent. Only `TEXT.JOIN source destination` is unknown to the engine.
-//! `VSIM key` waits until the store is sent `TEXT.RELEASE`. `TEXT.AWAIT seconds` stalls the store
-//! while its other threads compute.
+//! `module.c` poses as the JSON module. Its commands have the names of real commands, declare their
+//! keys in the same way, and are replicated verbatim. `TEXT.JOIN source destination` is its only
+//! command that the engine does not know. `VSIM key` blocks until the store gets `TEXT.RELEASE`.
+//! `TEXT.AWAIT seconds` stalls the store while its other threads use the CPU.
 //!
-//! Redis 8 takes `search.c` for the module Search. `FT.SEARCH index *` counts all keys, and `FT.SEARCH index wait` does
-//! so after `INDEX.RELEASE`. `INDEX.STATE index 1` lets one store's scan begin, `2` lets it fail, and `0` ends it.
+//! `search.c` poses as the Search module of Redis 8. `FT.SEARCH index *` counts all keys, and
+//! `FT.SEARCH index wait` first blocks until `INDEX.RELEASE`. `INDEX.STATE index N` simulates one
+//! store's indexing scan: 1 means running, 2 failed, and 0 finished.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -33,7 +34,7 @@ impl TestModule {
         Self::compile(Module::Search, include_str!("search.c"), 1)
     }
 
-    /// A real module in place of ours.
+    /// Uses the file of a real module instead of a fake module.
     pub fn from_file(name: Module, file: &Path) -> std::io::Result<Self> {
         let module = Self(Dir::fresh(), name);
         fs::copy(file, module.file())?;
@@ -64,9 +65,10 @@ impl TestModule {
         self.0.join("module.so")
     }
 
-    /// A program that is this store with the module.
+    /// Returns a wrapper script that starts `store` with this module loaded.
     pub fn within(&self, store: &Path) -> PathBuf {
-        // Releases share the names of their programs, and the rig remembers a release by its path.
+        // The script's path includes the store's full path. Different releases have the same file
+        // name, and the rig caches each store's version by path.
         let script = self.0.join(store.strip_prefix("/").unwrap_or(store));
         fs::create_dir_all(script.parent().unwrap()).unwrap();
         let (file, settings) = (self.file(), self.1.settings().iter());
@@ -77,7 +79,9 @@ impl TestModule {
             file.display(),
             settings.collect::<String>()
         );
-        // Another process writes the file. A child of this one could inherit it while it is open, and keep it busy.
+        // Let a separate process write the script. If this process had it open for writing, a child
+        // forked by another thread could inherit the descriptor, and executing the script would
+        // fail with `ETXTBSY`.
         let write = r#"printf %s "$1" > "$2""#;
         assert!(
             Command::new("sh")

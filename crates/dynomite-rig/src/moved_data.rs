@@ -1,4 +1,4 @@
-//! Data for the moves of a range, which tests and benchmarks share.
+//! Test data for moving a range of keys in a rescale. Tests and benchmarks share it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use crate::{Connection, Groups, NEW, OLD, Reply, StopOnDrop, eventually, tag_of};
 
-/// Writes keys of the moving range. A store cannot compress their values.
+/// Writes keys in the range that will move. The values are random, so that a store cannot compress
+/// them.
 pub fn fill_range(mut client: Connection, keys: usize, bytes: usize) {
     let (tag, mut state) = (tag_of(NEW), 1_u64);
     let letter = |_| {
@@ -39,7 +40,7 @@ pub fn wait_for_range(groups: &Groups, keys: usize) {
     }
 }
 
-/// A list, a sorted set, a hash and a stream, with so many elements each.
+/// A list, a sorted set, a hash and a stream. The field is the number of elements in each.
 pub struct BusyCollections(u32);
 
 impl BusyCollections {
@@ -57,8 +58,8 @@ impl BusyCollections {
         Self(thousands * 1000)
     }
 
-    /// Moves all keys while a client edits the collections, which must keep their length. Returns the time
-    /// of the move.
+    /// Moves all keys while a client edits the collections, and checks that their lengths are
+    /// unchanged afterwards. Returns the duration of the move.
     pub fn move_while_edited(self, groups: &mut Groups) -> Duration {
         let (Self(length), mut client, stop) = (self, groups.client(OLD), &AtomicBool::new(false));
         let moved = thread::scope(|scope| {

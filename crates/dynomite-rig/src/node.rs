@@ -1,4 +1,4 @@
-//! One engine in a process.
+//! Configures, starts and queries one engine process.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
@@ -18,7 +18,7 @@ use crate::{Addresses, Connection, PATIENCE, Provider, eventually};
 /// The token of a ring with one node in each rack.
 pub const TOKEN: u32 = 1_383_429_731;
 
-/// The variable with the engine's number of threads.
+/// The environment variable that sets the engine's number of threads.
 pub const THREADS: &str = "DYNOMITE_THREADS";
 
 /// A `dynomite` program.
@@ -38,14 +38,14 @@ impl Engine {
         }
     }
 
-    /// Runs it on so many threads, unless [`THREADS`] is set.
+    /// Runs the engine with `count` threads, unless [`THREADS`] is set.
     #[must_use]
     pub fn on_threads(self, count: u8) -> Self {
         let threads = std::env::var_os(THREADS).is_none().then_some(count);
         Self { threads, ..self }
     }
 
-    /// Empties its table of the stores' known faults.
+    /// Turns off the engine's workarounds for known bugs of stores.
     #[must_use]
     pub fn without_corrections(mut self) -> Self {
         self.corrects_stores = false;
@@ -70,7 +70,7 @@ pub struct NodeConfig<'a> {
     pub token: u32,
     pub addresses: Addresses,
     pub timeout: Duration,
-    /// How often the node asks its [`Provider`], if it has one.
+    /// How often the node polls its seed [`Provider`]. `None` if it has no provider.
     pub seeds_interval: Option<Duration>,
     /// Further lines of the file.
     pub settings: &'a str,
@@ -159,12 +159,12 @@ pub struct Node {
 }
 
 impl Node {
-    /// This node as its peers know it.
+    /// The seed entry by which peers find this node.
     pub fn seed(&self) -> String {
         self.seed_at(self.peers)
     }
 
-    /// The same for peers that reach it through a relay.
+    /// The seed entry for peers that reach this node through a relay at `address`.
     pub fn seed_at(&self, address: SocketAddr) -> String {
         format!("{address}:{}", self.place)
     }
@@ -190,12 +190,13 @@ impl Node {
         });
     }
 
-    /// The body of the answer; `None` if the admin port is closed.
+    /// Sends a `GET` to the admin port, and returns the response body. `None` if the port is
+    /// closed.
     pub fn get(&self, path: &str) -> Option<String> {
         Some(self.call("GET", path, "")?.1)
     }
 
-    /// Gets a path; returns the status too.
+    /// Sends a `GET` to the admin port, and returns the status code and the body.
     pub fn try_get(&self, path: &str) -> (u16, String) {
         self.call("GET", path, "").unwrap()
     }
@@ -237,7 +238,7 @@ impl Node {
         serde_json::from_value(self.health()["access"].take()).unwrap()
     }
 
-    /// The value of the sample that begins with `name`, after the common prefix.
+    /// The value of the first sample whose name begins with `dynomite_engine_` and then `name`.
     pub fn metric(&self, name: &str) -> Option<u64> {
         let (page, name) = (
             self.get("/metrics").unwrap(),
@@ -287,7 +288,7 @@ pub(crate) fn print_after_failure(log: &Path) {
     }
 }
 
-/// Sends the bytes of a request, and reads until the connection ends.
+/// Sends a raw HTTP request, and reads until the server closes the connection.
 pub fn http(address: SocketAddr, request: &str) -> Option<String> {
     let mut stream = TcpStream::connect(address).ok()?;
     stream.set_read_timeout(Some(PATIENCE)).ok()?;

@@ -26,7 +26,7 @@ pub(crate) fn eventually_some<T>(what: &str, mut find: impl FnMut() -> Option<T>
     found.unwrap()
 }
 
-/// Sets the flag that ends a load's threads, also when the test fails.
+/// Sets a stop flag on drop, so that the threads of a load stop even if the test panics.
 pub struct StopOnDrop<'a>(pub &'a AtomicBool);
 
 impl Drop for StopOnDrop<'_> {

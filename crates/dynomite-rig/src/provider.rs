@@ -1,12 +1,13 @@
-//! A florida seeds provider.
+//! An HTTP server that gives an engine its list of seeds, in the protocol of Netflix's Florida
+//! sidecar.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Sender, TryRecvError, channel};
 use std::time::Duration;
 
-/// How long a request waits for the first list. After a refusal, an engine pauses for 250 ms, which
-/// would be most of the time that a ring takes to start.
+/// How long a request is held while the first seed list is not yet set. After a 503, an engine
+/// backs off for 250 ms, which would be most of a ring's startup time.
 const FIRST_LIST: Duration = Duration::from_millis(500);
 const REFUSAL: &str = "HTTP/1.0 503 Service Unavailable\r\n\r\n";
 
@@ -16,7 +17,7 @@ pub struct Provider {
 }
 
 impl Provider {
-    /// Before the first list is set, it answers 503.
+    /// Starts the provider. It answers 503 until the first list is set.
     pub(crate) fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
@@ -33,7 +34,7 @@ impl Provider {
                         Err(TryRecvError::Disconnected) => return,
                     }
                 }
-                // The engine may have given up.
+                // Ignore errors: the engine may have timed out and closed the connection.
                 let text = answer.as_deref().unwrap_or(REFUSAL);
                 let _ = asked.and_then(|_| stream.write_all(text.as_bytes()));
             }
@@ -45,7 +46,7 @@ impl Provider {
         self.set_with_headers(&[], seeds);
     }
 
-    /// Each header is a line without its end.
+    /// Each header is one line, without its line break.
     pub fn set_with_headers(&self, headers: &[String], seeds: &str) {
         let head: String = headers.iter().flat_map(|line| [line, "\r\n"]).collect();
         let answer = format!("HTTP/1.0 200 OK\r\nContent-Type: text/plain\r\n{head}\r\n{seeds}");
@@ -54,7 +55,7 @@ impl Provider {
 }
 
 impl Drop for Provider {
-    /// Closes the channel, and wakes the thread that accepts so that it ends.
+    /// Closes the channel, and connects once to wake the accepting thread, which then exits.
     fn drop(&mut self) {
         self.answers = channel().0;
         let _ = TcpStream::connect(self.address);

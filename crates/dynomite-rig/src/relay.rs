@@ -1,4 +1,5 @@
-//! The way from one program to another, so that a test can cut, delay, watch or spoil it.
+//! A proxy between two programs, with which a test can block, delay, record or corrupt their
+//! traffic.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -20,13 +21,13 @@ const REDIAL_PAUSE: Duration = Duration::from_millis(50);
 struct State {
     is_cut: bool,
     is_dropped: bool,
-    /// Comes on top of the delay with which the relay has started.
+    /// Added to the delay that the relay was started with.
     further_delay: Duration,
-    /// All bytes, if the relay is a tap.
+    /// All bytes that have passed, if the relay records them (see [`Relay::tap`]).
     seen: Option<Vec<u8>>,
-    /// The least length of the chunk in which a bit is flipped.
+    /// If set, a bit is flipped in the next chunk that has at least this length.
     flips_from: Option<usize>,
-    /// The bytes of an answer, and how many copies of it arrive.
+    /// The next answer with these bytes is replaced by this number of copies.
     spoils: Option<(String, usize)>,
 }
 
@@ -56,10 +57,10 @@ fn position(bytes: &[u8], text: &str) -> Option<usize> {
 
 type Shared = Arc<(Mutex<State>, Condvar)>;
 
-/// Forwards connections. A cut relay is silent, as a real network is: it closes nothing, and
-/// delivers the delayed bytes when it is mended.
+/// Forwards connections. A cut relay acts like a network partition: it forwards nothing and closes
+/// nothing. After [`Relay::mend`], it delivers the bytes that it has held back.
 pub struct Relay {
-    /// A channel listens nowhere.
+    /// `None` for a channel between datacenters, which dials both of its ends.
     listener: Option<Arc<Socket>>,
     shared: Shared,
 }
@@ -78,7 +79,7 @@ impl Relay {
         tap
     }
 
-    /// Takes the place of a store's socket, before an engine has connected.
+    /// Inserts a relay in front of a store's Unix socket. Call this before an engine connects.
     pub(crate) fn before(socket: &Path) -> Self {
         let real = socket.with_extension("real");
         std::fs::rename(socket, &real).unwrap();
@@ -113,7 +114,8 @@ impl Relay {
         }
     }
 
-    /// Does the sidecars' part for a channel between two engines, each with its datacenter.
+    /// Connects two engines of different datacenters, as their sidecars would. Each end is an
+    /// address and the name of its datacenter.
     pub(crate) fn channel(
         near: (SocketAddr, &'static str),
         far: (SocketAddr, &'static str),
@@ -158,12 +160,13 @@ impl Relay {
         self.change(|it| it.further_delay = delay);
     }
 
-    /// The next short answer with these bytes arrives so many times.
+    /// Delivers the next occurrence of `answer` `copies` times instead of once. The answer must be
+    /// short enough to arrive in one chunk.
     pub fn spoil(&self, answer: &str, copies: usize) {
         self.change(|it| it.spoils = Some((answer.to_owned(), copies)));
     }
 
-    /// Flips one bit in the middle of the next chunk of at least so many bytes.
+    /// Flips one bit in the middle of the next chunk that has at least `length` bytes.
     pub fn flip_a_bit(&self, length: usize) {
         self.change(|it| it.flips_from = Some(length));
     }
@@ -189,14 +192,14 @@ impl Drop for Relay {
     }
 }
 
-/// Returns false if the relay was dropped.
+/// Blocks while the relay is cut. Returns false if the relay was dropped.
 fn wait_until_open(shared: &Shared) -> bool {
     let state = shared.0.lock().unwrap();
     let state = shared.1.wait_while(state, |it| it.is_cut && !it.is_dropped);
     !state.unwrap().is_dropped
 }
 
-/// Forwards both directions. The returned thread ends when `far` closes.
+/// Forwards both directions. The returned thread exits when `far` closes.
 fn join(near: Socket, far: Socket, delay: Duration, shared: &Shared) -> thread::JoinHandle<()> {
     let forward = |mut from: Socket, to: Socket, is_answer| {
         // A Unix socket has no such option.
@@ -226,7 +229,7 @@ fn join(near: Socket, far: Socket, delay: Duration, shared: &Shared) -> thread::
 
 /// Writes each chunk when it is due, and closes the connection after the last chunk.
 fn write_late(mut to: Socket, delay: Duration) -> SyncSender<(Instant, Vec<u8>)> {
-    // A longer way holds more chunks.
+    // A longer delay keeps more chunks in flight, so the queue must be larger.
     let room = 64 * delay.subsec_millis().max(1) as usize;
     let (sender, chunks) = sync_channel::<(Instant, Vec<u8>)>(room);
     thread::spawn(move || {

@@ -1,4 +1,5 @@
-//! A ring of real engines and stores, the sidecars' part in it, and the faults that tests inject.
+//! A ring of real engines and stores. This module does the work of the sidecars, and injects the
+//! faults that tests ask for.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -45,10 +46,11 @@ impl Member {
     }
 }
 
-/// Nodes are named by their index, rack after rack. With one token, a node's index is its rack.
+/// Nodes are identified by their index, counted rack by rack. In a ring of one token, a node's
+/// index is also that of its rack.
 pub struct Ring {
     members: Vec<Member>,
-    /// From a node, to a node.
+    /// The relay for each ordered pair of nodes, as `(from, to, relay)`.
     relays: Vec<(usize, usize, Relay)>,
     engine: Engine,
     shape: Shape,
@@ -60,12 +62,14 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// Returns when the nodes have their peers, and each token has a leader if it is to have one.
+    /// Starts a ring. Returns when all nodes are connected to their peers and, in a ring with
+    /// leaders, each token has a leader.
     pub fn start(engine: &Engine, store: &Path, shape: Shape) -> Self {
         Self::start_mixed(engine, &[store], shape)
     }
 
-    /// The nodes take these releases of one kind of store in turn.
+    /// Like [`Self::start`], with several releases of one kind of store. The nodes get them round
+    /// robin.
     pub fn start_mixed(engine: &Engine, stores: &[&Path], shape: Shape) -> Self {
         let ring = Self::without_seeds(engine, stores, shape);
         if ring.has_memcached || ring.follows() {
@@ -130,7 +134,8 @@ impl Ring {
                 let syncs = kind_of(program).sync_settings().iter();
                 settings.extend(syncs.map(|(name, value)| format!("{name} {value}\n")));
             }
-            // A copy leaves these files, and the next store of the node must begin empty.
+            // Remove the files that a full sync has left, because a node's next store must start
+            // empty.
             let _ = fs::remove_file(dir.join(format!("{name}.rdb")));
             let _ = fs::remove_dir_all(dir.join(format!("{name}-files")));
             let command = skewed(Command::new(program), node);
@@ -211,7 +216,8 @@ impl Ring {
         })
     }
 
-    /// A key with this prefix that the node's store holds, in a ring that was not rescaled.
+    /// A key with this prefix that belongs to the node's token. Only valid in a ring that was not
+    /// rescaled.
     pub fn key_of(&self, node: usize, prefix: &str) -> String {
         let owners = Owners::of_ids(self.shape.tokens.iter().copied().map(Token)).unwrap();
         let owner = |key: &str| owners.group_of(Hash::default().token(key.as_bytes()));
@@ -233,7 +239,7 @@ impl Ring {
         self.members[node].store.client()
     }
 
-    /// For faults of a store, while its engine keeps running.
+    /// Lets a test kill or restart a store while its engine keeps running.
     pub fn store_mut(&mut self, node: usize) -> &mut Store {
         &mut self.members[node].store
     }
@@ -256,7 +262,8 @@ impl Ring {
         }
     }
 
-    /// Gives all nodes an access file with a new id, and waits until it is in force.
+    /// Gives all nodes an access file (users and TLS settings) with a new id, and waits until they
+    /// have applied it.
     pub fn set_access(&self, file: &AccessFile) {
         self.dir.write_access_file(file);
         self.wait_for_all("the file is in force", |info| {
@@ -264,7 +271,7 @@ impl Ring {
         });
     }
 
-    /// The same, and waits until no link is clear.
+    /// Like [`Self::set_access`], and also waits until all links between the nodes use TLS.
     pub fn secure(&self, file: &AccessFile) {
         self.set_access(file);
         self.wait_for_all("all links have TLS", |info| {
@@ -273,7 +280,7 @@ impl Ring {
         });
     }
 
-    /// Waits until the reports of all nodes pass a check in one round.
+    /// Waits until the `/info` of all nodes satisfies `holds` in the same poll.
     fn wait_for_all(&self, what: &str, holds: impl Fn(&serde_json::Value) -> bool) {
         eventually(what, || {
             self.nodes()
@@ -282,7 +289,7 @@ impl Ring {
         });
     }
 
-    /// Waits until each node has its store, and knows that all its peers serve.
+    /// Waits until each node is connected to its store, and knows that all its peers serve.
     pub fn wait_until_serving(&self) {
         self.wait_for_all("the nodes have their stores, and serve", |info| {
             let peers = info["peers"].as_array().into_iter().flatten();
@@ -293,7 +300,8 @@ impl Ring {
         });
     }
 
-    /// Turns the order on or off, and waits until every node has followed.
+    /// Switches between the mode with leaders and the classical mode, and waits until every node
+    /// has switched.
     pub fn set_order(&self, ordered: bool) {
         self.provide(ordered);
         if ordered {
@@ -326,13 +334,14 @@ impl Ring {
         self.announce(true);
     }
 
-    /// Where a sidecar opens a node's channels, and the name of this datacenter.
+    /// The address at which a sidecar would open this node's channels to other datacenters, and the
+    /// name of this ring's datacenter.
     pub(crate) fn channel_end(&self, node: usize) -> (SocketAddr, &'static str) {
         let address = ([127, 0, 0, 1], self.members[node].feed_port).into();
         (address, self.shape.datacenter)
     }
 
-    /// Gives every node its seeds and headers.
+    /// Sets the seed list and the HTTP headers that each node gets from its provider.
     fn announce(&self, ordered: bool) {
         let racks = self.members.iter().step_by(self.shape.tokens.len());
         let racks = racks
@@ -362,7 +371,8 @@ impl Ring {
             let peers = self.nodes().into_iter().filter(|peer| *peer != node);
             let mut seeds: Vec<String> = peers.map(|peer| self.seed(node, peer)).collect();
             seeds.extend_from_slice(&self.remote_seeds);
-            // An engine believes an empty list only after several answers.
+            // A single node lists itself, because an engine accepts an empty seed list only after
+            // several polls.
             seeds.extend((self.members.len() == 1).then(|| member.node.seed()));
             member
                 .node
@@ -371,7 +381,7 @@ impl Ring {
         }
     }
 
-    /// The same, and waits until every node is connected to its peers.
+    /// Like [`Self::announce`], and also waits until every node is connected to its peers.
     fn provide(&self, ordered: bool) {
         self.announce(ordered);
         self.wait_for_all("the nodes have their peers", |info| {
@@ -427,8 +437,9 @@ impl Ring {
         })
     }
 
-    /// Lets each token's preferred rack lead now. Otherwise those elections come half a minute later.
-    /// A starved replica declines the lead, so each token gets only one attempt.
+    /// Makes each token's preferred rack the leader now. Otherwise those elections would happen
+    /// half a minute later. Each token gets only one attempt, because a replica that is starved of
+    /// CPU declines to lead.
     pub fn spread_leaders(&self) {
         let misplaced = self.replicas().enumerate().filter_map(|(place, replicas)| {
             let leader = self.leader_among(&replicas);
@@ -450,7 +461,8 @@ impl Ring {
         }
     }
 
-    /// Waits until every rack has executed the same entries, without a copy of a store.
+    /// Waits until every rack has executed the same log entries. Panics if a rack needs a full
+    /// copy.
     pub fn wait_until_in_sync(&self) {
         let racks = self.racks();
         eventually("all racks have the same last entry", || {
@@ -470,7 +482,8 @@ impl Ring {
         self.wait_until_equal_to(&[]);
     }
 
-    /// The same, together with the stores of other datacenters.
+    /// Like [`Self::wait_until_equal`], but also compares with the stores of the `others`
+    /// datacenters.
     pub fn wait_until_equal_to(&self, others: &[&Self]) {
         self.wait_until_equal_by(others, |store| {
             if !store.info("kvrocks_version").is_empty() {
@@ -479,12 +492,13 @@ impl Ring {
             if !self.shape.has_volumes() {
                 return digest::of_store(store);
             }
-            // The digest of all databases would include a follower's position.
+            // Compare only the clients' databases, because a follower on a volume also stores its
+            // applied log position as a key.
             digest::of_clients_databases(store)
         });
     }
 
-    /// The same, with another digest of a store.
+    /// Like [`Self::wait_until_equal_to`], with the caller's function for the digest of a store.
     pub fn wait_until_equal_by(
         &self,
         others: &[&Self],
@@ -504,7 +518,7 @@ impl Ring {
         }
     }
 
-    /// The most memory that any engine has had, in MiB.
+    /// The highest peak memory of any engine, in MiB.
     pub fn peak_mebibytes(&self) -> usize {
         let peak = |rack| self.peak_mebibytes_of(rack);
         self.racks().into_iter().map(peak).max().unwrap()
@@ -525,7 +539,7 @@ impl Ring {
         }
     }
 
-    /// Asks every store directly.
+    /// Sends a command directly to every store, and returns the replies.
     pub fn ask_stores(&self, words: &[&str]) -> Vec<Reply> {
         let nodes = self.nodes().into_iter();
         nodes.map(|node| self.store(node).ask(words)).collect()
@@ -535,7 +549,7 @@ impl Ring {
         self.end(rack, Signal::KILL);
     }
 
-    /// Ends a rack's engine with a signal.
+    /// Sends a signal to a rack's engine, and treats the rack as killed from then on.
     pub fn end(&self, rack: usize, signal: Signal) {
         self.node(rack).signal(signal);
         self.members[rack].killed.store(true, Ordering::Relaxed);
@@ -549,12 +563,14 @@ impl Ring {
         self.dir.join(name_of(rack))
     }
 
-    /// Replaces a rack's engine and store of an ordered ring, or of memcached. The new node is empty and on standby.
+    /// Replaces a rack's engine and store, in a ring with leaders or a ring of memcached. The new
+    /// node is empty and on standby.
     pub fn replace(&mut self, rack: usize, program: &Path) {
         self.restart(rack, program, |_| ());
     }
 
-    /// Waits until a rack's backlog has so many bytes. A slow volume would otherwise leave a gap in it.
+    /// Waits until the backlog files of a rack have at least `bytes` bytes. Without this wait, a
+    /// slow volume could fall behind and leave a gap in the backlog.
     pub fn wait_for_backlog(&self, rack: usize, bytes: u64) {
         eventually("the backlog is written", || {
             let files = fs::read_dir(self.volume(rack).join("log/backlog"))
@@ -565,7 +581,8 @@ impl Ring {
         });
     }
 
-    /// Kills a rack's engine and store, and starts them on standby after `harm` to their volume.
+    /// Kills a rack's engine and store, calls `harm` with the path of their volume, and restarts
+    /// both on standby.
     pub fn restart(&mut self, rack: usize, program: &Path, harm: impl FnOnce(&Path)) {
         drop(self.members.remove(rack));
         harm(&self.volume(rack));
@@ -577,7 +594,8 @@ impl Ring {
         self.provide(!self.has_memcached);
     }
 
-    /// Copies a store with an exact cut, and lets the newcomer serve.
+    /// Performs a warm-up as the sidecar does: copies the donor's store to the newcomer, switches
+    /// to live writes at an exact cutover, and lets the newcomer serve.
     pub fn copy(&self, newcomer: usize, donors: &Self, donor: usize) {
         let (node, mut store) = (self.node(newcomer), self.store(newcomer));
         let donor_port = donors.members[donor].store.port.to_string();
@@ -618,7 +636,7 @@ impl Ring {
         }
     }
 
-    /// All messages between a rack and its peers take so much longer.
+    /// Adds `further` to the latency of all messages between a rack and its peers.
     pub fn delay(&self, rack: usize, further: Duration) {
         assert!(!self.relays.is_empty(), "the ring has no relays");
         for (.., relay) in self.relays.iter().filter(|it| it.0 == rack || it.1 == rack) {

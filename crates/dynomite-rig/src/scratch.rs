@@ -1,4 +1,5 @@
-//! The two processes of a scratch pod: `dynomite-sidecar verify`, and the launcher of its store.
+//! A *scratch pod*, which replays an archive outside the ring. It has two processes:
+//! `dynomite-sidecar verify`, and the launcher of its store.
 
 use std::fs::File;
 use std::net::IpAddr;
@@ -11,7 +12,7 @@ use rustix::process::Pid;
 use crate::node::print_after_failure;
 use crate::{Addresses, Dir, eventually, secure_port};
 
-/// The processes end when this is dropped.
+/// A running scratch pod. Its processes are killed on drop.
 pub struct Scratch {
     pub(crate) host: IpAddr,
     sidecar: Child,

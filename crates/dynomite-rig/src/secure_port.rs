@@ -12,11 +12,12 @@ use serde_json::Value;
 
 use crate::{Authority, Connection, Identity};
 
-/// `dynomite-local` does not keep the key of its CA, so it can issue no certificate for an operator.
+/// The rig's own CA. `dynomite-local` discards the key of its CA, so that CA cannot issue a
+/// certificate for an operator.
 static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::new("ring"));
 static OPERATOR: LazyLock<Identity> = LazyLock::new(|| AUTHORITY.issue(CN_OPERATOR));
 
-/// Writes the files of a sidecar that trusts [`call`].
+/// Writes the TLS files of a sidecar, so that it trusts the client certificate of [`call`].
 pub(crate) fn write_certificates(dir: &Path, host: IpAddr) {
     let own = AUTHORITY.issue_with(CN_NODE, |it| {
         it.subject_alt_names.push(SanType::IpAddress(host));
@@ -30,7 +31,8 @@ pub(crate) fn write_certificates(dir: &Path, host: IpAddr) {
     }
 }
 
-/// The body of the answer; `None` if the sidecar does not answer.
+/// Calls a sidecar as the operator, and returns the response body. `None` if the sidecar does not
+/// answer.
 pub(crate) fn call(host: IpAddr, method: &str, path: &str, body: &Value) -> Option<Vec<u8>> {
     let plain = Connection::to(SocketAddr::new(host, PORT_SECURE)).ok()?;
     let mut sidecar = plain.with_tls(&rustls::version::TLS13, &AUTHORITY, Some(&OPERATOR));

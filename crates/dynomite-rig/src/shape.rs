@@ -21,7 +21,8 @@ pub struct Shape {
     pub(crate) racks: usize,
     /// Each rack has a node for each token.
     pub(crate) tokens: &'static [u32],
-    /// The consistency of the first nodes, if it differs from their settings.
+    /// A consistency level that is set at runtime, after the ring has started. Nodes that restart
+    /// later do not get it.
     pub(crate) level: Option<&'static str>,
     pub(crate) ordered: bool,
     /// The delay of the relays between the nodes, if there are relays.
@@ -46,7 +47,7 @@ impl Shape {
         ..Self::THREE_AT_ONE
     };
 
-    /// A ring with one order for each token. A ring of memcached is always classical.
+    /// A ring in which each token has a leader. A ring of memcached is always classical.
     pub const fn new(racks: usize, tokens: &'static [u32]) -> Self {
         Self {
             datacenter: "dc1",
@@ -87,14 +88,14 @@ impl Shape {
         self
     }
 
-    /// Engines reach their stores through relays, so that the test can spoil an answer.
+    /// Engines reach their stores through relays, so that the test can corrupt a store's answer.
     #[must_use]
     pub fn with_store_relays(mut self) -> Self {
         self.has_store_relays = true;
         self
     }
 
-    /// The stores keep append-only files, and the engines their logs.
+    /// The stores keep append-only files, and the engines keep their logs on disk.
     #[must_use]
     pub fn on_volumes(mut self) -> Self {
         self.storage = Storage::Volumes;
@@ -122,7 +123,7 @@ impl Shape {
         self
     }
 
-    /// A ring in another datacenter than the home starts on standby.
+    /// Sets the home datacenter. A ring in any other datacenter starts on standby.
     #[must_use]
     pub fn with_home(mut self, datacenter: &str) -> Self {
         self.home = DesiredHome::new(datacenter, 1, false);
@@ -135,7 +136,7 @@ impl Shape {
         self
     }
 
-    /// How often the engines ask for their seeds. In pods they ask once a second.
+    /// How often the engines poll their seed list. In pods they poll once a second.
     #[must_use]
     pub const fn polling_every(mut self, interval: Duration) -> Self {
         self.seeds_interval = interval;
@@ -148,7 +149,8 @@ impl Shape {
         self
     }
 
-    /// The first rack leads the first token.
+    /// Sets the clock of the first rack ahead. That rack is the preferred leader of the first
+    /// token.
     #[must_use]
     pub fn with_first_clock_ahead(mut self, millis: usize) -> Self {
         self.first_clock = millis;

@@ -1,5 +1,5 @@
-//! The ring of `dynomite-local`, within a test. Its nodes have real sidecars, so they restart and refill
-//! their processes by themselves.
+//! Runs the ring of `dynomite-local` within a test. Its nodes have real sidecars, which restart
+//! dead processes and warm up their stores without the test's help.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -26,7 +26,8 @@ pub struct SidecarRing {
 }
 
 impl SidecarRing {
-    /// The engine and the sidecar beside one of our programs, if they are built.
+    /// Finds the engine and the sidecar in the directory of the binary `ours`. Skips the test if
+    /// they are not built.
     pub fn programs(ours: &str, store: PathBuf) -> Option<Programs> {
         let beside = |name| Some(Path::new(ours).with_file_name(name)).filter(|it| it.is_file());
         let Some((sidecar, engine)) = beside("dynomite-sidecar").zip(beside("dynomite")) else {
@@ -41,7 +42,8 @@ impl SidecarRing {
         })
     }
 
-    /// Returns when all nodes serve. `change` edits the document of each node before the start.
+    /// Starts a ring, and returns when all nodes serve. `change` edits each node's desired document
+    /// before the start.
     pub fn start(
         programs: Programs,
         nodes_per_rack: u8,
@@ -68,7 +70,7 @@ impl SidecarRing {
             }
             secure_port::write_certificates(&node.path().join("tls"), node.site().clients().ip());
             let prepare = |desired: &mut NodeDesired| {
-                // The keys of backups need a namespace.
+                // The object keys of backups contain the namespace, so it must be set.
                 "rig".clone_into(&mut desired.cluster.namespace);
                 change(desired);
             };
@@ -84,8 +86,9 @@ impl SidecarRing {
         Some(ring)
     }
 
-    /// A node in each rack, each with a [`Disk`], and on a [`SmallVolume`] if that has a size. The ring waits only a
-    /// second for a missing replica.
+    /// Starts a ring with one node in each rack. Each node has a simulated [`Disk`], and also a
+    /// [`SmallVolume`] if `volume_mebibytes` is set. The ring waits only a second for a missing
+    /// replica.
     pub fn on_disks(
         programs: Programs,
         volume_mebibytes: Option<u64>,
@@ -115,11 +118,12 @@ impl SidecarRing {
         self.wait_until("all nodes serve", |it| it.supervisor.all_serve());
     }
 
-    /// Does the supervisor's work until a condition holds.
+    /// Runs the supervisor, which restarts processes and fetches node reports, until a condition
+    /// holds.
     #[track_caller]
     pub fn wait_until(&mut self, what: &str, mut holds: impl FnMut(&Self) -> bool) {
         eventually(what, || {
-            // Each round costs several reports.
+            // Poll slowly, because each round fetches a report from every node.
             std::thread::sleep(std::time::Duration::from_millis(100));
             self.supervisor.tend().unwrap();
             holds(self)
@@ -140,7 +144,8 @@ impl SidecarRing {
         });
     }
 
-    /// Edits the document of a running node. [`Self::node`] keeps the first document.
+    /// Edits the desired document of a running node. [`Self::node`] still returns the original
+    /// document.
     pub fn change(&self, node: usize, change: impl FnOnce(&mut NodeDesired)) {
         self.node(node).clone().change(change).unwrap();
     }
@@ -149,7 +154,8 @@ impl SidecarRing {
     pub fn switch(&mut self, nodes: &[usize], is_on: bool) {
         for node in nodes {
             self.node(*node).set_asked(Request::Off, !is_on).unwrap();
-            // In a power cut, no engine sees the end of its store or of its peers.
+            // Freeze the engines first. In a real power cut, no engine sees its store or its peers
+            // exit.
             if !is_on && let Some(engine) = self.supervisor.pid(*node, NodeProcess::Engine) {
                 let _ = kill_process(engine, Signal::STOP);
             }
@@ -157,7 +163,7 @@ impl SidecarRing {
         self.supervisor.tend().unwrap();
     }
 
-    /// Stops a node in good order, as when its pod is deleted. [`Self::switch`] starts it again.
+    /// Stops a node gracefully, as when its pod is deleted. [`Self::switch`] starts it again.
     pub fn stop(&mut self, node: usize) {
         self.supervisor.terminate_node(node);
         eventually("the node has ended", || {
@@ -166,7 +172,8 @@ impl SidecarRing {
         self.switch(&[node], false);
     }
 
-    /// What a node has reported during the last wait, if it served then.
+    /// The replication state from a node's last report, if the node was serving. Only a wait such
+    /// as [`Self::wait_until`] fetches reports.
     pub fn serving(&self, node: usize) -> Option<&OrderFacts> {
         self.report(node)
             .filter(|it| report::serves(it))?
@@ -176,12 +183,12 @@ impl SidecarRing {
             .as_ref()
     }
 
-    /// What a node has reported during the last wait.
+    /// A node's last report. Only a wait such as [`Self::wait_until`] fetches reports.
     pub fn report(&self, node: usize) -> Option<&NodeReport> {
         self.supervisor.nodes().nth(node)?.1
     }
 
-    /// The position in the record on a node's volume.
+    /// The log position that the sidecar has saved in `record.json` on a node's volume.
     pub fn saved_position(&self, node: usize) -> Option<OrderPosition> {
         let path = self.node(node).path().join("data/.dynomite/record.json");
         let mut record: serde_json::Value =
@@ -199,7 +206,8 @@ impl SidecarRing {
         0..self.supervisor.nodes().count()
     }
 
-    /// The nodes of the first rack.
+    /// The groups of replicas, one for each token. A group is identified by the index of its node
+    /// in the first rack.
     pub fn groups(&self) -> Range<usize> {
         0..self.node(0).nodes_per_rack()
     }
@@ -230,7 +238,7 @@ impl SidecarRing {
         eventually_some("the process runs", || self.supervisor.pid(node, process))
     }
 
-    /// Kills a process, and waits until its successor runs.
+    /// Kills a process, and waits until it has been restarted.
     pub fn kill(&self, node: usize, process: NodeProcess) {
         let killed = self.pid(node, process);
         kill_process(killed, Signal::KILL).unwrap();
@@ -253,7 +261,7 @@ impl Drop for SidecarRing {
     }
 }
 
-/// Asks like the kubelet. Returns the body of a successful answer.
+/// Sends an HTTP probe as the kubelet does. Returns the body if the status is 200.
 pub fn probe(address: SocketAddr, path: &str) -> Option<String> {
     let answer = http(
         address,

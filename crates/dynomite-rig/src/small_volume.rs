@@ -1,4 +1,5 @@
-//! A node's volume with a file system of its own, in memory, so that it can really be full. It needs root.
+//! A small volume for a node, with its own file system in memory, so that a test can really fill
+//! it. Mounting it needs root.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
@@ -10,7 +11,7 @@ const FILLER: &str = "filler";
 pub struct SmallVolume(PathBuf);
 
 impl SmallVolume {
-    /// Skips the test if this process may not mount.
+    /// Mounts a tmpfs at `path`. Skips the test if this process has no permission to mount.
     pub fn mount(path: &Path, mebibytes: u64) -> Option<Self> {
         fs::create_dir_all(path).unwrap();
         let mut mount = Command::new("mount");
@@ -59,7 +60,8 @@ impl SmallVolume {
         facts.f_bavail * facts.f_frsize
     }
 
-    /// Takes all room but so many bytes, as another program would. The node may give room back afterwards.
+    /// Fills the volume until only `left` bytes are free, as another program might. The node may
+    /// free some space afterwards.
     pub fn fill(&self, left: u64) {
         let filler = File::options()
             .create(true)

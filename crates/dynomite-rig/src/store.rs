@@ -13,7 +13,8 @@ use crate::patience::eventually_some;
 use crate::stores::{is_kvrocks, is_memcached, is_redis_6};
 use crate::{Connection, free_port};
 
-/// How many bytes a store buffers for a replica: the least that the sidecar ever sets.
+/// The limit of a store's output buffer for a replica. It is the smallest value that the sidecar
+/// ever sets.
 pub const REPLICA_BUFFER: usize = 16 << 20;
 
 /// Redis, Valkey, Kvrocks or memcached. It listens at `<dir>/<name>.sock`. Redis and Valkey load
@@ -23,7 +24,8 @@ pub struct Store {
     child: Child,
     log: PathBuf,
     pub socket: PathBuf,
-    /// On 127.0.0.1, or 0. memcached listens either at a port or at its socket.
+    /// The TCP port on 127.0.0.1, or 0 for no port. memcached listens either on a port or on its
+    /// socket, but not on both.
     pub port: u16,
 }
 
@@ -32,7 +34,8 @@ impl Store {
         Self::start_with(program, dir, name, port_for(program), "")
     }
 
-    /// `settings` are further lines of its configuration. memcached has none.
+    /// `settings` are further lines of the store's configuration file. They are ignored for
+    /// memcached, which has no such file.
     pub fn start_with(program: &Path, dir: &Path, name: &str, port: u16, settings: &str) -> Self {
         let store = Self::spawn(Command::new(program), dir, name, port, settings);
         store.ready().unwrap()
@@ -93,7 +96,8 @@ impl Store {
         }
     }
 
-    /// Waits until the store has loaded its files. If it ends instead, the error is its log.
+    /// Waits until the store has loaded its files. If the store exits instead, the error contains
+    /// its log.
     pub fn ready(mut self) -> io::Result<Self> {
         self.wait_until_loaded().map(|()| self)
     }
@@ -165,7 +169,8 @@ impl Drop for Store {
     }
 }
 
-/// A port for stores that copy this store. Engines reach memcached at its socket.
+/// A port on which other stores can replicate from this store. memcached gets 0, because with a
+/// port it would not listen on the socket that engines use.
 pub(crate) fn port_for(program: &Path) -> u16 {
     if is_memcached(program) {
         0

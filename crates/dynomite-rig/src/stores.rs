@@ -1,4 +1,4 @@
-//! The programs of stores. A test that lacks one is [skipped](test_tier::skip).
+//! Finds the binaries of stores. A test whose store is missing is [skipped](test_tier::skip).
 
 use std::collections::BTreeMap;
 use std::env;
@@ -8,8 +8,9 @@ use std::sync::Mutex;
 
 use test_tier::{is_long, or_skip, path_in};
 
-/// The releases of Redis and Valkey, for a test of what differs between them. `DYNOMITE_STORES` names
-/// them, with colons between the paths and the default store first. Without it, they are this machine's.
+/// All available releases of Redis and Valkey, for tests of their differences. `DYNOMITE_STORES`
+/// lists their paths, separated by colons, with the default store first. Without that variable,
+/// they are searched in `PATH`.
 pub fn releases() -> Vec<PathBuf> {
     let servers: Vec<_> = if let Some(named) = env::var_os("DYNOMITE_STORES") {
         env::split_paths(&named).filter(|it| it.is_file()).collect()
@@ -27,12 +28,14 @@ pub fn releases() -> Vec<PathBuf> {
     servers
 }
 
-/// The default store, and in a long run the three ends of the supported range, which follow it.
+/// The default store. A long run adds the next three [`releases`], which are those at the ends of
+/// the supported range of versions.
 pub fn each() -> Vec<PathBuf> {
     first_or(4)
 }
 
-/// The default store, and in a long run all [`releases`]. It is for tests that look for faults of stores.
+/// The default store, or all [`releases`] in a long run. It is for tests that look for bugs in the
+/// stores.
 pub fn each_release() -> Vec<PathBuf> {
     first_or(usize::MAX)
 }
@@ -85,7 +88,8 @@ pub fn is_redis_6(program: &Path) -> bool {
 
 /// Whether the version of a Redis or Valkey begins with these numbers.
 pub fn is_release(program: &Path, numbers: &str) -> bool {
-    /// Each start of a store asks for its release, and would otherwise cost two processes.
+    /// A cache. Each start of a store checks its version, which would otherwise start a second
+    /// process.
     static VERSIONS: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
     let known = VERSIONS.lock().unwrap().get(program).cloned();
     let version = known.unwrap_or_else(|| {

@@ -1,10 +1,11 @@
-//! Which tests of one program may run engines at the same time. A test is known by its thread.
+//! A lock that decides which tests of one test binary may run engines at the same time. A test is
+//! identified by its thread.
 
 use std::sync::{Condvar, Mutex};
 use std::thread::{self, ThreadId};
 
 struct Turns {
-    /// The test of each running engine.
+    /// For each running engine, the test that has started it.
     engines: Vec<ThreadId>,
     alone: Option<ThreadId>,
 }
@@ -24,13 +25,15 @@ fn change_when(is_ready: impl Fn(&Turns) -> bool, change: impl FnOnce(&mut Turns
 #[must_use = "other tests go on when this is dropped"]
 pub struct Alone(());
 
-/// Waits until the engines of other tests have ended, and keeps new engines of other tests waiting.
+/// Waits until the engines of other tests have exited, and blocks other tests from starting engines
+/// until the result is dropped.
 ///
-/// A test that measures time, or keeps the processors busy, calls this before it starts an engine.
-/// Otherwise it starves the rings of other tests, and a starved leader is replaced.
+/// A test that measures time, or keeps the CPUs busy, calls this before it starts an engine.
+/// Otherwise it would starve the rings of other tests of CPU, and their leaders would be replaced.
 pub fn alone() -> Alone {
     let own = thread::current().id();
-    // Another lone test would wait for that engine, and this test for the other's end.
+    // That could deadlock: another test in `alone` would wait for this test's engine, while this
+    // test waits for that test to finish.
     let has_engine = TURNS.lock().unwrap().engines.contains(&own);
     assert!(!has_engine, "call `alone` before the first engine starts");
     change_when(|it| it.alone.is_none(), |it| it.alone = Some(own));
@@ -48,7 +51,8 @@ impl Drop for Alone {
 pub(crate) struct Turn(ThreadId);
 
 impl Turn {
-    /// A test that already runs an engine never waits, because the lone test waits for its end.
+    /// Waits while another test runs [`alone`]. A test that already runs an engine never waits,
+    /// because the test in `alone` is waiting for that engine to exit.
     pub(crate) fn take() -> Self {
         let own = thread::current().id();
         change_when(

@@ -1,15 +1,16 @@
-//! The processor time and the memory of a process, from `/proc`.
+//! The CPU time and the memory of a process, from `/proc`.
 
 use std::fs;
 
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 
-/// The processor time of all running threads. `stat` counts steps of 10 ms, too coarse for short loads.
+/// The CPU time of all live threads. It reads `schedstat`, because the 10 ms resolution of `stat`
+/// is too coarse for short loads.
 pub fn processor_seconds(pid: Pid) -> f64 {
     threads(pid).into_iter().filter_map(seconds_of_thread).sum()
 }
 
-/// The processor time in steps of 10 ms. It includes the threads that have ended.
+/// The CPU time with a resolution of 10 ms. It includes threads that have exited.
 pub fn processor_seconds_ever(pid: Pid) -> f64 {
     let stat = fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).unwrap();
     let user_and_system = stat
@@ -24,7 +25,8 @@ pub fn processor_seconds_ever(pid: Pid) -> f64 {
         .sum()
 }
 
-/// Waits for the end of a child with one thread, and leaves the child to be collected.
+/// Waits until a single-threaded child exits, and returns its CPU time. The caller must still reap
+/// the child.
 pub fn processor_seconds_at_end(child: Pid) -> f64 {
     waitid(
         WaitId::Pid(child),
@@ -40,19 +42,19 @@ pub fn threads(pid: Pid) -> Vec<Pid> {
     ids.filter_map(Pid::from_raw).collect()
 }
 
-/// `None` if the thread has ended.
+/// The CPU time of one thread. `None` if the thread has exited.
 pub fn seconds_of_thread(thread: Pid) -> Option<f64> {
     let id = thread.as_raw_nonzero();
     let text = fs::read_to_string(format!("/proc/{id}/task/{id}/schedstat")).ok()?;
     Some(text.split(' ').next()?.parse::<f64>().ok()? / 1e9)
 }
 
-/// A size in `status`, such as `VmRSS`.
+/// A memory size from `/proc/PID/status`, such as `VmRSS`.
 pub fn kibibytes(pid: Pid, field: &str) -> usize {
     try_kibibytes(pid, field).unwrap()
 }
 
-/// `None` if the process has ended.
+/// Like [`kibibytes`], but `None` if the process has exited.
 pub fn try_kibibytes(pid: Pid, field: &str) -> Option<usize> {
     let status = fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())).ok()?;
     let mut lines = status.lines();
