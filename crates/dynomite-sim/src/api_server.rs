@@ -1,4 +1,5 @@
-//! The objects of a namespace. The planner's [`imitation`](dynomite_planner::imitation) changes them.
+//! The simulated API server, which stores the Kubernetes objects of one namespace. The planner's
+//! [`imitation`](dynomite_planner::imitation) of Kubernetes changes them.
 
 use std::collections::BTreeSet;
 
@@ -9,9 +10,9 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 
-/// The objects of the namespace, and the resource.
+/// The objects of the namespace, and the `DynomiteCluster` resource.
 pub struct Server {
-    /// The objects; its reports stay empty.
+    /// The Kubernetes objects. The node reports within `Observed` are unused, and stay empty.
     pub objects: Observed,
     pub resource: DynomiteCluster,
     /// Counts every change.
@@ -37,7 +38,8 @@ impl Server {
         self.objects.claims.get(&Cluster::claim_name(pod))
     }
 
-    /// Deletes the resource with the objects that only it owns, and creates it again with its spec.
+    /// Deletes the resource with the objects that only it owns, and creates it again with the same
+    /// spec.
     pub(crate) fn recreate(&mut self, now: Timestamp) {
         let uid = format!("ring-{}", self.bump());
         let old = std::mem::take(&mut self.resource.metadata);
@@ -61,7 +63,7 @@ impl Server {
             sources.retain(|_, it| matches!(it, Seen::Known(Some(it)) if is_kept(&it.metadata)));
         }
         (o.node_secret, o.admin_secret) = (Seen::Known(None), Seen::Known(None));
-        // The volume claims keep the CA for the new ring.
+        // The CA's Secret survives because the volume claims own it too. The new ring adopts it.
         if let Seen::Known(Some(ca)) = &mut o.ca_secret {
             ca.owner_uid = Some(uid);
         }
@@ -73,10 +75,12 @@ impl Server {
     }
 }
 
-/// The UID of a restore that stays in the phase that a scenario has given it.
+/// The UID of a restore that never progresses: writes to it are ignored, so it stays in the phase
+/// that a scenario has set.
 pub(crate) const STANDING_RESTORE: &str = "standing-restore";
 
-/// Like the real operator, this applies nothing over an object that is not among those `seen` by the watches.
+/// Executes one action of the operator. As in the real operator, an apply fails with a conflict if
+/// the object exists but is not among those that the watches have `seen`.
 pub(crate) fn act(
     kubernetes: &mut Kubernetes<'_>,
     action: &Action,

@@ -1,8 +1,10 @@
-//! An application that uses the ring through its Service, and tells the oracles what it sees.
+//! A simulated application. It uses the ring through its Service, and reports the replies to the
+//! *oracles*, which check the ring's guarantees.
 //!
-//! It increments each key `w…` once, so a lost write and a repeated write both show in any mode. It
-//! reads those keys back. Where the ring promises linearizability, it also races for shared keys.
-//! With leaders at `DC_ONE`, it appends to shared lists and streams instead.
+//! It increments each key `w…` exactly once and reads it back, which reveals a lost or a duplicated
+//! write in any mode. Where the ring promises linearizability, it also sends *races*: concurrent
+//! requests for shared keys. With leaders at `DC_ONE`, it appends to shared lists and streams
+//! (*sequences*) instead.
 
 use std::collections::BTreeMap;
 
@@ -18,21 +20,24 @@ use crate::ring::{Node, Reply};
 use crate::world::{World, WorldConfig};
 
 pub(crate) struct Application {
-    /// The racing requests; `None` while the ring does not promise a linearizable history.
+    /// The generator of concurrent requests for shared keys; `None` while the ring does not promise
+    /// linearizability.
     pub(crate) races: Option<Mix>,
     pub(crate) sequences: Option<Sequences>,
-    /// The requests of datacenters with local writes. Their judge also takes the keys `w…`.
+    /// The requests and the checks for datacenters with local writes. If set, it also checks the
+    /// keys `w…`.
     pub(crate) regions: Option<Regions>,
-    /// The clients that watch keys, in the scenarios of planned steps.
+    /// Clients that use `WATCH`. Only the scenarios of planned operations, such as a roll, have
+    /// them.
     watches: Option<Watches>,
     /// The connections to each node.
     pools: BTreeMap<usize, Vec<usize>>,
     open: Vec<Call>,
-    /// The keys `w…` so far.
+    /// The number of keys `w…` that have been written so far.
     pub(crate) writes: usize,
 }
 
-/// A request for a key `w…` or a sequence that has no reply yet.
+/// A request for a key `w…`, or an append to a sequence, that has no reply yet.
 struct Call {
     operation: usize,
     node: usize,
@@ -58,7 +63,8 @@ impl Application {
 }
 
 impl World {
-    /// The application's share of one step.
+    /// Does the application's work for one step of the simulation: collects replies, and sends new
+    /// requests.
     pub(crate) fn run_application(&mut self) {
         for call in std::mem::take(&mut self.application.open) {
             self.take_reply(call);
@@ -77,7 +83,8 @@ impl World {
         }
     }
 
-    /// Lets some clients of a settled ring with leaders watch keys from now on.
+    /// Starts the clients that use `WATCH`, unless the ring is classical. The ring must have
+    /// settled.
     pub(crate) fn begin_watches(&mut self, has_faults: bool) {
         self.application.watches = (!self.config.classical).then(|| Watches::new(has_faults));
     }
@@ -95,19 +102,22 @@ impl World {
         self.application.watches = Some(watches);
     }
 
-    /// The data may not continue the racing requests so far, so further requests get new keys.
+    /// Starts a new history for the linearizability check, with new keys. Call this when the data
+    /// may stop reflecting the earlier requests, as after a restore.
     pub(crate) fn begin_history(&mut self) {
         self.ring.end_history();
         self.application.races.iter_mut().for_each(Mix::forget_keys);
     }
 
-    /// Stops the racing requests, because the spec is about to promise no linearizable history.
+    /// Stops the concurrent requests for shared keys, because the spec is about to change to
+    /// settings that do not promise linearizability.
     pub(crate) fn pause_races(&mut self) {
         self.application.races = None;
         self.begin_history();
     }
 
-    /// Lets requests race again if the spec promises that they may. The ring must have settled.
+    /// Restarts the concurrent requests for shared keys, if the spec promises linearizability. The
+    /// ring must have settled.
     pub(crate) fn resume_races(&mut self) {
         let levels = &self.server.resource.spec.consistency;
         let is_promised =
@@ -141,7 +151,7 @@ impl World {
             self.send(&format!("GET {earlier}"), token);
         }
         self.append();
-        // Two requests at one moment race.
+        // Send two requests at the same moment, so that they race.
         for _ in 0..2 {
             if let Some((_, client)) = self.connection()
                 && self.config.quorum
@@ -159,7 +169,8 @@ impl World {
         }
     }
 
-    /// Sends a change of an index to each node, so that the next fault may find it in one store alone.
+    /// Creates or drops a search index through each node, so that the next fault may hit while only
+    /// one store has that change.
     pub(crate) fn send_index_changes(&mut self) {
         for node in self.endpoints() {
             let verb = self.random.choose(&["CREATE", "CREATE", "DROPINDEX"]);
@@ -217,9 +228,11 @@ impl World {
         let level = pod.engine().map(|it| it.report().write_consistency);
         let is_quorum = level.is_some_and(|it| it != Consistency::DcOne);
         let is_told = (pod.disk.desired.as_ref()).is_some_and(|it| it.order.is_classical());
-        // While the order ends, a write may go either way. It gets the weaker of the two promises.
+        // While the ring switches to the classical mode, a write may be handled in either mode. So
+        // it is checked against the weaker of the two guarantees.
         let is_classical = is_told && (is_quorum || pod.facts().role == OrderRole::Classical);
-        // A ring that asks for leaders stays classical until its order can begin.
+        // After the spec has switched to leaders, the ring stays classical until its replicas can
+        // start electing a leader.
         let has_no_order = |it: &Node| it.facts().role == OrderRole::Classical;
         let is_classical = is_classical
             || self.oracle.switched_until > self.ring.now && self.nodes().all(has_no_order);
@@ -246,7 +259,8 @@ impl World {
         let Some(token) = self.ring.group_of(&key) else {
             return;
         };
-        // The status does not count on a rack that has left the spec.
+        // Ignore writes through a rack that was removed from the spec, because the status says
+        // nothing about such a rack.
         let is_declared = || self.declared().contains(&self.ring.nodes[call.node].name);
         if is_write && (self.config.racks == self.server.resource.spec.racks.len() || is_declared())
         {

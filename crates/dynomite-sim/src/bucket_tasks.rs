@@ -1,4 +1,5 @@
-//! The operator's tasks in the bucket, and the scratch pod that verifies and replays.
+//! Simulates the operator's tasks in the backup bucket, and the scratch pod, which verifies backups
+//! and replays the archive.
 
 use std::collections::BTreeMap;
 use std::task::{Context, Poll, Waker};
@@ -13,7 +14,8 @@ use crate::world::World;
 
 const SCRATCH_ADDRESS: &str = "10.255.0.1";
 
-/// What an operator remembers until it dies.
+/// The state of the bucket tasks that the operator keeps in memory. It is lost when the operator
+/// dies.
 #[derive(Default)]
 pub(crate) struct BucketTasks {
     states: BTreeMap<String, TaskState>,
@@ -31,13 +33,13 @@ impl BucketTasks {
         self.has_news = false;
     }
 
-    /// Forgets the tasks that the plan does not order any more.
+    /// Forgets the tasks that are not in the plan.
     pub(crate) fn confirm(&mut self, plan: &Plan) {
         self.states.retain(|id, _| plan.bucket_tasks.contains(id));
     }
 }
 
-/// The bucket as the pod at an address reaches it.
+/// Access to the bucket through the pod with this address. Calls fail if that pod does not answer.
 struct Carrier<'a>(&'a mut World, &'a str);
 
 impl TaskBucket for Carrier<'_> {
@@ -45,7 +47,8 @@ impl TaskBucket for Carrier<'_> {
         let Self(world, address) = self;
         let answers = match world.at_address(address) {
             Some(name) => world.ring.node_report(world.index(&name)).is_some(),
-            // A replay often outlasts its request.
+            // The address is not that of a node. Calls to the scratch pod fail at random, because a
+            // real replay often takes longer than the request's timeout.
             None => {
                 *address == SCRATCH_ADDRESS
                     && world.server.objects.scratch.is_some()

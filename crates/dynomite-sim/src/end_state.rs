@@ -1,4 +1,4 @@
-//! The end state of a settled world, without the details that differ between two histories.
+//! The end state of a settled world, without the details that depend on how the world got there.
 
 use std::fmt::Write as _;
 
@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 
 use crate::world::World;
 
-/// Fields that name an incarnation or a moment, and the digests of both.
+/// The fields that are left out: ids of one instance of an object, timestamps, and hashes that
+/// depend on either.
 const INCIDENTAL: &[&str] = &[
     "uid",
     "resourceVersion",

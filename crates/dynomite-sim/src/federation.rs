@@ -1,7 +1,9 @@
-//! Datacenters with a home: a [`World`] for each, with its own Kubernetes, operator and oracles.
+//! Several linked datacenters, of which one is the home. Each is a [`World`] with its own
+//! Kubernetes, operator and oracles.
 //!
-//! All nodes are in one [`Ring`], so they share the time and the network, and their clients make one
-//! history. A world has the ring, the application and the ledger only during [`Federation::at`].
+//! All nodes are in one [`Ring`], so they share the clock and the network, and the requests of all
+//! clients form one history. The ring, the application and the ledger of acknowledged writes are
+//! lent to a world only during [`Federation::at`].
 
 use std::mem::swap;
 
@@ -20,7 +22,7 @@ use crate::world::{DATACENTERS, STEP_MS, World, WorldConfig, new_ring};
 
 pub(crate) struct Federation {
     pub(crate) seed: u64,
-    /// The time since the first world began, milliseconds.
+    /// Milliseconds since the first world was created.
     pub(crate) now: u64,
     pub(crate) random: Random,
     pub(crate) ring: Ring,
@@ -31,14 +33,16 @@ pub(crate) struct Federation {
 }
 
 impl Federation {
-    /// Room for so many datacenters with the tokens of this configuration. `salt` varies a seed's choices.
+    /// Reserves nodes for `datacenters` datacenters, each with the tokens of `config`. `salt` makes
+    /// the same seed give different random choices.
     pub(crate) fn new(seed: u64, salt: u64, config: &WorldConfig, datacenters: usize) -> Self {
         let mixed = seed ^ (salt << 32);
         let mut ring = new_ring(mixed, config, datacenters);
         let mut application = Application::new(config);
         if datacenters > 1 {
             ring.spread_over(datacenters);
-            // Linked rings count writes by their keys.
+            // No appends to shared sequences, because the checks of linked rings count writes by
+            // key and need one key for each write.
             application.sequences = None;
         }
         Self {
@@ -53,7 +57,7 @@ impl Federation {
         }
     }
 
-    /// Somebody applies the `DynomiteCluster` of the next datacenter.
+    /// Adds the next datacenter, as if an administrator had applied its `DynomiteCluster`.
     pub(crate) fn add(&mut self, mut config: WorldConfig) {
         config.datacenter = self.worlds.len();
         self.ring.say(format!("{config:?}"));
@@ -71,7 +75,8 @@ impl Federation {
         result
     }
 
-    /// Takes the shared parts back, also from a world that has panicked.
+    /// Takes back the ring, the application and the ledger that were lent to a world, even if that
+    /// world has panicked.
     pub(crate) fn return_shared(&mut self) {
         if let Some(datacenter) = self.lent_to.take() {
             self.swap_shared(datacenter);
@@ -116,7 +121,8 @@ impl Federation {
         conditions.any(|it| it.type_ == kind && it.status == "True")
     }
 
-    /// Every spec names the first datacenter as the home, and lists the other datacenters.
+    /// Links all datacenters: each spec sets the first datacenter as the home, and lists the others
+    /// as remotes.
     pub(crate) fn link(&mut self) {
         for own in self.all() {
             self.list_remotes(own);
@@ -135,7 +141,8 @@ impl Federation {
         });
     }
 
-    /// Changes one spec. The other specs stay as they are.
+    /// Sets `spec.home` in the datacenter `within`. The specs of the other datacenters stay as they
+    /// are.
     pub(crate) fn name_home(&mut self, within: usize, home: usize, epoch: u16, is_forced: bool) {
         let named = json!({
             "datacenter": DATACENTERS[home], "epoch": epoch, "forceEpoch": is_forced.then_some(epoch),
@@ -185,7 +192,7 @@ impl Federation {
         self.status(datacenter)?.home.as_ref()
     }
 
-    /// Whether the status of a datacenter asks a person, for this reason.
+    /// Whether a datacenter's status has the condition `Stalled` with this reason.
     pub(crate) fn is_stalled(&self, datacenter: usize, reason: &str) -> bool {
         let mut conditions = self
             .status(datacenter)
@@ -203,7 +210,8 @@ impl Federation {
         self.steps(pause)
     }
 
-    /// Lets time pass until something holds; it must within `bound` milliseconds.
+    /// Runs the simulation until `holds` is true. Fails if that takes more than `bound`
+    /// milliseconds.
     pub(crate) fn until(
         &mut self,
         what: &str,
@@ -229,7 +237,8 @@ impl Federation {
         lines.join("\n")
     }
 
-    /// Whether all replicas of a datacenter play their part under this home, and are in sync.
+    /// Whether all replicas of a datacenter know `home` as their home, have the matching role, and
+    /// are in sync.
     pub(crate) fn has_home(&self, datacenter: usize, home: usize) -> bool {
         let role = if datacenter == home {
             HomeRole::Home
@@ -255,7 +264,8 @@ impl Federation {
             && self.at(datacenter, |it| it.all_ready() && !it.has_leaving_pod())
     }
 
-    /// Runs until every datacenter is ready and in sync, and no operator acts or waits. No person helps.
+    /// Runs until every datacenter is ready and in sync, and no operator acts or waits. No
+    /// administrator intervenes.
     pub(crate) fn settle(&mut self) -> Result<(), String> {
         for world in &mut self.worlds {
             world.operator.idle = 0;

@@ -1,7 +1,7 @@
 //! One name for a key and its database: `list@3` is the key `list` of the clients' database 3.
 //!
-//! Requests and oracles use these names, so they need not know of databases. Engines see only `SELECT 3`
-//! and `list`.
+//! Requests and oracles use these names, so they need no code for databases. An engine gets `SELECT
+//! 3` and then the key `list`.
 
 use std::borrow::Cow;
 
@@ -16,7 +16,8 @@ pub(crate) fn join(database: Database, key: &str) -> Cow<'_, str> {
 }
 
 pub(crate) fn split(name: &str) -> (Database, &str) {
-    // Every health check splits all names, and a search for `@` would read the whole of most.
+    // Scan from the end, for speed: every health check splits all key names, and most names have no
+    // `@`.
     let digits = name.bytes().rev().take_while(u8::is_ascii_digit).count();
     let (rest, number) = name.split_at(name.len() - digits);
     rest.strip_suffix('@')

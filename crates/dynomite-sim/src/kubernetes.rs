@@ -1,4 +1,5 @@
-//! The scheduler and the kubelet: they place, run and probe the pods that the controllers create.
+//! The simulated scheduler and kubelet. They schedule, run and probe the pods that the controllers
+//! create.
 
 use dynomite_lifecycle::Event;
 use dynomite_planner::imitation::{Change, Kubernetes};
@@ -17,9 +18,9 @@ use crate::world::{EARLIER_IMAGE, World};
 
 /// How often the controller runs, milliseconds.
 const CONTROLLER_MS: u64 = 100;
-/// Between two readiness probes, milliseconds.
+/// The interval between two readiness probes, in milliseconds.
 const PROBE_MS: u64 = 1000;
-/// A pod that has not ended by then is killed, milliseconds.
+/// The termination grace period, in milliseconds. A pod that has not exited by then is killed.
 const GRACE_MS: u64 = 120_000;
 
 /// How Kubernetes learns that one of its nodes is dead for good.
@@ -27,7 +28,7 @@ const GRACE_MS: u64 = 120_000;
 pub(crate) enum Death {
     /// The node object is removed.
     Removed,
-    /// A person adds the out-of-service taint.
+    /// An administrator adds the out-of-service taint.
     Tainted,
     /// Kubernetes is not told, so the node might come back.
     Unreported,
@@ -36,21 +37,22 @@ pub(crate) enum Death {
 /// The kubelet's state of a pod, besides the object.
 #[derive(Clone, Debug, Default)]
 pub struct PodRuntime {
-    /// When its containers start, once a place is found, milliseconds.
+    /// The earliest time at which the pod is scheduled and its containers start, in milliseconds.
     pub starts_at: u64,
     /// When it is probed next, milliseconds.
     probe_at: u64,
-    /// Whether its Kubernetes node is gone, so that no kubelet starts or ends the pod.
+    /// Whether the pod's Kubernetes node is dead, so that no kubelet starts or stops the pod.
     dead: bool,
 }
 
-/// The zone of a node's rack. It comes from the name, because leaving racks are not in the spec.
+/// The zone of a node's rack. It is derived from the pod's name, because a rack that is being
+/// removed is not in the spec.
 fn zone_of(name: &str) -> Option<String> {
     Some(format!("zone-{}", name.rsplit('-').nth(1)?))
 }
 
 impl World {
-    /// Kubernetes' share of one step.
+    /// Does the work of Kubernetes for one step of the simulation.
     pub(crate) fn kubernetes(&mut self) {
         if self.now >= self.controller_at {
             self.controller_at = self.now + CONTROLLER_MS + self.random.below(CONTROLLER_MS);
@@ -64,7 +66,8 @@ impl World {
     }
 
     fn run_controller(&mut self) {
-        // Copying the sets is slow, and unchanged objects leave nothing to do.
+        // Skip the controllers if no object has changed, because they copy the `StatefulSet`s,
+        // which is slow.
         if self.controller_saw == self.server.version {
             return;
         }
@@ -74,7 +77,8 @@ impl World {
         });
     }
 
-    /// Calls the API server, and lets the machines follow.
+    /// Calls the API server, and then applies the resulting changes to the simulated pods and
+    /// disks.
     pub(crate) fn call_kubernetes<T>(&mut self, call: impl FnOnce(&mut Kubernetes<'_>) -> T) -> T {
         let Server {
             objects,
@@ -115,13 +119,13 @@ impl World {
         found.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Somebody deletes a pod, gracefully.
+    /// An administrator deletes a pod gracefully.
     pub(crate) fn begin_deletion(&mut self, name: &str) {
         self.call_kubernetes(|it| it.delete_pod(name));
         self.node_mut(name).is_deleted_by_person = self.node(name).is_some();
     }
 
-    /// Scheduler and kubelet for one pod.
+    /// Does the work of the scheduler and the kubelet for one pod.
     fn attend(&mut self, name: &str) {
         let Some(runtime) = self.runtimes.get(name) else {
             return;
@@ -172,7 +176,7 @@ impl World {
             self.addresses / 250,
             self.addresses % 250 + 1
         );
-        // A claim gets its volume when its first pod has a place.
+        // A claim is bound to its volume when its first pod is scheduled.
         if let Some(claim) = self
             .server
             .objects
@@ -187,7 +191,8 @@ impl World {
             *disk = Disk::default();
         } else if without == Without::Accounts {
             disk.record.account = None;
-            // Only the clock is left to decide, and the clock of rack a is fast.
+            // Without the account of its writes, a recovery can only compare the times until which
+            // the nodes served. Make that go wrong with a fast clock in rack a.
             let fast = if name.contains("-dc1-a-") { 600_000 } else { 0 };
             disk.record.served_until = disk.record.served_until.map(|_| moment(fast));
         }
@@ -211,7 +216,7 @@ impl World {
         }
     }
 
-    /// A node in the rack's zone that takes pods.
+    /// A schedulable Kubernetes node in the zone of the pod's rack.
     fn find_host(&self, name: &str) -> Option<String> {
         let zone = zone_of(name)?;
         let Seen::Known(nodes) = &self.server.objects.kubernetes_nodes else {
@@ -250,7 +255,7 @@ impl World {
         }
     }
 
-    /// Writes a pod's conditions, and which containers run, if they differ.
+    /// Updates a pod's conditions and container statuses, unless they are unchanged.
     fn write_conditions(&mut self, name: &str, mut conditions: Vec<PodCondition>) {
         let containers = self.node(name).map(|node| {
             let both = ["store", "dynomite"].iter().zip(node.containers());
@@ -306,7 +311,7 @@ impl World {
         self.write_conditions(name, scheduled(ready));
     }
 
-    /// Ends a pod's containers; whether the pod is gone.
+    /// Terminates a pod's containers gracefully. Returns whether the pod is gone.
     fn end_gracefully(&mut self, name: &str) -> bool {
         let over = self.ring.terminate_pod(self.index(name), ms(GRACE_MS));
         if over {
@@ -315,8 +320,8 @@ impl World {
         over
     }
 
-    /// Kills a Kubernetes node for good, and returns its pods. They stay listed, and its local
-    /// volumes are gone.
+    /// Kills a Kubernetes node for good, and returns the names of its pods. The pod objects stay in
+    /// the API server, and the node's local volumes are lost.
     pub(crate) fn host_dies(&mut self, host: &str, death: Death) -> Vec<String> {
         self.say(format!("Kubernetes node {host} dies for good: {death:?}"));
         if let Seen::Known(nodes) = &mut self.server.objects.kubernetes_nodes {
@@ -371,7 +376,7 @@ impl World {
         self.node_mut(name).disk = Disk::default();
     }
 
-    /// The pod is gone at once, with everything that ran in it.
+    /// Removes a pod at once, and kills everything that ran in it.
     pub(crate) fn remove_pod(&mut self, name: &str) {
         self.ring.remove_pod(self.index(name));
         self.runtimes.remove(name);
@@ -382,7 +387,7 @@ impl World {
     }
 }
 
-/// The conditions of a pod that has a place.
+/// The conditions of a pod that is scheduled.
 fn scheduled(ready: bool) -> Vec<PodCondition> {
     vec![condition("PodScheduled", true), condition("Ready", ready)]
 }

@@ -6,16 +6,16 @@
 //! - `world`: the configuration, and one step of virtual time
 //! - `federation`: three worlds as datacenters with a home
 //! - `generator/`: draws a ring and a schedule of faults from a seed, runs them, and shrinks failures
-//! - `scenario/`: sequences with expectations of their own, and the faults that the generator uses too
+//! - `scenario/`: scripted runs with their own checks, and faults that the generator uses too
 //! - `oracle/`, `end_state`: the invariants, and the comparison of two runs
-//! - `operator`: the passes of the operator
-//! - `bucket_tasks`: its tasks in the bucket, and the scratch pod
+//! - `operator`: the operator's reconcile passes
+//! - `bucket_tasks`: the operator's tasks in the backup bucket, and the scratch pod
 //! - `api_server`, `kubernetes`: objects; scheduler and kubelet
 //! - `application`: the clients of the Service
-//! - `history/`: racing requests, and the judges of their replies
+//! - `history/`: racing requests, and the checks of their replies
 //! - `ring/`: pods with their lifecycles and engines, and the network between them
 //! - `store/`, `key_name`: the model of a store; the names of keys in other databases than 0
-//! - `mutation`, `random`, `time`: protections that tests take out; seeded numbers; clocks
+//! - `mutation`, `random`, `time`: safeguards that tests disable; seeded random numbers; clocks
 //!
 //! ```text
 //!              observe (late, shuffled, some unknown)        plan, act one by one, die
@@ -47,6 +47,6 @@ pub mod store;
 pub mod time;
 pub mod world;
 
-/// With the system's allocator, a run spends a sixth of its time on allocations.
+/// A faster allocator. With the system's allocator, a run spends a sixth of its time on allocations.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

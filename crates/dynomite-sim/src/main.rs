@@ -24,16 +24,16 @@ struct Options {
     /// Replays a saved schedule instead.
     #[arg(long, group = "mode")]
     schedule: Option<PathBuf>,
-    /// Prints the shrunk schedule of a failure in place of its transcript.
+    /// If the run fails, prints its shrunk schedule instead of its transcript.
     #[arg(long, conflicts_with_all = ["scenario", "seconds"])]
     shrink: bool,
-    /// Runs further seeds of the generator for this long, and sums them up.
+    /// Runs consecutive seeds of the generator for this many seconds, and prints a summary.
     #[arg(long, group = "mode")]
     seconds: Option<u64>,
     /// How many seeds run at once [default: one for each CPU].
     #[arg(long, requires = "seconds")]
     threads: Option<NonZero<usize>>,
-    /// Where the shrunk schedules of those seeds are saved.
+    /// The directory in which --seconds saves the shrunk schedules of its failures.
     #[arg(long, default_value = "target/simulate")]
     out: PathBuf,
 }

@@ -1,5 +1,6 @@
-//! The simulated operator: it observes, maybe late, plans, acts step by step, maybe dies, and
-//! publishes the status.
+//! The simulated operator. In each *pass* (one reconcile), it observes the cluster, plans, executes
+//! the actions one by one, and publishes the status. Its view may be stale, and it may die after
+//! any action.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -19,29 +20,31 @@ use crate::oracle::untold_wait;
 use crate::time::shown;
 use crate::world::{World, defaults};
 
-/// How often the objects are saved for a later stale observation, milliseconds.
+/// The interval at which the objects are saved, to serve as stale views later, in milliseconds.
 const KEEP_MS: u64 = 500;
-/// How long an operator that crashed is away, milliseconds.
+/// How long a crashed operator stays down, in milliseconds.
 const AWAY_MS: u64 = 2000;
-/// For this long, a pass is skipped if nothing has changed, milliseconds.
+/// If nothing has changed, passes are skipped for at most this many milliseconds.
 const UNCHANGED_MS: u64 = 3500;
 
 #[derive(Default)]
 pub struct SimulatedOperator {
-    /// When it looks next, milliseconds.
+    /// The time of the next pass, in milliseconds.
     pub pass_at: u64,
-    /// Until when each node cannot be asked, milliseconds.
+    /// The nodes that the operator cannot reach, each with the time at which that ends, in
+    /// milliseconds.
     pub mute: BTreeMap<String, u64>,
-    /// After how many actions it dies.
+    /// If set, the operator dies when its count of actions reaches this number.
     pub dies_after: Option<usize>,
     pub actions: usize,
-    /// Passes in a row with nothing to do, nothing to wait for, and no new status.
+    /// The number of consecutive passes with no action, no wait, and an unchanged status.
     pub quiet: u32,
-    /// The same, whatever the status: the lag between datacenters changes for as long as clients write.
+    /// Like `quiet`, but ignores changes of the status. The lag between datacenters changes the
+    /// status for as long as clients write.
     pub(crate) idle: u32,
     /// Whether an action of the last pass failed.
     pub failed: bool,
-    /// How far its clock is off, milliseconds.
+    /// The offset of the operator's clock, in milliseconds.
     pub clock_ms: i64,
     pub passes: u64,
     pub last: Plan,
@@ -53,7 +56,7 @@ pub struct SimulatedOperator {
 }
 
 impl SimulatedOperator {
-    /// The last plan in few words.
+    /// A short description of the last plan.
     pub fn summary(&self) -> String {
         let actions = self.last.actions.iter().map(|p| p.action.target());
         let waits = self.last.waits.iter().map(|w| w.wait.message());
@@ -66,7 +69,7 @@ impl SimulatedOperator {
     }
 }
 
-/// A report without the counters that change constantly  under load.
+/// A report without the counters that change constantly under load.
 fn without_counters(mut report: NodeReport) -> NodeReport {
     report.at = Timestamp::UNIX_EPOCH;
     if let Some(end) = report.archive.as_mut().and_then(|it| it.chain.as_mut()) {
@@ -161,8 +164,8 @@ impl World {
         self.operator.last = plan;
     }
 
-    /// Whether a pass is needed. The same inputs give the same plan, so a pass without changes is
-    /// skipped, but not for long.
+    /// Whether a pass is needed. The same inputs give the same plan, so passes are skipped while
+    /// nothing changes, for up to [`UNCHANGED_MS`].
     fn sees_news(&mut self) -> bool {
         let now = self.now;
         let mute = &self.operator.mute;
@@ -206,8 +209,8 @@ impl World {
         }
     }
 
-    /// The operator's view: objects, of which some or all kinds may be stale; lists in any order;
-    /// and the nodes' reports.
+    /// Builds the operator's view of the objects and the nodes' reports. Some or all kinds of
+    /// object may be stale, and lists are shuffled.
     fn observe(&mut self) -> PassInput {
         let mut view = PassInput {
             resource: self.server.resource.clone(),
@@ -224,7 +227,7 @@ impl World {
             .cloned();
         if let Some((_, old, resource)) = old {
             view.fresh = false;
-            // Each kind has a watch of its own: any of them may lag.
+            // Each kind of object has its own watch, and any watch may lag.
             let lags: Vec<bool> = (0..7)
                 .map(|_| self.config.stale_at_once || self.random.one_in(2))
                 .collect();
@@ -270,7 +273,8 @@ impl World {
         }
     }
 
-    /// Asks every pod's address for a report. Another node may have that address by now.
+    /// Requests a report from the IP address of every pod. In a stale view, that address may
+    /// already belong to another node.
     fn ask(&mut self, observed: &mut Observed) {
         let now = self.now;
         self.operator.mute.retain(|_, until| *until > now);
@@ -301,14 +305,15 @@ impl World {
             .map(|node| node.name.clone())
     }
 
-    /// Carries out the plan; `None` when the operator died on the way.
+    /// Executes the plan. Returns `None` if the operator died before it had finished.
     fn apply(&mut self, observed: &Observed, plan: &Plan) -> Option<Outcome> {
         let seen = watched(observed);
         let mut outcome = Outcome::default();
         for planned in &plan.actions {
             let target = planned.action.target();
             let fails = self.config.errors > 0 && self.random.one_in(self.config.errors);
-            // Some calls fail before they take effect, and others lose their answer.
+            // Some calls fail before they take effect. Other calls take effect, but their response
+            // is lost.
             let refused = fails && self.random.one_in(2);
             let result = match &planned.action {
                 _ if refused => Err((false, "TooManyRequests")),
@@ -357,8 +362,9 @@ impl World {
         Some(outcome)
     }
 
-    /// A paused operator continues, unaware that another one leads. Documents and deletions must
-    /// protect themselves. The lease's fence blocks its applies.
+    /// Resumes an operator that was paused, and does not know that another operator has become the
+    /// leader. The lease blocks its applies. Its desired documents and deletions still go out, so
+    /// they must be safe on their own.
     pub(crate) fn late_leader(&mut self) {
         let now = self.now;
         let (due, later) = std::mem::take(&mut self.late)
@@ -372,7 +378,9 @@ impl World {
                     address, desired, ..
                 } => drop(self.assign(address, desired)),
                 action @ (Action::Delete { .. } | Action::DeleteAtOnce { .. }) => {
-                    // Its preconditions name only this pod, so it cannot know what its successor has taken out.
+                    // Skip the oracle for disruptions. The preconditions of this deletion cover
+                    // only its own pod, so it cannot account for pods that the new operator has
+                    // taken down.
                     let _ = self.call_kubernetes(|it| it.act(action));
                 }
                 _ => {}
@@ -380,7 +388,7 @@ impl World {
         }
     }
 
-    /// The operator dies and comes back after a while, remembering nothing.
+    /// Kills the operator. It restarts after `away_ms`, without its state in memory.
     pub fn operator_dies(&mut self, away_ms: u64) {
         self.say("operator: dies");
         self.operator.pass_at = self.now + away_ms;
@@ -390,8 +398,8 @@ impl World {
         self.operator.seen = (0, 0, Vec::new());
     }
 
-    /// Sends a document to the node at the address. `Err` says whether the document is only
-    /// outdated, and what failed.
+    /// Sends a desired document to the node at the address. An error has a flag, which is true if
+    /// the node has merely rejected the document as outdated, and the reason.
     fn assign(
         &mut self,
         address: &str,
@@ -408,7 +416,8 @@ impl World {
         if self.ring.node_report(node).is_none() {
             return unreachable;
         }
-        // The volume of a rack that did not count may have a list of any age.
+        // Ignore the stored list of quorum racks if it comes from an earlier pod whose rack did not
+        // count. Such a list may be arbitrarily old.
         let held = self.ring.nodes[node]
             .disk
             .desired
@@ -424,7 +433,7 @@ impl World {
                 }
                 self.check_document(&name, desired);
                 self.check_renewal(&name);
-                // The answer may be lost, too.
+                // The response may be lost too.
                 if self.ring.is_lost() {
                     return unreachable;
                 }
@@ -444,7 +453,8 @@ impl World {
     ) {
         let previous = view.resource.status.as_ref();
         let made = status(cluster, &view.observed, plan, previous, outcome, now);
-        // A new wait may stay untold for its grace period, so waits are looked for without any.
+        // The status may omit a new wait during its grace period. So the oracle gets a status that
+        // is computed without grace periods.
         let mut blunt = if untold_wait(plan, &made).is_some() {
             let impatient = Outcome {
                 patience: None,
@@ -471,7 +481,8 @@ impl World {
         if previous != Some(&made) {
             self.server.publish(made);
         }
-        // These notices stay until an engine restarts or a person edits the spec, and nothing waits for them.
+        // These waits are only notices, which block nothing. They stay until an engine restarts or
+        // an administrator edits the spec.
         let only_informs = plan
             .waits
             .iter()
@@ -488,7 +499,8 @@ impl World {
     }
 }
 
-/// Without headroom: a second pod goes with each.
+/// The mutation [`Without::Headroom`]: whenever the plan deletes a pod, it deletes a second pod
+/// too.
 fn disrupt_more(plan: &mut Plan, observed: &Observed) {
     let first = plan.actions.iter().find(|p| p.action.disrupts()).cloned();
     let Some(mut planned) = first else { return };

@@ -19,7 +19,7 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number below `limit`; 0 when there is none.
+    /// A number below `limit`, or 0 if `limit` is 0.
     pub fn below(&mut self, limit: u64) -> u64 {
         if limit == 0 { 0 } else { self.next() % limit }
     }
@@ -44,7 +44,7 @@ impl Random {
         *self.pick(list).expect("the list is not empty")
     }
 
-    /// Up to so many milliseconds, by the microsecond.
+    /// A random duration of up to `limit` milliseconds, with a resolution of one microsecond.
     pub fn millis(&mut self, limit: u64) -> Duration {
         Duration::from_micros(self.below(limit * 1000 + 1))
     }

@@ -8,7 +8,7 @@ pub const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// A moment of the virtual time.
+/// The timestamp of a virtual time in milliseconds.
 pub(crate) fn moment(millis: u64) -> Timestamp {
     shown(ms(millis), 0)
 }

@@ -18,13 +18,13 @@ use crate::random::Random;
 use crate::ring::{Node, Pace, Ring};
 use crate::time::ms;
 
-/// One step of the world, milliseconds.
+/// The length of one step of the simulation, in milliseconds.
 pub const STEP_MS: u64 = 50;
-/// The letters of the racks and zones that most rings may have.
+/// The letters of the racks and zones of a ring with up to three racks.
 pub(crate) const RACKS: [&str; 3] = ["a", "b", "c"];
 const MORE_RACKS: [&str; 5] = ["a", "b", "c", "d", "e"];
 pub(crate) const DATACENTERS: [&str; 3] = ["dc1", "dc2", "dc3"];
-/// The image of sidecars and engines that have only database 0.
+/// The image of an older release, whose sidecars and engines support only database 0.
 pub(crate) const EARLIER_IMAGE: &str = "operator:0";
 
 #[derive(Clone, Debug)]
@@ -35,55 +35,58 @@ pub(crate) const EARLIER_IMAGE: &str = "operator:0";
 pub struct WorldConfig {
     /// The number of the datacenter, from 0.
     pub datacenter: usize,
-    /// Whether another datacenter is the home, so that the loss of these stores excuses nothing.
+    /// Whether another datacenter is the home. If so, losing this datacenter's stores excuses no
+    /// lost write.
     pub follows: bool,
     /// Whether the spec asks for local writes.
     pub writes_locally: bool,
     pub racks: usize,
-    /// Nodes in each.
+    /// The number of nodes in each rack.
     pub nodes: u32,
-    /// The most nodes in each rack, if the ring changes its size.
+    /// The largest number of nodes in each rack, if the ring is rescaled.
     pub grows_to: Option<u32>,
-    /// Whether data survives.
+    /// Whether the nodes have volumes, so that their data survives a restart.
     pub persistent: bool,
     /// Whether writes need a quorum.
     pub quorum: bool,
     /// Whether the spec has `durability: Disk`. No crash then excuses a loss.
     pub durable: bool,
-    /// Whether engines start NORMAL, or else on standby.
+    /// Whether engines start in the state `NORMAL`. Otherwise they start on standby.
     pub starts_normal: bool,
-    /// A client writes once in so many steps; 0 is never.
+    /// On average, a client writes once in this many steps. 0 means never.
     pub write_every: u64,
     /// The databases that the clients use from the start.
     pub databases: &'static [u8],
-    /// Whether the operator gives its pods the image of a release without databases.
+    /// Whether the operator gives its pods the image of an older release, which supports only
+    /// database 0.
     pub has_earlier_images: bool,
-    /// Whether enough replicas of each token must be ready all the time, once they were.
+    /// Whether each token must always have enough ready replicas, once it has had enough.
     pub calm: bool,
     /// How many milliseconds old the operator's view may be.
     pub stale_ms: u64,
-    /// How many milliseconds a long absence of the operator lasts.
+    /// How long the operator is down in the scenario `OperatorAway`, in milliseconds.
     pub away_ms: u64,
-    /// Whether everything is as old as the rest; else some kinds lag and others do not.
+    /// Whether a stale view is stale for all kinds of object together. Otherwise some kinds lag and
+    /// others do not.
     pub stale_at_once: bool,
-    /// Whether the spec asks for the classical mode, and not for the default of one order.
+    /// Whether the spec asks for the classical mode, instead of the default mode with leaders.
     pub classical: bool,
     /// Whether the faults make serving replicas miss writes for a while.
     pub misses_writes: bool,
-    /// Whether every node that ended has ended in order: then nothing may be lost.
+    /// Whether no write may be lost, because every node that stops shuts down gracefully.
     pub in_order: bool,
     /// Whether machines come back from a power cut with a wrong clock.
     pub skews_clocks: bool,
     /// Whether each zone has a second Kubernetes node.
     pub spare: bool,
-    /// Whether volumes are on the Kubernetes node where the pod first ran.
+    /// Whether volumes are local to the Kubernetes node on which their pod first ran.
     pub local: bool,
-    /// One call of the operator in so many fails, before or after it has taken
-    /// effect; 0 is never.
+    /// One in this many calls of the operator fails, before or after it has taken effect. 0 means
+    /// never.
     pub errors: u64,
-    /// Whether a paused operator continues its plan much later.
+    /// Whether a paused operator sometimes resumes and executes its old plan much later.
     pub late: bool,
-    /// The protection that is removed.
+    /// The safeguard that is disabled.
     pub without: Without,
 }
 
@@ -127,7 +130,8 @@ impl WorldConfig {
         (self.racks, self.classical) = (3, false);
     }
 
-    /// A ring that begins with one rack has an order, and so databases, only if its spec asks for it.
+    /// Whether the spec must ask for leaders explicitly. A ring that starts with one rack is
+    /// classical by default, and several databases need leaders.
     pub(crate) fn asks_for_order(&self) -> bool {
         self.racks == 1 && self.databases != [0]
     }
@@ -154,9 +158,10 @@ pub struct World {
     pub operator: SimulatedOperator,
     /// The invariants.
     pub(crate) oracle: Oracle,
-    /// Where the local volumes of pods are.
+    /// For each pod with a local volume, the Kubernetes node that has the volume.
     pub homes: BTreeMap<String, String>,
-    /// The remaining actions of a paused operator, and when it continues, milliseconds.
+    /// The remaining actions of paused operators, each with the time at which that operator
+    /// resumes, in milliseconds.
     pub late: Vec<(u64, Vec<Planned>)>,
     pub(crate) runtimes: BTreeMap<String, PodRuntime>,
     pub(crate) controller_at: u64,
@@ -187,7 +192,7 @@ fn resource(config: &WorldConfig) -> DynomiteCluster {
         .take(config.racks)
         .map(|letter| json!({"name": format!("{datacenter}-{letter}"), "zone": format!("zone-{letter}")}))
         .collect();
-    // The only replica of a single rack is a quorum, but the spec must not call it that.
+    // The only replica of a single rack is a quorum, but the API rejects `DC_QUORUM` for one rack.
     let level = if config.quorum && config.racks > 1 {
         "DC_QUORUM"
     } else {
@@ -213,7 +218,7 @@ fn resource(config: &WorldConfig) -> DynomiteCluster {
     .expect("a resource of the schema")
 }
 
-/// The nodes that so many datacenters may have.
+/// Creates a ring with all nodes that this number of datacenters may ever have. No pod runs yet.
 pub(crate) fn new_ring(seed: u64, config: &WorldConfig, datacenters: usize) -> Ring {
     let racks = DATACENTERS[..datacenters].iter().flat_map(|name| {
         config
@@ -238,7 +243,7 @@ pub(crate) fn new_ring(seed: u64, config: &WorldConfig, datacenters: usize) -> R
 }
 
 impl World {
-    /// A world in which somebody has just applied a `DynomiteCluster`.
+    /// A world in which an administrator has just applied a `DynomiteCluster`.
     pub fn new(seed: u64, config: WorldConfig) -> Self {
         Self::around(new_ring(seed, &config, 1), seed, config)
     }
@@ -295,14 +300,15 @@ impl World {
         self.say("the spec is changed");
     }
 
-    /// Lets the time up to the next step pass; `Err` names a violated invariant.
+    /// Advances the world by one step. `Err` describes a violated invariant.
     pub fn step(&mut self) -> Result<(), String> {
         self.ring
             .run(ms(self.now + STEP_MS).saturating_sub(self.ring.now));
         self.follow_ring()
     }
 
-    /// The rest of a step, after the ring has taken its own.
+    /// The rest of a step after the ring has advanced: runs Kubernetes, the application, the
+    /// operator and the oracles.
     pub(crate) fn follow_ring(&mut self) -> Result<(), String> {
         self.now += STEP_MS;
         self.oracle.ledger.follow_map(&self.ring);
@@ -319,7 +325,7 @@ impl World {
         }
     }
 
-    /// Lets time pass.
+    /// Advances the world by at least `ms` milliseconds.
     pub fn steps(&mut self, ms: u64) -> Result<(), String> {
         let until = self.now + ms;
         while self.now < until {
@@ -328,7 +334,8 @@ impl World {
         Ok(())
     }
 
-    /// Lets time pass until something holds; it must within `bound` milliseconds.
+    /// Runs the simulation until `holds` is true. Fails if that takes more than `bound`
+    /// milliseconds.
     pub fn until(
         &mut self,
         what: &str,
@@ -346,7 +353,7 @@ impl World {
         Ok(())
     }
 
-    /// Lets a random time pass, and returns it, milliseconds.
+    /// Runs the simulation for a random time, and returns that time in milliseconds.
     pub(crate) fn pause(&mut self, least: u64, most: u64) -> Result<u64, String> {
         let pause = self.random.between(least, most);
         self.steps(pause)?;
@@ -377,7 +384,7 @@ impl World {
         }
     }
 
-    /// The numbers of this datacenter's nodes.
+    /// The indexes of this datacenter's nodes in the ring.
     pub(crate) fn own(&self) -> Range<usize> {
         let count = self.config.letters().len() * self.config.most_nodes() as usize;
         let first = self.config.datacenter * count;
@@ -395,7 +402,7 @@ impl World {
         self.nodes().find(|node| node.name == name)
     }
 
-    /// A node's number in the ring, with or without a pod.
+    /// A node's index in the ring, whether or not the node has a pod.
     pub(crate) fn index(&self, name: &str) -> usize {
         let found = self.ring.nodes.iter().position(|node| node.name == name);
         found.expect("scenarios declare only the nodes of their racks")
@@ -406,7 +413,7 @@ impl World {
         &mut self.ring.nodes[index]
     }
 
-    /// The names of all nodes that are declared.
+    /// The names of all nodes that the spec declares.
     pub fn declared(&self) -> BTreeSet<String> {
         let spec = &self.server.resource.spec;
         let names = spec.racks.iter().flat_map(|rack| {
@@ -422,7 +429,7 @@ impl World {
             .all(|name| self.in_endpoints(name) && self.node(name).is_some_and(Node::is_ready))
     }
 
-    /// Why the world has not settled, in words.
+    /// Describes why the world has not settled.
     pub fn lacks(&self) -> String {
         let mut words = Vec::new();
         for name in self.declared() {

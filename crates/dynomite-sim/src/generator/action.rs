@@ -6,11 +6,11 @@ use super::shape::Shape;
 use crate::random::Random;
 use crate::ring::{Freeze, Slowdown};
 
-/// A node by its role at the moment of an action, so that a schedule keeps its meaning when elections end
-/// differently. Numbers wrap around.
+/// Selects a node by its role at the moment of the action, so that a saved schedule keeps its
+/// meaning even if elections have other winners. Numbers wrap around.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Who {
-    /// The leader of the step's token. Without one, its first replica.
+    /// The leader of the step's token, or its first replica if the token has no leader.
     Leader,
     /// One of the token's other replicas.
     Other(usize),
@@ -22,23 +22,23 @@ pub(super) enum Victim {
     Engine,
     StoreContainer,
     EngineContainer,
-    /// The pod is gone at once.
+    /// The pod is removed at once, without a graceful shutdown.
     Pod,
-    /// The machine loses its power, and with it the last second of its files.
+    /// The machine loses power, which loses up to the last second of writes to its files.
     Power,
-    /// The pod goes, and its zone takes no other pod.
+    /// The pod is removed, and no new pod can be scheduled in its zone.
     Zone,
     Volume,
 }
 
-/// Racks are sets of bits, from the lowest for rack `a`.
+/// A fault or an operation. A `u8` is a set of racks as a bit mask, whose lowest bit is rack `a`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Action {
     Kill(Who, Victim),
     /// All other replicas of the token fail together.
     KillAllBut(Who, Victim),
     KillSidecar(Who),
-    /// A person deletes the pod gracefully.
+    /// An administrator deletes the pod gracefully.
     Delete(Who),
     /// All machines lose their power.
     Blackout,
@@ -46,39 +46,39 @@ pub(super) enum Action {
     Slow(Who, Slowdown),
     /// The engine's files give `EIO`.
     FailVolume(Who),
-    /// A machine's clock is off by so many milliseconds.
+    /// Offsets a machine's clock by this number of milliseconds.
     SetClock(Who, i64),
     Isolate(Who),
     CutRacks(u8),
     Separate(Who, Who),
-    /// Nothing arrives from the first node at the second.
+    /// Drops all packets from the first node to the second.
     Block(Who, Who),
     /// The connections that the first node opens to the second lose their packets.
     BlockDials(Who, Who),
-    /// The connections across all cuts are reset.
+    /// Resets the connections that cross a network partition.
     Reset,
-    /// So many packets in a hundred are lost.
+    /// The network loses this percentage of packets.
     LosePackets(u64),
     /// A client sends a write whose effect every follower's store rejects.
     Reject,
-    /// A client flushes a database that has no judged keys.
+    /// A client flushes a database that has none of the keys that the oracles check.
     Flush,
-    /// The operator is away for so many milliseconds.
+    /// The operator is down for this number of milliseconds.
     KillOperator(u64),
-    /// The operator cannot ask a node for so many milliseconds.
+    /// The operator cannot reach a node's sidecar for this number of milliseconds.
     Mute(Who, u64),
-    /// The step's datacenter loses its ways to the other datacenters.
+    /// The step's datacenter is cut off from the other datacenters.
     CutDatacenter,
     /// All faults end.
     Heal,
-    /// All faults end, and the ring comes to rest.
+    /// All faults end, and the simulation runs until the ring has settled.
     Settle,
 
     Roll,
     Replace(Who),
     SetRacks(u8),
     SetSize(u32),
-    /// The ring changes between leaders and the classical mode.
+    /// Switches the ring between the mode with leaders and the classical mode.
     SwitchOrder,
     /// The step's datacenter becomes the home.
     Switchover,
@@ -108,7 +108,8 @@ fn racks(random: &mut Random) -> u8 {
     u8::try_from(random.between(1, 31)).expect("five bits")
 }
 
-/// Each line is switched on or off for a whole run, so that rare pairs meet often in some runs.
+/// The kinds of action, each as a function that draws a random action. A run uses a random subset
+/// of the kinds, so that otherwise rare combinations occur often in some runs.
 pub(super) const KINDS: [Draw; 27] = [
     |it| Action::Kill(who(it), it.choose(&[Victim::Store, Victim::StoreContainer])),
     |it| {
@@ -175,7 +176,7 @@ pub(super) const KINDS: [Draw; 27] = [
 ];
 
 impl Action {
-    /// Whether a ring of this shape has such a fault or operation.
+    /// Whether this action is possible in a ring of this shape.
     pub(super) fn fits(self, shape: &Shape) -> bool {
         let (is_linked, has_replicas) = (shape.datacenters > 1, shape.racks > 1);
         match self {
@@ -197,7 +198,8 @@ impl Action {
         }
     }
 
-    /// A single rack takes its files for the truth, and nothing records what they lack.
+    /// Whether the action needs a ring of several racks. A single rack trusts its own files, so the
+    /// writes that this action destroys would be lost without a record.
     pub(super) fn needs_replicas(self) -> bool {
         matches!(
             self,
@@ -205,7 +207,7 @@ impl Action {
         )
     }
 
-    /// Whether a replica that serves may miss writes because of it.
+    /// Whether this action can make a replica miss writes while it keeps serving.
     pub(super) fn hides_writes(self) -> bool {
         !matches!(
             self,

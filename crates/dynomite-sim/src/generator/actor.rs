@@ -1,4 +1,5 @@
-//! Carries out the steps of a schedule, and plays the person who follows the status.
+//! Executes the steps of a schedule, and plays an administrator who follows the advice in the
+//! status.
 
 use std::time::Duration;
 
@@ -19,15 +20,15 @@ use crate::store::FAULTY_KEY;
 use crate::time::ms;
 use crate::world::World;
 
-/// The most nodes in a rack.
+/// The maximum number of nodes in a rack.
 const LARGEST: u32 = 3;
 
 pub(super) struct Actor {
     pub(super) all: Federation,
     pub(super) shape: Shape,
-    /// The actions that have found a target.
+    /// The number of actions that have found a target, and so had an effect.
     pub(super) actions: usize,
-    /// The racks whose zones take no pods, each with its datacenter.
+    /// The racks in whose zones no pod can be scheduled, each with its datacenter.
     closed_zones: Vec<(usize, &'static str)>,
     epoch: u16,
 }
@@ -61,7 +62,9 @@ impl Actor {
     pub(super) fn act(&mut self, step: &Step) -> Result<(), String> {
         let (datacenter, ordinal) = (step.place[0] % self.shape.datacenters, step.place[1]);
         self.all.ring.say(format!("next: {:?}", step.action));
-        // A person must decide what follows the loss of the last volume.
+        // These actions destroy a volume, so even a reckless run applies them only to a replica
+        // that its token can spare. After the loss of the last volume, the ring would wait for an
+        // administrator.
         let is_final = matches!(
             step.action,
             Action::Kill(_, Victim::Volume) | Action::Replace(_)
@@ -150,7 +153,8 @@ impl Actor {
         Ok(())
     }
 
-    /// A store that does not sync each write loses what it writes from now on.
+    /// Cuts the power of these nodes after a random delay of less than a second. A store that does
+    /// not sync each write loses what it has written during that delay.
     fn cut_power(&mut self, nodes: &[usize]) -> Result<(), String> {
         let ring = &self.all.ring;
         let files = |node: &usize| {
@@ -163,7 +167,8 @@ impl Actor {
             let ring = &mut self.all.ring;
             let pod = &ring.nodes[node];
             let (name, datacenter) = (pod.name.clone(), pod.datacenter);
-            // A copy is synced before it counts, and so is the data of a pod that has ended.
+            // The files keep their newest contents if they were synced meanwhile: a copy is synced
+            // before it counts as complete, and a pod syncs when it terminates.
             let is_newer = pod.syncs() || pod.uid != uid || pod.durable_at + ms(1000) > ring.now;
             let files = if is_newer { pod.files(ring.now) } else { files };
             if pod.has_pod() {
@@ -174,7 +179,8 @@ impl Actor {
         Ok(())
     }
 
-    /// The manual has a person move the home only between rings that are in sync.
+    /// Makes `heir` the home, but only if both rings are in sync, as the manual requires for a
+    /// switchover.
     fn switch_over(&mut self, heir: usize) -> Option<()> {
         let all = &mut self.all;
         let home = all.home();
@@ -240,7 +246,7 @@ pub(super) fn has_its_mode(all: &mut Federation) -> bool {
     !has_replicas || roles.all(|it| (it == OrderRole::Classical) == is_classical)
 }
 
-/// A person does what the status asks for.
+/// Plays the administrator: every 500 ms, does what the status of each datacenter asks for.
 pub(super) fn follow_advice(all: &mut Federation) {
     if all.now.is_multiple_of(500) {
         for datacenter in all.all() {
@@ -254,7 +260,9 @@ pub(super) fn follow_advice(all: &mut Federation) {
 }
 
 impl World {
-    /// The operator refuses to roll the only copy of data in memory, and to move the keys of a classical ring.
+    /// Reacts to two refusals of the operator. It does not rescale a classical ring, so this
+    /// switches to leaders. It does not roll a pod that has the only copy of data in memory, so
+    /// this deletes the pods by hand.
     fn follow_refusals(&mut self) {
         let waits = self.operator.last.waits.iter();
         let reasons: Vec<_> = waits.map(|it| it.wait.reason()).collect();
@@ -265,7 +273,8 @@ impl World {
                 self.begin_deletion(&name);
             }
         }
-        // The other racks were removed before this replacement could begin.
+        // Withdraw a pending replacement if the other racks were removed before it could begin,
+        // because no donor is left.
         if self.server.objects.stateful_sets.len() == 1
             && self.declared().len() == self.running().len()
         {
@@ -318,7 +327,8 @@ impl World {
         }
     }
 
-    /// Whether so many other replicas have their data and their votes that they meet every majority.
+    /// Whether the token can lose this node: enough other replicas have complete data and can vote,
+    /// so that every majority contains one of them.
     fn can_spare(&self, node: usize) -> bool {
         let own = &self.ring.nodes[node];
         let counts = |it: &&Node| {
@@ -340,7 +350,8 @@ impl World {
         chosen.map(|(rack, _)| *rack).collect()
     }
 
-    /// An action within one datacenter that takes no time. `None` if it has no target.
+    /// Applies an action that concerns one datacenter and takes no simulated time. Returns `None`
+    /// if the action has no target.
     fn suffer(&mut self, action: Action, ordinal: usize) -> Option<()> {
         let find = |who| self.find(who, ordinal);
         let pair = |a, b| find(a).zip(find(b)).filter(|(a, b)| a != b);
@@ -381,7 +392,8 @@ impl World {
             Action::Roll => self.change_settings(self.now),
             Action::SetRacks(bits) => {
                 let (racks, least) = (self.racks_in(bits), if self.config.durable { 3 } else { 1 });
-                // Only a ring that has served with its databases keeps them in one rack.
+                // Wait until the ring has served. A ring that shrinks to one rack keeps its several
+                // databases only if it has already served with them.
                 let has_served = self.nodes().any(Node::has_serve_order);
                 (racks.len() >= least && has_served).then(|| self.set_racks(&racks))?;
             }
@@ -407,7 +419,8 @@ impl World {
             WriteOrder::One
         };
         self.pause_races();
-        // A classical ring promises nothing for a key with several writers.
+        // Stop the appends, because a classical ring guarantees nothing for a key with concurrent
+        // writers.
         self.application.sequences = None;
         let open = self.ring.operations.iter().filter(|it| it.reply.is_none());
         let raced = open.map(|it| it.word(1)).filter(|it| !it.starts_with('w'));

@@ -1,4 +1,4 @@
-//! Runs new seeds on several threads for a time, and reports what they have found.
+//! Runs new seeds on several threads for a given time, and reports the failures that they find.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -11,14 +11,14 @@ use super::{Run, Schedule, paths, run, shrink};
 use crate::mutation::Without;
 
 const PROGRESS: Duration = Duration::from_secs(15);
-/// So many seeds of each kind of failure are named.
+/// The report lists at most this many seeds for each kind of failure.
 const NAMED_SEEDS: usize = 8;
 
 pub struct Campaign {
     pub first_seed: u64,
     pub time: Duration,
     pub threads: usize,
-    /// Gets the shrunk schedules.
+    /// The directory in which the shrunk schedules are saved.
     pub folder: PathBuf,
 }
 
@@ -27,7 +27,7 @@ struct Findings {
     runs: usize,
     requests: usize,
     actions: usize,
-    /// The time of all threads in runs, without shrinking.
+    /// The time that all threads together have spent in runs, not counting shrinking.
     busy: Duration,
     reached: BTreeSet<String>,
     /// The seeds of each kind of failure.

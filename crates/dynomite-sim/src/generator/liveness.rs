@@ -1,5 +1,7 @@
-//! The faults of a minority stay, and all else heals. The Service must then serve every request, and go on doing so
-//! when that minority returns. The times are those of "When a ring serves again" in `docs/reference/thresholds.md`.
+//! The liveness check at the end of a run. All faults are healed, except those of a minority of the
+//! racks. The Service must then serve every request, and must keep doing so when that minority
+//! recovers. The time limits are those of "When a ring serves again" in
+//! `docs/reference/thresholds.md`.
 
 use dynomite_api::contract::{ConsistencyLevel, OrderRole};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -12,24 +14,28 @@ use crate::store::SEQUENCE_PREFIX;
 use crate::time::ms;
 use crate::world::World;
 
-/// The time for restarts, copies and elections, milliseconds.
+/// The time that the ring gets for restarts, copies and elections, in milliseconds.
 const SERVES_MS: u64 = 30_000;
-/// For so long no request may fail, and the leaders must stay. That is longer than a request's timeout.
+/// For this long, no request may fail and the leaders must be stable. It is longer than the request
+/// timeout.
 const CALM_MS: u64 = 7000;
-/// A node that fails its clients leaves the Service within this time.
+/// A node that cannot serve its clients leaves the Service's endpoints within this time.
 const LEAVES_MS: u64 = 6000;
-/// After all replicas were down, their merge gets at least this time.
+/// After all replicas were down, the ring waits at least this long for their data to be merged.
 const MERGE_MS: u64 = 30_000;
-/// After all replicas were down, a majority waits so long for a missing replica, also in a durable ring.
+/// After all replicas were down, a majority waits this long for a missing replica, even in a
+/// durable ring.
 const MAJORITY_MS: u64 = 30_000;
-/// A handover and a return to the preferred replica may fall into that time, for each token.
+/// The elections that each token may have during [`CALM_MS`]: one handover, and one return to the
+/// preferred replica.
 const ELECTIONS: usize = 2;
-/// The reasons with which the status waits for a missing replica.
+/// The reasons that the status shows while the ring waits for a missing replica.
 const WAITS: [&str; 3] = ["AwaitingAdmission", "ReplicaMissing", "MergingReplicas"];
 
 pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), String> {
     let home = actor.all.home();
-    // `NeverServed` in `docs/runbooks/unavailable.md`: an unreachable pod blocks a new ring.
+    // Keep no minority broken in a ring that has never served, because an unreachable pod blocks a
+    // new ring. See `NeverServed` in `docs/runbooks/unavailable.md`.
     let has_served = actor.all.nodes(home).any(Node::has_serve_order);
     let broken = choice
         .filter(|_| has_served)
@@ -46,7 +52,8 @@ pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), Stri
     if !serves_again(all, limit, &broken)? || broken.is_empty() {
         return Ok(());
     }
-    // Beside a broken minority, a roll may cost the majority for a moment: "A restart while a zone is down" in
+    // Skip the rest of the check during a roll. While a minority is broken, restarting another pod
+    // may lose the majority for a moment. See "A restart while a zone is down" in
     // `docs/reference/restarts.md`.
     let declared = all.at(home, |it| it.declared());
     let others = all.ring.all().filter(|it| !broken.contains(it));
@@ -54,8 +61,9 @@ pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), Stri
     if others.any(|it| (it.has_pod() || declared.contains(&it.name)) && !it.is_ready()) {
         return Ok(());
     }
-    // At `DC_ONE`, replicas also serve while they wait for an admission. The returning replica may then have the
-    // better log, and they must copy it.
+    // At `DC_ONE`, replicas serve even before they are admitted as voters. The recovering replica
+    // may then have the better log, so that they must copy its data and stop serving. Skip the
+    // check in that case.
     if awaits_admission(all) {
         return Ok(());
     }
@@ -65,7 +73,8 @@ pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), Stri
     all.steps(CALM_MS)?;
     let requests = all.ring.operations[first..].iter();
     let mut of_majority = requests.filter(|it| !broken.contains(&all.ring.node_of(it)));
-    // The merge of a sequence that both sides have written may leave the outcome of an append open.
+    // Appends to sequences are exempt. If both sides of a partition have written a sequence, an
+    // append may get an unknown outcome during the merge.
     let is_judged = |it: &Operation| it.reply.is_some() && !it.word(1).starts_with(SEQUENCE_PREFIX);
     let failed = of_majority.find(|it| is_judged(it) && !it.is_served());
     check(failed.is_none(), || {
@@ -73,7 +82,8 @@ pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), Stri
     })
 }
 
-/// The nodes of as many broken racks as the home can spare.
+/// Chooses the racks that stay broken, at most as many as the home can spare, and returns their
+/// nodes.
 fn minority(actor: &mut Actor, home: usize, choice: usize) -> Vec<usize> {
     let (nodes, spare) = actor.all.at(home, |world| {
         let nodes: Vec<_> = world.own().map(|it| (world.rack_of(it), it)).collect();
@@ -89,8 +99,8 @@ fn minority(actor: &mut Actor, home: usize, choice: usize) -> Vec<usize> {
     stay.map(|(_, node)| node).collect()
 }
 
-/// Runs until the ring has been calm for [`CALM_MS`]. Returns false if the ring waits as the manual says, for a
-/// missing replica and without a `limit`.
+/// Runs until the ring has served without failures for [`CALM_MS`]. Returns false if the ring
+/// instead waits indefinitely for a missing replica, in a case where the manual says that it does.
 fn serves_again(
     all: &mut Federation,
     limit: Option<u64>,
@@ -120,7 +130,9 @@ fn serves_again(
         if std::mem::replace(&mut seen_elections, all.ring.elections) != all.ring.elections {
             elected_at = Some(all.now);
         }
-        // A broken node that has reached the last leader may not reach the next, and then becomes unready.
+        // A broken node may have reached the old leader but not the new leader. It then fails
+        // requests until it becomes unready, so its failures are excused for a short time after an
+        // election.
         let is_leaving = |it: &Operation| {
             broken.contains(&all.ring.node_of(it))
                 && elected_at.is_some_and(|it| all.now < it + LEAVES_MS)
@@ -131,7 +143,8 @@ fn serves_again(
         let failed =
             failed.map(|it| format!("{it:?} at {}", all.ring.nodes[all.ring.node_of(it)].name));
         watched += ended;
-        // A roll moves the leaders on purpose.
+        // Restart the count of elections when a pod was replaced, because a roll moves the leaders
+        // on purpose.
         if pods != pod_uids(all) {
             (elections, pods) = (all.ring.elections, pod_uids(all));
             // A single rack has no majority while one of its pods restarts.
@@ -170,14 +183,16 @@ fn lacks_endpoint(all: &mut Federation) -> Option<String> {
     empty.map(|_| "a Service has no endpoint".to_owned())
 }
 
-/// At `DC_ONE`, the status does not name the wait for an admission.
+/// Whether a follower at `DC_ONE` waits to be admitted as a voter. The engines are asked, because
+/// the status does not show this wait at `DC_ONE`.
 fn awaits_admission(all: &mut Federation) -> bool {
     let is_at_one = !all.config(0).quorum;
     let mut facts = all.nodes(all.home()).map(Node::facts);
     is_at_one && facts.any(|it| it.role == OrderRole::Follower && !it.admitted)
 }
 
-/// After all replicas were down, the status names the wait only when that has lasted.
+/// Whether the ring waits for a missing replica. The nodes are checked as well as the status,
+/// because after all replicas were down, the status shows the wait only after a delay.
 fn waits_for_replica(all: &mut Federation) -> bool {
     let (awaits_admission, all) = (awaits_admission(all), &*all);
     let nodes = || all.nodes(all.home());
@@ -191,8 +206,9 @@ fn waits_for_replica(all: &mut Federation) -> bool {
         })
 }
 
-/// "When a ring serves again": a token always waits for a replica that runs but is unreachable, if no reachable
-/// replica has proven data with all writes.
+/// Whether a token waits for a replica that is running but unreachable. It does so without a time
+/// limit if no reachable replica has proven data with all writes. See "When a ring serves again" in
+/// the manual.
 fn awaits_unreachable_replica(all: &Federation, broken: &[usize]) -> bool {
     let nodes = &all.ring.nodes;
     let has_missed_writes = |node: &Node| {
@@ -210,7 +226,8 @@ fn awaits_unreachable_replica(all: &Federation, broken: &[usize]) -> bool {
 }
 
 impl World {
-    /// How many racks may be broken while the others are a majority. While racks come or go, none may.
+    /// How many racks may be broken while the other racks are still a majority. It is 0 while racks
+    /// are being added or removed.
     fn spare_racks(&self) -> usize {
         let resource = &self.server.resource;
         let mut declared: Vec<_> = resource.spec.racks.iter().map(|it| &it.name).collect();

@@ -1,5 +1,6 @@
-//! One generator for rings, faults and operations. A seed gives a [`Schedule`], which is plain data: it can be
-//! shrunk, saved and replayed, and it keeps its faults when the code changes.
+//! Generates random rings, faults and operations. A seed gives a [`Schedule`], which is plain data.
+//! So a schedule can be shrunk, saved and replayed, and it describes the same faults after the code
+//! has changed.
 //!
 //! - `shape`: the ring; `action`: the faults and operations; `schedule`: how a seed chooses both
 //! - `actor`: carries an action out; `liveness`: the phase in which only a minority stays broken
@@ -22,7 +23,7 @@ pub use self::schedule::Schedule;
 pub use self::shrinker::shrink;
 use crate::mutation::Without;
 
-/// What a run has done, and how it has ended.
+/// The statistics and the outcome of one run.
 #[derive(Debug)]
 pub struct Run {
     /// The violation, if there was one.
@@ -30,16 +31,18 @@ pub struct Run {
     /// The transcript.
     pub log: Vec<String>,
     pub requests: usize,
-    /// The actions that have found a target.
+    /// The number of actions that have found a target, and so had an effect.
     pub actions: usize,
     reached: BTreeSet<String>,
 }
 
 impl Run {
-    /// The failure without its names and numbers, so that equal failures have equal kinds.
+    /// The beginning of the failure message without node names and numbers, which groups similar
+    /// failures.
     pub fn kind(&self) -> Option<String> {
         let mut words = Vec::new();
-        // A short first part may only say where the failure was.
+        // Take at least four words, because a short first part such as "in dc1" says only where the
+        // failure was.
         for part in self.failure.as_ref()?.split([':', ';', '\n']) {
             let all = part.split_whitespace();
             words.extend(all.filter(|it| !it.contains(|it: char| it.is_ascii_digit())));
@@ -51,7 +54,7 @@ impl Run {
     }
 }
 
-/// Runs a schedule; `without` leaves a protection out. A panic counts as a failure.
+/// Runs a schedule. `without` disables one safeguard of the product. A panic counts as a failure.
 pub fn run(schedule: &Schedule, without: Without) -> Run {
     let mut actor = Actor::new(schedule, without);
     let went = catch_unwind(AssertUnwindSafe(|| play(&mut actor, schedule)));
@@ -86,17 +89,20 @@ fn play(actor: &mut Actor, schedule: &Schedule) -> Result<(), String> {
     all.at(all.home(), |it| it.check_history(schedule.seed))
 }
 
-/// When nothing is written any more, the replicas are equal. They stay so while clients write.
+/// Checks that the replicas have equal data once writes have stopped, and that they stay in sync
+/// when clients write again.
 fn ends_in_sync(actor: &mut Actor) -> Result<(), String> {
     actor.all.set_load(0);
-    // A classical ring does not notice a wrong clock, so no person may have set it yet.
+    // Reset all clocks. A classical ring does not report a wrong clock, so the simulated
+    // administrator may not have corrected it.
     for node in &mut actor.all.ring.nodes {
         node.clock_ms = 0;
     }
     actor.settle()?;
     let is_misaddressed = actor.all.at(0, |it| it.oracle.misaddressed_at.is_some());
     if actor.all.config(0).misses_writes || is_misaddressed {
-        // The last writes of a dead coordinator count only some seconds later.
+        // Wait, because the last writes of a dead coordinator are counted as missed only some
+        // seconds later.
         actor.all.steps(8000)?;
         actor.settle()?;
     }

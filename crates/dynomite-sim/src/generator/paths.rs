@@ -1,7 +1,7 @@
-//! The losses, repairs, merges and waits that the generator is meant to reach.
+//! The code paths that the generator should reach: the kinds of data loss, repair, merge and wait.
 //!
-//! Each is named by words of an engine's log line, of a record of lost writes, or by a reason of a sidecar or of
-//! the status.
+//! Each path is identified by a piece of text from an engine's log line or a record of lost writes,
+//! or by a reason that a sidecar or the status reports.
 
 use std::collections::BTreeSet;
 

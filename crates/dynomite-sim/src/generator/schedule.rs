@@ -1,4 +1,4 @@
-//! All that a seed chooses, as data.
+//! A schedule: everything that a seed chooses for a run, as plain data.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,21 +10,23 @@ use super::action::{Action, KINDS};
 use super::shape::Shape;
 use crate::random::Random;
 
-/// The longest pauses after an action, milliseconds: for writes in flight, an election, a restart and a wait.
+/// Upper bounds for the delay after an action, in milliseconds. They match the durations of writes
+/// in flight, an election, a restart, and the wait for a missing replica.
 const PAUSES_MS: [u64; 7] = [50, 300, 1500, 1500, 4000, 4000, 14_000];
 
-/// A ring, and what happens to it. Its text is JSON.
+/// A ring, and the faults and operations that happen to it. It is saved as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Schedule {
-    /// What a saved schedule has shown.
+    /// A description of the bug that a saved schedule has revealed.
     #[serde(default)]
     pub about: String,
-    /// It decides the delays of the network, and the clients' requests.
+    /// The seed for the network's delays and the clients' requests.
     pub seed: u64,
     pub(super) shape: Shape,
     pub(super) steps: Vec<Step>,
-    /// Which of the broken racks stay broken in the liveness phase; none without a number.
+    /// Selects the broken racks that stay broken during the liveness check. With `None`, all racks
+    /// are healed.
     #[serde(default)]
     pub(super) minority: Option<usize>,
 }
@@ -35,7 +37,8 @@ pub(super) struct Step {
     pub(super) action: Action,
     /// The time until the next step.
     pub(super) pause_ms: u64,
-    /// The datacenter, and the ordinal of the token's pods. Both wrap around.
+    /// The target: the index of a datacenter, and the pod ordinal of a token. Both numbers wrap
+    /// around.
     #[serde(default, skip_serializing_if = "is_first")]
     pub(super) place: [usize; 2],
 }
@@ -46,7 +49,8 @@ fn is_first(place: &[usize; 2]) -> bool {
 
 impl Schedule {
     pub fn of_seed(seed: u64) -> Self {
-        // The ring draws from the seed itself.
+        // Scramble the seed, because the simulated ring draws its random numbers from the unchanged
+        // seed.
         let random = &mut Random::new(seed.rotate_left(17) ^ 0x5eed);
         let shape = Shape::draw(random);
         let searching = shape.with_search().filter(|_| seed.is_multiple_of(3));
@@ -85,7 +89,8 @@ impl Schedule {
     }
 }
 
-/// One line for each step, and only the fields of the shape that are not plain.
+/// Writes JSON with one line for each step. Fields of the shape that have their default value are
+/// left out.
 impl fmt::Display for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (mut shape, plain) = (json!(self.shape), json!(Shape::default()));

@@ -9,39 +9,42 @@ use crate::random::Random;
 use crate::ring::SEVERAL_DATABASES;
 use crate::world::{World, WorldConfig};
 
-/// A field that is left out has the plainest value, towards which a failure is shrunk.
+/// The parameters of a generated ring. A field that is missing in JSON has its default, which is
+/// the simplest value. The shrinker changes fields towards their defaults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent choices")]
 pub(super) struct Shape {
     pub(super) datacenters: usize,
     pub(super) racks: usize,
-    /// In each rack.
+    /// The number of nodes in each rack.
     pub(super) nodes: u32,
     pub(super) is_classical: bool,
     pub(super) is_dc_one: bool,
     pub(super) is_durable: bool,
     pub(super) is_in_memory: bool,
     pub(super) has_databases: bool,
-    /// Whether clients create and drop indexes at each fault.
+    /// Whether clients create and drop search indexes just before each fault.
     pub(super) has_search: bool,
     /// Whether engines start on standby.
     pub(super) starts_on_standby: bool,
     /// Whether the faults begin while the ring is created.
     pub(super) begins_at_once: bool,
-    /// Whether a replica may crash although its token cannot spare it.
+    /// Whether a replica may crash even if that leaves its token without a majority.
     pub(super) is_reckless: bool,
-    /// Whether the racing requests are mostly those that followers confirm on receipt.
+    /// Whether most of the concurrent requests are simple writes such as `SET`, which followers
+    /// confirm before their stores have executed them.
     pub(super) has_plain_writes: bool,
-    /// Whether some calls of the operator fail, and a paused operator goes on beside its successor.
+    /// Whether some API calls of the operator fail, and a paused operator process resumes while its
+    /// successor already runs.
     pub(super) has_shaky_operator: bool,
     /// `spec.recovery.waitSeconds`.
     pub(super) wait_seconds: u32,
-    /// The engines' limit for their logs, in place of 64 MiB.
+    /// The size limit of the engines' logs, instead of the default of 64 MiB.
     pub(super) log_bytes: Option<u64>,
     /// Whether `spec.storage.backlogSize` is 0.
     pub(super) lacks_backlog: bool,
-    /// Clients send requests once in so many steps.
+    /// On average, clients send requests once in this many steps.
     pub(super) write_every: u64,
 }
 
@@ -112,16 +115,18 @@ impl Shape {
         shape.is_valid().then_some(shape)
     }
 
-    /// Whether the API accepts such a ring, and the simulation can judge it.
+    /// Whether the API accepts such a ring, and the oracles can check it.
     pub(super) fn is_valid(&self) -> bool {
         let is_linked = self.datacenters > 1;
         (self.racks >= 3 || self.is_dc_one)
             && !(self.is_classical && (self.is_durable || self.has_databases || is_linked))
             && !(self.is_durable && (self.is_dc_one || self.is_in_memory))
             && !(self.has_search && (self.is_classical || self.has_databases || self.nodes > 1))
-            // A person must decide what follows the loss of a home's data.
+            // Linked rings avoid faults that could lose the home's data, because the ring would
+            // then wait for an administrator's decision.
             && !(is_linked && (self.racks != 3 || self.is_reckless || self.begins_at_once))
-            // No copy can catch up with a log that overflows within a second.
+            // Linked rings need a larger log: a full copy never catches up with a log that
+            // overflows within a second.
             && !(is_linked && self.log_bytes.is_some_and(|it| it < 40_000))
     }
 
@@ -147,7 +152,7 @@ impl Shape {
         }
     }
 
-    /// Sets what a [`WorldConfig`] does not have.
+    /// Applies the parameters for which [`WorldConfig`] has no field.
     pub(super) fn equip(&self, world: &mut World) {
         (world.ring.log_bytes, world.ring.has_search) = (self.log_bytes, self.has_search);
         if self.has_plain_writes && world.application.races.is_some() {
@@ -159,7 +164,7 @@ impl Shape {
         });
     }
 
-    /// The shapes that are plainer in one field.
+    /// The valid shapes that result from resetting one field to its default.
     pub(super) fn plainer(&self) -> Vec<Self> {
         let [own, plain] = [self, &Self::default()].map(|it| serde_json::json!(it));
         let fields = plain.as_object().into_iter().flatten();

@@ -1,11 +1,12 @@
-//! Makes the schedule of a failure as short and as plain as it can be, within a number of runs.
+//! Shrinks a failing schedule: makes it as short and as simple as possible, within a limited number
+//! of runs.
 
 use super::{Schedule, run};
 use crate::mutation::Without;
 
 const RUNS: usize = 80;
 
-/// The plainest schedule found that still has a failure of this [kind](super::Run::kind).
+/// Returns the simplest schedule found that still has a failure of this [kind](super::Run::kind).
 pub fn shrink(schedule: &Schedule, kind: &str, without: Without) -> Schedule {
     shrink_by(schedule, |it| {
         run(it, without).kind().as_deref() == Some(kind)
@@ -14,7 +15,8 @@ pub fn shrink(schedule: &Schedule, kind: &str, without: Without) -> Schedule {
 
 fn shrink_by(schedule: &Schedule, mut fails: impl FnMut(&Schedule) -> bool) -> Schedule {
     let (mut best, mut runs) = (schedule.clone(), 0..RUNS);
-    // After a success, the next candidate at the same place is a new one. Earlier places get their turn later.
+    // After a successful shrink, the list of candidates changes, so the same index is tried again.
+    // Lower indexes are retried when `place` wraps around.
     let (mut place, mut misses) = (0, 0);
     loop {
         let mut all = candidates(&best);

@@ -1,7 +1,7 @@
-//! Hands histories to a program that checks whether they are linearizable.
+//! Passes histories of requests to an external program that checks whether they are linearizable.
 //!
-//! `DYNOMITE_CHECKER` names the program. It reads one operation per line as JSON, prints a line for
-//! each history that is not linearizable, and then exits with 1.
+//! `DYNOMITE_CHECKER` is the path of that program. It reads one operation per line as JSON, and
+//! prints a line for each history that is not linearizable. It exits with 1 if it has printed any.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -32,7 +32,7 @@ impl Checker {
         for operation in ring.histories().iter().flatten() {
             let (command, key) = (operation.word(0).to_lowercase(), operation.word(1));
             let is_known = operation.is_acknowledged();
-            // A read without a result says nothing.
+            // A read without a result does not constrain the history.
             if !key.starts_with(['r', 'c']) || (command == "get" && !is_known) {
                 continue;
             }

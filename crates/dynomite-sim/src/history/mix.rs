@@ -1,4 +1,4 @@
-//! Draws requests that race for shared keys.
+//! Generates random requests that race for shared keys.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,8 @@ use dynomite_protocol::database::Database;
 use crate::key_name::join;
 use crate::ring::Ring;
 
-/// A key with this many writes of unknown outcome gets no more writes: each of them doubles the
-/// checker's work.
+/// A key with this many writes of unknown outcome gets no more writes, because each such write
+/// doubles the work of the linearizability checker.
 const MAX_UNKNOWN: usize = 5;
 
 type SeriesName = (Database, String);
@@ -17,7 +17,7 @@ fn key((database, prefix): &SeriesName, number: u64) -> String {
     join(*database, &format!("{prefix}{number}")).into_owned()
 }
 
-/// A series of keys, of which the last key is written.
+/// A numbered series of keys. Only the newest key of the series gets writes.
 #[derive(Default)]
 struct Series {
     number: u64,
@@ -32,7 +32,8 @@ pub struct Mix {
 }
 
 impl Mix {
-    /// A mix with several sets of keys, so that any range which moves has some of them.
+    /// A mix with several sets of keys, so that any range that moves in a rescale contains some of
+    /// the keys.
     pub fn wide() -> Self {
         Self {
             is_wide: true,
@@ -40,7 +41,8 @@ impl Mix {
         }
     }
 
-    /// A mix with long runs of the writes that followers confirm on receipt.
+    /// A mix with long runs of writes that cannot fail, such as `SET`. Followers confirm those on
+    /// receipt, before their stores execute them.
     pub fn infallible() -> Self {
         Self {
             is_infallible: true,
@@ -48,12 +50,13 @@ impl Mix {
         }
     }
 
-    /// The next history has other keys.
+    /// Forgets the keys, because the next history uses new keys.
     pub(crate) fn forget_keys(&mut self) {
         self.series.clear();
     }
 
-    /// The next request. Send it before asking for another.
+    /// The next request. The caller must send it before asking for another, because the request is
+    /// tracked by the index of the ring's next operation.
     pub fn request(&mut self, ring: &mut Ring) -> String {
         let unique = ring.operations.len();
         let set = if self.is_wide {

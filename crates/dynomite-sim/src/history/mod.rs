@@ -1,4 +1,5 @@
-//! Racing requests, and what their replies must satisfy at `DC_QUORUM`.
+//! Concurrent requests for shared keys, and the checks of their replies at `DC_QUORUM`. A *history*
+//! is a run of requests whose replies must be consistent with each other.
 //!
 //! | keys | commands | judged by |
 //! |---|---|---|
@@ -11,8 +12,9 @@
 //! | `own…` | `MSET`, `MGET`, `DEL`, `APPEND`, `MULTI`, from one client | `private_keys` |
 //! | `tx…` | `WATCH`, `GET`, and `SET` in a transaction | `watches` |
 //!
-//! A restore, or a recovery that gives up writes, ends a history. Its replies are still judged, and the next history
-//! has new keys. At `DC_ONE`, `sequences` has the requests, and `write` tells which losses have a cause.
+//! A restore, or a recovery that discards writes, ends a history. The replies of that history are
+//! still checked, and the next history uses new keys. For `DC_ONE`, `sequences` generates the
+//! requests, and `write` decides which losses the manual allows.
 
 mod checker;
 mod mix;
@@ -49,12 +51,13 @@ fn key_part(ring: &Ring) -> String {
     }
 }
 
-/// Judges the replies, and the data of a ring that has settled.
+/// Checks the replies, and the data of a ring that has settled.
 pub fn judge(ring: &Ring) -> Result<(), String> {
     judge_operations(ring, |_| true)
 }
 
-/// The same without reads of shared keys, which may be stale at `DC_ONE` even without a fault.
+/// Like [`judge`], but ignores reads of shared keys, which may be stale at `DC_ONE` even without a
+/// fault.
 pub fn judge_writes(ring: &Ring) -> Result<(), String> {
     judge_operations(ring, |it| it.word(0) != "GET")
 }
@@ -62,7 +65,8 @@ pub fn judge_writes(ring: &Ring) -> Result<(), String> {
 fn judge_operations(ring: &Ring, counts: fn(&&Operation) -> bool) -> Result<(), String> {
     let histories = ring.histories();
     for (number, history) in histories.iter().enumerate() {
-        // The stores show the end of the last history only.
+        // The stores have the final data of the last history only, so earlier histories are checked
+        // by their replies alone.
         let has_end = number + 1 == histories.len();
         let mut by_key: BTreeMap<&str, Vec<&Operation>> = BTreeMap::new();
         for operation in history.iter().filter(counts) {
@@ -86,7 +90,8 @@ fn judge_operations(ring: &Ring, counts: fn(&&Operation) -> bool) -> Result<(), 
     Ok(())
 }
 
-/// At `DC_ONE`, each lost write needs a cause of its own, and a younger record in some engine.
+/// Checks the losses at `DC_ONE`. Each lost write needs a cause that the manual allows, and some
+/// engine must have a record of a loss that is newer than that cause.
 pub fn judge_dc_one(ring: &Ring) -> Result<(), String> {
     let records = ring.nodes.iter().filter_map(|it| it.facts().losses);
     let records: Vec<_> = records.flatten().collect();
@@ -116,14 +121,15 @@ pub fn judge_dc_one(ring: &Ring) -> Result<(), String> {
     sequences::judge(ring)
 }
 
-/// Every key that was acknowledged, and written only once, is there.
+/// Checks that every acknowledged write of a unique key `u…` is in the stores.
 fn judge_unique(history: &[Operation], ring: &Ring) -> Result<(), String> {
     let mut writes = history.iter().filter(|it| it.request.starts_with("SET u"));
     let lost = writes.find(|it| it.is_acknowledged() && ring.item(it.word(1)).is_none());
     check(lost.is_none(), || format!("write lost: {lost:?}"))
 }
 
-/// No number is given twice, no client sees the counter go back, and no request counts twice.
+/// Checks a counter: no `INCR` result is returned twice, no client sees the counter decrease, and
+/// no request is counted twice.
 fn judge_counter(operations: &[&Operation]) -> Result<(), String> {
     let counts = |it: &Operation| it.word(0) == "INCR";
     let calls = operations
@@ -154,7 +160,8 @@ fn judge_counter(operations: &[&Operation]) -> Result<(), String> {
     Ok(())
 }
 
-/// Every acknowledged element is at the place that its reply named, and no element is there twice.
+/// Checks a list: every acknowledged element is at the position that its `RPUSH` returned, and no
+/// element occurs twice.
 fn judge_list(operations: &[&Operation], end: Option<&[&str]>) -> Result<(), String> {
     let mut places = BTreeSet::new();
     let mut pushes = operations.iter();
@@ -173,7 +180,8 @@ fn judge_list(operations: &[&Operation], end: Option<&[&str]>) -> Result<(), Str
     })
 }
 
-/// No member is popped twice, and only a `SPOP` of unknown outcome may take a member unseen.
+/// Checks a set: no member is popped twice, and a member may vanish only through a `SPOP` whose
+/// outcome is unknown.
 fn judge_pool(operations: &[&Operation], end: Option<&[&str]>) -> Result<(), String> {
     let (pops, adds): (Vec<&Operation>, Vec<_>) =
         operations.iter().partition(|it| it.word(0) == "SPOP");

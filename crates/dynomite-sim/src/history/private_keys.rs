@@ -1,7 +1,7 @@
 //! Pipelines for keys that only one client uses, so that every reply is known in advance.
 //!
-//! They show what racing requests cannot: the order within a pipeline, commands with keys of several
-//! groups, transactions, and deleted keys that come back.
+//! They test what racing requests cannot: the order within a pipeline, commands with keys of
+//! several tokens, transactions, and that deleted keys do not reappear.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::store::Value;
 const PREFIX: &str = "own";
 const KEYS_OF_A_CLIENT: u64 = 12;
 
-/// Sends a few requests for two of the client's keys, in one piece.
+/// Sends a few requests for two of the client's keys, as one pipeline.
 pub fn send_pipeline(ring: &mut Ring, client: usize) {
     let first = ring.random.below(KEYS_OF_A_CLIENT);
     let second = first + ring.random.between(1, KEYS_OF_A_CLIENT - 1);
@@ -54,7 +54,7 @@ impl<'a> Model<'a> {
         self.values.entry(key).or_default()
     }
 
-    /// Returns the reply.
+    /// Applies a request to the model, and returns the reply that the ring must give.
     fn execute(&mut self, request: &Operation, keys: &[&'a str]) -> String {
         match request.word(0) {
             "APPEND" => {
@@ -79,7 +79,8 @@ impl<'a> Model<'a> {
     }
 }
 
-/// `end` has the data after this history.
+/// Checks the replies of a history against the model. If `end` is set, its stores must also have
+/// the model's final values.
 pub(super) fn judge(history: &[Operation], end: Option<&Ring>) -> Result<(), String> {
     let mut model = Model::default();
     for (index, request) in history.iter().enumerate() {

@@ -1,7 +1,8 @@
-//! Lists and streams that the clients of several racks append to at `DC_ONE`.
+//! *Sequences*: lists and streams to which the clients of several racks append at `DC_ONE`.
 //!
-//! Most keys are written on one side of a partition only, so a merge must keep all their elements. A stream's ids
-//! come from the clock, so a request that both sides execute has two different effects.
+//! Most keys are written on only one side of a partition, so the merge after the partition must
+//! keep all their elements. A stream's ids come from the clock, so a request that both sides
+//! execute gets two different ids.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,8 @@ const LONGEST: usize = 24;
 struct Sequence {
     key: String,
     is_stream: bool,
-    /// Its writers use the nodes that reach this node. Without it, they use both sides of a partition.
+    /// If set, the writers use only nodes that can reach this node, which keeps them on one side of
+    /// a partition. Otherwise they use both sides.
     side: Option<usize>,
     length: usize,
     has_met_partition: bool,
@@ -32,7 +34,8 @@ impl Sequences {
         let (unique, is_split) = (ring.operations.len(), ring.is_partitioned());
         let any = *ring.random.pick(endpoints)?;
         let place = &mut self.open[ring.random.choose(&[0, 1, 2])];
-        // After a partition, a write at the other side would come before the merge, and cause a conflict.
+        // Stop using a key when a partition ends. A write through the other side could arrive
+        // before the merge, and cause a conflict.
         place.take_if(|it| it.length >= LONGEST || it.has_met_partition && !is_split);
         let sequence = place.get_or_insert_with(|| Sequence {
             key: ring.numbered_key(SEQUENCE_PREFIX, unique),
@@ -54,7 +57,7 @@ impl Sequences {
     }
 }
 
-/// No append is executed twice.
+/// Checks that no append was executed twice.
 pub(crate) fn judge(ring: &Ring) -> Result<(), String> {
     let items = ring.nodes.iter().flat_map(Node::keys);
     let mut sequences = items.filter(|(key, _)| key.starts_with(SEQUENCE_PREFIX));

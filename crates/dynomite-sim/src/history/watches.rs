@@ -1,8 +1,9 @@
-//! Clients that watch a key, read it, think for a while, and then set it in a transaction.
+//! Clients that `WATCH` a key, read it, wait for a while, and then set it in a transaction.
 //!
-//! No two transactions may succeed after reading the same value. Without faults, `EXEC` may answer nil only if
-//! another transaction has set the key, or if the watch is older than a second. The same holds for a connection that
-//! ends within a transaction.
+//! No two transactions may succeed after reading the same value. Without faults, `EXEC` may return
+//! nil only if another transaction has set the key, or if the `WATCH` is older than a second.
+//! Likewise, the ring may close a connection within a transaction only if its `WATCH` is older than
+//! a second.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,15 +12,17 @@ use super::{check, key_part};
 use crate::ring::{Operation, Reply, Ring};
 use crate::time::ms;
 
-/// "Transactions" in `docs/reference/commands.md`.
+/// A `WATCH` younger than this must survive planned operations. See "Transactions" in
+/// `docs/reference/commands.md`.
 const SHORT: Duration = Duration::from_secs(1);
-/// The first two clients share a key.
+/// The number of clients. The first two share a key, and each other client has its own key.
 const CLIENTS: usize = 6;
 
 struct Transaction {
     client: usize,
     key: String,
-    /// The operations `WATCH` and `GET`, which leave in one piece.
+    /// The index of the `WATCH` in the ring's operations. The `GET` is sent in the same pipeline,
+    /// and has the next index.
     watch: usize,
     think: Duration,
     exec: Option<usize>,
@@ -30,7 +33,7 @@ pub(crate) struct Watches {
     open: [Option<Transaction>; CLIENTS],
     /// The connections to each node on which no transaction is open.
     idle: BTreeMap<usize, Vec<usize>>,
-    /// The operations `EXEC` for the shared key.
+    /// The indexes of all `EXEC` operations for the shared key.
     rivals: Vec<usize>,
     /// Each key with the values that a successful transaction has replaced.
     replaced: BTreeSet<(String, Option<String>)>,
@@ -75,7 +78,8 @@ impl Watches {
         Ok(())
     }
 
-    /// Returns whether the transaction is still open.
+    /// Advances a transaction by one step, and checks its outcome. Returns whether the transaction
+    /// is still open.
     fn go_on(
         &mut self,
         ring: &mut Ring,

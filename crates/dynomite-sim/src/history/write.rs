@@ -6,21 +6,23 @@ use std::time::Duration;
 use crate::ring::{NodeFailure, Operation, Ring};
 use crate::store::{Keys, Value};
 
-/// The replicas of one side copy within this time.
+/// The replicas on one side of a partition discard their data for a full copy one after another,
+/// all within this time.
 const TURNS: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Write {
     pub(crate) key: String,
     pub(crate) sent: Duration,
-    /// For an append, the elements of its key in the store that has answered. The last element is its own.
+    /// For an append: the elements of its key in the store that replied, just after the append. The
+    /// last element is the appended element.
     told: Vec<String>,
 }
 
-/// A sentence of the manual allows a loss.
+/// A reason for which the manual allows a write to be lost.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Excuse {
-    /// The manual promises a record, which must be younger than `since`.
+    /// The manual promises a record of the loss, and that record must be newer than `since`.
     Recorded {
         since: Duration,
         is_conflict: bool,
@@ -74,13 +76,15 @@ impl Write {
             .is_some_and(|it| it == self.told)
     }
 
-    /// Whether a store has the write with the result that its client was told: at its place, and with its id.
+    /// Whether a store has the write with the result that its client got: the same position in a
+    /// list, and the same id in a stream.
     pub(crate) fn is_in(&self, keys: &Keys) -> bool {
         let item = keys.get(&self.key);
         item.is_some_and(|it| self.has_result_in(&it.value.elements()))
     }
 
-    /// The id of an earlier element is the result of another write, whose client the other side may have told.
+    /// Earlier elements are compared without their stream ids. Each such id is the result of
+    /// another write, whose client may have got its reply from the other side of a partition.
     fn has_result_in(&self, elements: &[&str]) -> bool {
         let Some((own, earlier)) = self.told.split_last() else {
             return true;
@@ -90,7 +94,7 @@ impl Write {
             && pairs.all(|(told, found)| content(told) == content(found))
     }
 
-    /// Whether a store has the write with any result.
+    /// Whether a store has the write at all, even at another position or with another id.
     pub(crate) fn has_effect_in(&self, keys: &Keys) -> bool {
         keys.get(&self.key).is_some_and(|item| {
             let elements = item.value.elements();
@@ -99,23 +103,27 @@ impl Write {
         })
     }
 
-    /// Why a ring with leaders may end with these keys, which lack the write.
+    /// The reasons for which a ring with leaders may end with `keys`, although they do not contain
+    /// the write.
     pub(crate) fn excuses(&self, ring: &Ring, keys: &Keys) -> Vec<Excuse> {
         let (since, is_conflict) = (self.sent, true);
         let has_effect = self.has_effect_in(keys);
         let has_conflict = self.has_conflict(ring) || self.has_missed_append(ring, keys);
-        // Both sides have executed the request, so only its result is another one.
+        // Both sides of a partition have executed the request. It is not lost, but has another
+        // position or id than its client was told.
         if has_effect && (has_conflict || self.is_displaced(ring, keys)) {
             return vec![Excuse::Silent];
         }
         let has_conflict = has_conflict || self.has_id_below_replaced(keys);
         let conflict = has_conflict.then_some(Excuse::Recorded { since, is_conflict });
         let failure = self.last_failure(ring).map(|it| {
-            // See "Risk" in `docs/runbooks/lost-writes.md`.
+            // No record is needed if the failed replica has never had a majority since its ring was
+            // created. See "Risk" in `docs/runbooks/lost-writes.md`.
             if it.was_always_alone {
                 Excuse::Silent
             } else {
-                // Replicas that give the write up one after the other need only one record.
+                // If several replicas discard the write one after another, a single record from the
+                // first discard is enough.
                 let mut all = self.failures(ring).filter(|first| it.at < first.at + TURNS);
                 Excuse::recorded(all.next().map_or(it.at, |first| first.at))
             }
@@ -123,8 +131,9 @@ impl Write {
         conflict.into_iter().chain(failure).collect()
     }
 
-    /// Whether an earlier append has stayed that the side of this write has never executed. Its store may have been
-    /// down at the time of this write, so that only a log had it.
+    /// Whether the final data has an earlier append that this write's side of the partition has
+    /// never executed. That is a conflict too, but `has_conflict` can miss it: the other side's
+    /// store may have been down at the time of this write, so that only a log had the append.
     fn has_missed_append(&self, ring: &Ring, keys: &Keys) -> bool {
         let found = keys.get(&self.key).map(|it| it.value.elements());
         let (found, own_side) = (found.unwrap_or_default(), self.own_side(ring));
@@ -134,7 +143,8 @@ impl Write {
         elements.any(|it| found.contains(&it) && !own_side.contains(content(it)))
     }
 
-    /// Whether both sides have executed an earlier entry of the stream, and the id that stays is above this write's.
+    /// Whether both sides have executed an earlier append to the stream, and the id that survived
+    /// is not below this write's id. The stream cannot then accept this write.
     fn has_id_below_replaced(&self, keys: &Keys) -> bool {
         let id = |element: &str| {
             let (time, number) = element.split_once('=')?.0.split_once('-')?;
@@ -147,8 +157,10 @@ impl Write {
         own.is_some() && shared.any(|it| id(it) >= own)
     }
 
-    /// Whether another append has cost this write its place. Either an earlier append is lost, which needs a cause of
-    /// its own. Or both sides have executed both appends in different orders, and each side may have told a client.
+    /// Whether another append has moved this write to another position. That happens in two cases.
+    /// Either an earlier append is lost, and that loss is checked separately. Or both sides of a
+    /// partition have executed both appends in different orders, and each side may have replied to
+    /// a client.
     fn is_displaced(&self, ring: &Ring, keys: &Keys) -> bool {
         let found = keys.get(&self.key).map(|it| it.value.elements());
         let found: Vec<_> = found.into_iter().flatten().map(content).collect();
@@ -169,7 +181,8 @@ impl Write {
         })
     }
 
-    /// The appends that a store has executed together with this write and its result.
+    /// The appends on this write's side of a partition: those that any store had while it also had
+    /// this write with its acknowledged result.
     fn own_side<'r>(&self, ring: &'r Ring) -> BTreeSet<&'r str> {
         let results = ring.evidence.appends(&self.key).iter().map(|it| &it.result);
         let results = results.filter(|it| self.is_kept_by(it));
@@ -191,15 +204,15 @@ impl Write {
         failures.filter(|it| it.explains_since <= self.sent && self.is_in(&it.keys))
     }
 
-    /// The failure of the last replica that had the write: "One node, volume or zone fails" in
+    /// The failure of the last replica that had the write. See "One node, volume or zone fails" in
     /// `docs/reference/consistency.md`.
     pub(crate) fn last_failure<'r>(&self, ring: &'r Ring) -> Option<&'r NodeFailure> {
         let is_last = |failure: &&NodeFailure| !failure.survivors.iter().any(|it| self.is_in(it));
         self.failures(ring).find(is_last)
     }
 
-    /// Whether another store has changed the key at the same time, by a request that the side of this write has
-    /// never executed: "With a leader" in `docs/reference/recovery.md`.
+    /// Whether another store has changed the key concurrently, by a request that this write's side
+    /// of the partition has never executed. See "With a leader" in `docs/reference/recovery.md`.
     fn has_conflict(&self, ring: &Ring) -> bool {
         let appends = ring.evidence.appends(&self.key);
         let own_side = self.own_side(ring);

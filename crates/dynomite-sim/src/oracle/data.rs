@@ -1,13 +1,16 @@
-//! No acknowledged write is lost or repeated, and replicas end equal.
+//! Checks that no acknowledged write is lost or repeated, and that the replicas end with equal
+//! data.
 //!
-//! A write that a quorum has acknowledged is *owed*. A failure may lose a write at `DC_ONE`, so that
-//! write is owed once all serving replicas have it, or at once in a scenario without failures. So is a quorum write
-//! of a classical ring whose replicas miss writes. `tentative` judges such writes until then.
+//! A write is *owed* if the ring must keep it. A write that a quorum has acknowledged is owed at
+//! once. A failure may lose a write at `DC_ONE`, so such a write is owed only when all serving
+//! replicas have it, or at once in a scenario without failures. The same delay applies to a quorum
+//! write of a classical ring whose replicas may miss writes. Until a write is owed, `tentative`
+//! checks it.
 //!
-//! A write is no longer owed when a person accepts its loss, when a single rack loses its store, or
-//! when all replicas of the token are lost: see "After all replicas were down" in `docs/reference/recovery.md`.
-//! Its loss then needs a record.
-//! If all replicas shut down cleanly, or the ring is durable, nothing may be lost.
+//! A write stops being owed when an administrator accepts its loss, when the only rack loses its
+//! store, or when all replicas of the token are lost (see "After all replicas were down" in
+//! `docs/reference/recovery.md`). The status must then have a record of the loss. If all replicas
+//! shut down cleanly, or the ring is durable, nothing may be lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,19 +27,22 @@ use crate::store::Value;
 use crate::time::ms;
 use crate::world::{STEP_MS, World};
 
-/// How long a write may take to all replicas, milliseconds.
+/// How long a write may take to reach all replicas, in milliseconds.
 pub(crate) const ARRIVES_MS: u64 = 400;
-/// How stale a read may be where it is not linearizable, milliseconds. A follower that lags by a
-/// second hands its reads to another rack.
+/// How stale a read may be where reads are not linearizable, in milliseconds. A follower that lags
+/// by a second redirects its reads to another rack.
 const STALE_MS: u64 = 3000;
-/// After one lost packet, a coordinator may doubt a replica that was silent before, milliseconds.
+/// After a single lost packet, a coordinator may switch away from an unresponsive replica within
+/// this many milliseconds.
 const TURNS_AWAY_MS: u64 = 200;
-/// An engine connects to a new address within this time after its sidecar has that address, milliseconds.
+/// Once a sidecar has learned a peer's new address, its engine connects there within this many
+/// milliseconds.
 const ADDRESS_MS: u64 = 2000;
-/// How often the stores of serving nodes are searched for the owed writes, milliseconds.
+/// The interval at which the stores of serving nodes are checked for the owed writes, in
+/// milliseconds.
 const SEARCH_MS: u64 = 2000;
 
-/// How the contacted engine was to replicate a write.
+/// The replication mode of the engine that got a write, which decides the guarantee for that write.
 #[derive(Clone, Copy)]
 pub(crate) struct Promise {
     pub(crate) is_quorum: bool,
@@ -46,27 +52,29 @@ pub(crate) struct Promise {
 #[derive(Clone)]
 struct Owed {
     write: Write,
-    /// Since when it is owed, milliseconds.
+    /// The time at which the write became owed, in milliseconds.
     at: u64,
 }
 
-/// The acknowledged writes.
+/// The oracle's list of all acknowledged writes: those that the ring must keep (`owed`), and those
+/// that it may still lose (`tentative`).
 #[derive(Clone, Default)]
 pub(crate) struct Ledger {
     owed: BTreeMap<Token, Vec<Owed>>,
     pub(super) tentative: Vec<Tentative>,
     pub(super) records: Records,
     undone: BTreeSet<String>,
-    /// The epoch of the owners by which the writes are sorted.
+    /// The epoch of the ownership map by which the owed writes are grouped into tokens.
     map_changed_at: u64,
     /// The nodes that answered reads at the last step.
     readers: BTreeSet<usize>,
-    /// Writes that were owed, and whose loss was accepted.
+    /// The number of writes that were owed until their loss was accepted.
     pub(crate) given_up: usize,
 }
 
 impl Ledger {
-    /// Names the owed writes up to a time that a node's store lacks.
+    /// Describes the writes that were owed by the time `until`, and are missing in a node's store.
+    /// `None` if no write is missing.
     pub(crate) fn lack(&self, node: &Node, until: u64) -> Option<String> {
         let owed = self.owed.get(&node.token()?)?.iter();
         let mut missing = owed.filter(|it| it.at <= until && !it.write.is_in(node.keys()));
@@ -82,12 +90,12 @@ impl Ledger {
         self.owed.entry(token).or_default().push(Owed { write, at });
     }
 
-    /// The writes that have not reached all replicas.
+    /// The number of writes that have not reached all replicas yet.
     pub(crate) fn unspread(&self) -> usize {
         self.tentative.len()
     }
 
-    /// After a move, the new owner of each key owes its write.
+    /// Regroups the owed writes by token after a rescale has moved keys.
     pub(crate) fn follow_map(&mut self, ring: &Ring) {
         let changed_at = ring.map().map_or(0, |it| it.changed_at);
         if std::mem::replace(&mut self.map_changed_at, changed_at) == changed_at {
@@ -104,7 +112,7 @@ impl Ledger {
         }
     }
 
-    /// The ledger with only the writes up to a time.
+    /// A copy of the ledger without the writes after `time`.
     pub(crate) fn until(&self, time: u64) -> Self {
         let mut earlier = self.clone();
         for owed in earlier.owed.values_mut() {
@@ -114,7 +122,7 @@ impl Ledger {
         earlier
     }
 
-    /// Owes no more the writes that a restore has undone.
+    /// Removes the writes that a restore has undone, so that they are not owed any more.
     pub(super) fn undo<'a>(&mut self, keys: impl Iterator<Item = &'a String>) {
         self.undone.extend(keys.cloned());
         for owed in self.owed.values_mut() {
@@ -124,12 +132,13 @@ impl Ledger {
             .retain(|it| !self.undone.contains(&it.write.key));
     }
 
-    /// The data of a later time may have such a write or not.
+    /// Whether a restore has undone this write. A later backup may or may not contain such a write.
     pub(super) fn was_undone(&self, key: &str) -> bool {
         self.undone.contains(key)
     }
 
-    /// Excuses the loss of these writes. The caller checks their record.
+    /// Allows the loss of the writes to these keys. The caller must check that the loss was
+    /// recorded.
     pub(crate) fn excuse(&mut self, keys: &BTreeSet<&str>) {
         for owed in self.owed.values_mut() {
             self.given_up += owed
@@ -140,12 +149,14 @@ impl Ledger {
             .retain(|it| !keys.contains(it.write.key.as_str()));
     }
 
-    /// Makes a node's data the token's data, and gives up the writes that it lacks.
+    /// Treats a node's data as the token's true data: the writes that are missing there stop being
+    /// owed.
     fn give_up(&mut self, token: Token, node: &Node) {
         self.give_up_where(token, |it| !it.is_in(node.keys()));
     }
 
-    /// A classical quorum's writes that had not reached all replicas go the same way.
+    /// Allows the loss of a classical ring's quorum writes that have not reached all replicas, if
+    /// `is_gone` is true for them.
     fn give_up_unspread(&mut self, is_gone: impl Fn(&Write) -> bool) {
         for it in &mut self.tentative {
             if it.standing == Standing::Majority && is_gone(&it.write) {
@@ -187,8 +198,9 @@ impl World {
         }
     }
 
-    /// Where all replicas but one have crashed, that one goes on without the writes that it lacks: see "Two
-    /// replicas that fail together" in `docs/reference/consistency.md`.
+    /// If all replicas of a token but one have crashed, allows the loss of the writes that the
+    /// survivor does not have. See "Two replicas that fail together" in
+    /// `docs/reference/consistency.md`.
     pub(crate) fn excuse_what_survivors_lack(&mut self) {
         if self.config.durable {
             return;
@@ -212,8 +224,9 @@ impl World {
         }
     }
 
-    /// Racks without volumes stop counting when they cannot start. The ring then goes on without the writes that only
-    /// they had, with a record.
+    /// Allows the loss of the writes that no store has, in a ring without volumes. Racks that
+    /// cannot start are dropped from the quorum there. The ring then continues without the writes
+    /// that only those racks had, and records the loss.
     pub(super) fn excuse_what_no_store_has(&mut self) {
         if self.config.persistent {
             return;
@@ -232,8 +245,9 @@ impl World {
         }
     }
 
-    /// A ring may go on without writes that only absent or restarted replicas have had: see "Two replicas that fail
-    /// together" in `docs/reference/consistency.md`. Their loss then needs a record.
+    /// Handles takeovers, in which a ring continues without the writes that only missing or
+    /// restarted replicas had. Their loss is allowed, but must be recorded. See "Two replicas that
+    /// fail together" in `docs/reference/consistency.md`.
     pub(crate) fn follow_takeovers(&mut self) {
         let mut takeovers = self.ring.evidence.take_takeovers();
         takeovers.retain(|_| !self.config.durable && !self.config.in_order);
@@ -242,7 +256,8 @@ impl World {
             let is_gone =
                 |write: &Write| ![keys].into_iter().chain(helpers).any(|it| write.is_in(it));
             self.oracle.ledger.give_up_where(it.token, is_gone);
-            // A replica that had such a write has restarted, and the others that have it are missing.
+            // A tentative write may be lost too, if one replica that had it has restarted, and the
+            // other replicas that have it are missing.
             for tentative in &mut self.oracle.ledger.tentative {
                 let write = &tentative.write;
                 tentative.is_taken_over |= self.ring.group_of(&write.key) == Some(it.token)
@@ -251,13 +266,14 @@ impl World {
             }
         }
         if !takeovers.is_empty() {
-            // The replies of this step may be those of the new leader.
+            // Start the new history one step earlier, because the replies of this step may already
+            // come from the new leader.
             self.begin_history();
             self.ring.date_history_back(ms(STEP_MS));
         }
     }
 
-    /// The key of a write that a read must find now: often the latest such write.
+    /// The key of a write that a read must find now. Half of the time it is the latest such write.
     pub(crate) fn key_to_read(&mut self, token: Token) -> Option<String> {
         let age = match self.application.races {
             Some(_) if self.config.quorum => 0,
@@ -275,9 +291,10 @@ impl World {
         key.filter(|it| it.starts_with('w'))
     }
 
-    /// A read has not found a key.
+    /// Fails the run if a read has returned nil for a key whose write is owed.
     pub(crate) fn check_missed_read(&mut self, node: usize, token: Token, key: &str) {
-        // A store may have been accepted in this very step.
+        // First update the ledger, because a store with missing writes may have been accepted in
+        // this very step.
         self.own().for_each(|it| self.check_acceptance(it));
         let mut owed = self.oracle.ledger.owed.get(&token).into_iter().flatten();
         if let Some(Owed { at, .. }) = owed.find(|it| it.write.key == key) {
@@ -300,7 +317,8 @@ impl World {
         }
     }
 
-    /// A ring that becomes classical has no election that would record the writes of crashed replicas: "Switching
+    /// Allows the loss of writes whose replicas have all crashed while the ring switches to the
+    /// classical mode. No election follows there that would report a takeover. See "Switching
     /// between the modes" in `docs/reference/consistency.md`.
     fn follow_crashes_at_switch(&mut self) {
         let is_switching = self.config.classical && self.oracle.switched_until > self.ring.now;
@@ -316,13 +334,14 @@ impl World {
         }
     }
 
-    /// Whether a write of this time may have gone to a stale address: "In a classical ring" in
-    /// `docs/reference/recovery.md`.
+    /// Whether a write that was sent at this time may have been replicated to a peer's stale
+    /// address. See "In a classical ring" in `docs/reference/recovery.md`.
     fn is_misaddressed(&self, sent: Duration) -> bool {
         (self.oracle.misaddressed_at).is_some_and(|it| sent < it + ms(ADDRESS_MS))
     }
 
-    /// Whether a node serves while another has not learned its new address, which parts the two as a partition does.
+    /// Whether a node of a classical ring serves while another node still has its old address. That
+    /// has the same effect as a partition between the two.
     fn has_stale_address(&self) -> bool {
         let is_unknown_to = |node: &Node, other: &Node| {
             let mut peers = other.disk.desired.iter().flat_map(|it| &it.peers);
@@ -333,11 +352,13 @@ impl World {
         self.config.classical && serving().any(|node| serving().any(|it| is_unknown_to(node, it)))
     }
 
-    /// The writes that an accepted store lacks are no longer owed. Only a person, a recovery, or
-    /// the rule for a single rack may accept a store.
+    /// Checks a store that was accepted without a proof. Only an administrator, a recovery, or the
+    /// rule for a single rack may accept a store. The writes that are missing in that store stop
+    /// being owed.
     fn check_acceptance(&mut self, index: usize) {
         let node = &self.ring.nodes[index];
-        // The sidecar reports no proof while it stops, which may begin within one step of the acceptance.
+        // Read the proof from the disk. A sidecar that is stopping reports no proof, and it may
+        // begin to stop in the same step as the acceptance.
         let proof = node.disk.record.proof.as_ref().filter(|it| {
             it.kind == ProofKind::AcceptedLocal
                 && Some(it.run_id.as_str()) == node.incarnation(ProcessName::Store)
@@ -354,16 +375,17 @@ impl World {
             .accepted
             .insert((run_id.to_owned(), Some(proof.since)))
             || self.config.follows
-            // A new group begins in this way, and has no keys to lose.
+            // The nodes of a new token in a rescale start by accepting their empty stores, and have
+            // no keys to lose.
             || !self.ring.owns_keys(desired.node.token)
         {
             return;
         }
-        // A lone rack takes its files for the ring's data, and they are.
+        // A single rack may accept its own files, provided that they have all owed writes.
         let (name, token) = (&node.name, desired.node.token);
         let alone = desired.peers.iter().all(|peer| peer.token != token);
         let lack = self.oracle.ledger.lack(node, self.now);
-        // Each permission counts once.
+        // An administrator's permission to accept a store is valid only once.
         let permitted = self.oracle.permitted.remove(&node.uid);
         // The operator accepts a store when no node of the token has a proof.
         let has_peer =
@@ -392,7 +414,7 @@ impl World {
         self.oracle.ledger.give_up_unspread(is_gone);
         for it in &mut self.oracle.ledger.tentative {
             let is_own = ring.group_of(&it.write.key) == Some(token);
-            // A clean shutdown loses nothing, unless the replicas were apart.
+            // A clean shutdown loses nothing, unless the replicas had diverged.
             let has_cause = it.may_be_missed || it.write.failures(ring).next().is_some();
             it.is_taken_over |= recovers && is_own && has_cause && !it.write.is_in(node.keys());
         }
@@ -401,12 +423,14 @@ impl World {
         }
     }
 
-    /// A classical engine reads from any store that it reaches, so that store must have all owed
-    /// writes. An engine in the order knows when its store lags, and its replies are judged instead.
+    /// Checks that a classical node that answers reads has all owed writes, because a classical
+    /// engine reads from any store that it reaches. With leaders, an engine knows when its store
+    /// lags, so its replies are checked instead.
     fn check_reader(&mut self, index: usize) {
         let (node, ledger) = (&self.ring.nodes[index], &mut self.oracle.ledger);
-        // A node that was cut off lacks writes until it is renewed; see `check_in_sync`.
-        // So does a node that has kept its own data: "In a classical ring" in `docs/reference/restarts.md`.
+        // Two kinds of node may be missing writes. A node that was cut off misses them until it
+        // warms up again; see `check_in_sync`. So does a node that has restarted with its own data;
+        // see "In a classical ring" in `docs/reference/restarts.md`.
         if !node.reads() || self.config.misses_writes || node.disk.record.rejoined.is_some() {
             ledger.readers.remove(&index);
             return;
@@ -448,10 +472,10 @@ impl World {
         })
     }
 
-    /// Judges the racing requests of a world that has settled.
+    /// Checks that the racing requests were linearizable. Call it when the world has settled.
     pub(crate) fn check_history(&mut self, seed: u64) -> Result<(), String> {
         let races = self.application.races.take();
-        // The keys of local writes have judges of their own.
+        // With local writes, `Regions` checks the keys instead.
         if self.application.regions.is_some() {
             return Ok(());
         }

@@ -1,9 +1,9 @@
-//! The invariants after every step, judged by the world's true state and not by any component's
-//! belief.
+//! The *oracles*: the invariants that are checked after every step. They use the true state of the
+//! world, and not what any component believes.
 //!
-//! This file judges nodes, plans and documents. `data` and `tentative` judge acknowledged writes,
-//! `records` has the losses that the status admits,
-//! `status` judges what the operator publishes, `rescale` judges a change of size, and `restore` judges backups and restores.
+//! This file checks nodes, plans and desired documents. `data` and `tentative` check acknowledged
+//! writes, and `records` tracks the losses that the status reports. `status` checks what the
+//! operator publishes, `rescale` checks a rescale, and `restore` checks backups and restores.
 
 mod data;
 mod records;
@@ -37,28 +37,30 @@ pub(crate) struct Oracle {
     restores: restore::Restores,
     pub experience: Experience,
     tokens: BTreeMap<String, Token>,
-    /// Newest document of each node: the resource's generation, the pod, the document's own.
+    /// For each node, the newest desired document: the resource's generation, the pod's UID, and
+    /// the document's own generation.
     generations: BTreeMap<String, (i64, String, u64)>,
     settings: BTreeMap<i64, SettingsByName>,
     /// Nodes that the operator took out while they were ready, and that have not come back.
     taken: BTreeSet<String>,
-    /// Tokens that had enough ready replicas once.
+    /// The tokens that have had enough ready replicas at some time.
     served: BTreeSet<Token>,
     /// Stores that were accepted without a proof, and when. Each acceptance is checked once.
     accepted: BTreeSet<(String, Option<Timestamp>)>,
     /// Nodes that were told to serve.
     with_serve_order: BTreeSet<String>,
-    /// Pods with data that a person has accepted.
+    /// The pods whose data an administrator has accepted, by UID.
     pub permitted: BTreeSet<String>,
-    /// The most nodes in each rack that the spec has had since the last change of size ended.
+    /// The largest `nodesPerRack` that the spec has had since the last rescale ended.
     pub largest_size: u32,
-    /// When the ring came to rest after its last change between leaders and the classical mode.
+    /// When the ring settled after its last switch between leaders and the classical mode.
     pub switched_until: Duration,
-    /// The keys of racing requests that were open at such a change. A classical ring may leave them different.
+    /// The keys of racing requests that were in flight at such a switch. In a classical ring, the
+    /// replicas may end with different values for these keys.
     pub raced_keys: BTreeSet<String>,
     /// The last time at which a classical node did not know the address of a node that served.
     pub misaddressed_at: Option<Duration>,
-    /// Whether a person has deleted the token record of the serving ring.
+    /// Whether an administrator has deleted the token record of a ring that was serving.
     pub record_was_deleted: bool,
 }
 
@@ -68,7 +70,7 @@ impl Oracle {
         self.violation.get_or_insert(what);
     }
 
-    /// A new resource counts its generations from the beginning.
+    /// Resets the known generations, because a recreated resource starts again at generation 1.
     pub fn learn_new_resource(&mut self, resource: &DynomiteCluster) {
         self.generations.clear();
         self.learn_spec(resource);
@@ -109,11 +111,13 @@ impl World {
             let back = node.is_some_and(|node| {
                 node.is_ready() && node.terminating.is_none() && !node.is_distrusted()
             });
-            // Its order was withdrawn, and only its own fault keeps it out.
+            // The operator has withdrawn its order to discard the node's data, and the node is
+            // unready only because it is frozen.
             let is_broken = node.is_some_and(|it| {
                 it.is_proven() && !it.is_distrusted() && it.freeze() != Freeze::Nothing
             });
-            // A stale view may show the pod as it was before its renewal.
+            // With stale views, the operator may still see the pod as ready from before its
+            // warm-up. So do not wait for the endpoints then.
             let may_seem_listed = self.config.stale_ms > 0 && self.config.misses_writes;
             !(is_broken || back && (may_seem_listed || self.in_endpoints(name)))
         });
@@ -157,7 +161,8 @@ impl World {
         None
     }
 
-    /// Whether each token has enough ready replicas, once it had.
+    /// Checks that each token that has had enough ready replicas still has enough. Returns the
+    /// violations.
     fn check_availability(&mut self) -> Vec<String> {
         let mut ready: BTreeMap<Token, usize> = BTreeMap::new();
         for node in self.nodes().filter(|node| node.is_ready()) {
@@ -182,7 +187,8 @@ impl World {
     }
 
     pub(crate) fn check_plan(&mut self, cluster: &Cluster, observed: &Observed, plan: &Plan) {
-        // A restore holds all nodes at once, by their documents.
+        // A restore takes all nodes out of service at once, through their documents. So count only
+        // the other disruptions.
         let disruptive = if self.is_held_for_restore() {
             let is_deletion = |it: &Action| it.disrupts() && !matches!(it, Action::Assign { .. });
             plan.actions
@@ -267,7 +273,8 @@ impl World {
             return;
         }
         let mut declared = self.expected_nodes();
-        // A person may have a node replaced that is silent or left out. That waits only for its own replicas.
+        // An administrator may request the replacement of a node that is unresponsive or excluded.
+        // Such a replacement waits only for the replicas of the same token.
         let pod = self.server.objects.pods.get(name);
         let marks = pod.and_then(|it| it.metadata.annotations.as_ref());
         let is_sound = |it: &Node| it.is_ready() && it.freeze() == Freeze::Nothing;
@@ -281,13 +288,15 @@ impl World {
             declared.retain(|it| self.oracle.tokens.get(it) == token);
         }
         let mut others = declared.iter().filter(|other| *other != name);
-        // The ring does without a rack that has no data and no place, once that rack has stopped counting.
+        // A rack that has no data and cannot be scheduled may be down, once it was dropped from the
+        // quorum.
         let counted = self.node(name).and_then(|it| it.disk.desired.as_ref());
         let counts = |other: &str| {
             let racks = counted.map_or(&[][..], |it| &it.quorum_racks);
             racks.is_empty() || racks.iter().any(|it| other.contains(it.as_str()))
         };
-        // So it does while the old pods of a returning rack end.
+        // The same applies to a rack that was removed and added again, while its old pods
+        // terminate.
         let is_down = |other: &str| match self.node(other) {
             Some(node) if !node.is_removed() || node.terminating.is_none() => !node.is_ready(),
             _ => counts(other),
@@ -301,7 +310,8 @@ impl World {
         self.take_out(name, |other| declared.contains(other));
     }
 
-    /// Checks a node that was told to give up its proof. From then on it counts as taken out.
+    /// Checks a node that was told to discard its proof and warm up again. From then on, the node
+    /// counts as taken out.
     pub(crate) fn check_renewal(&mut self, name: &str) {
         let node = self.node(name);
         // A restore replaces the data of all replicas.
@@ -309,7 +319,8 @@ impl World {
         else {
             return;
         };
-        // Such a node counts for no majority, and the ring may get a majority only by its copy.
+        // A node that needs a copy or has diverged counts towards no majority, and its warm-up may
+        // be the only way to regain a majority. So it does not count as taken out.
         let peers = self.nodes().filter(|other| other.token() == node.token());
         let peers: Vec<_> = peers.collect();
         let lacks_majority = !peers.iter().any(|it| it.facts().majority);
@@ -370,7 +381,8 @@ impl World {
         }
     }
 
-    /// Two majorities share a replica only if their lists differ by at most one rack.
+    /// Checks that a node's list of quorum racks changes by at most one rack at a time. Otherwise
+    /// the old and the new majority might not overlap.
     pub(crate) fn check_quorum_racks(&mut self, name: &str, held: &[String], given: &[String]) {
         if held == given {
             return;
@@ -395,7 +407,8 @@ impl World {
         if let Some(desired) = &given.rescale {
             self.check_desired(desired);
         }
-        // The ring may have retired a group while this rack was removed.
+        // A new pod may get another token if a rescale has retired its old token while its rack was
+        // removed.
         let last_pod = self.oracle.generations.get(name).map(|it| &it.1);
         let is_retired = |it: &Token| {
             self.nodes()
@@ -421,7 +434,8 @@ impl World {
         let pod = given.node.pod_uid.clone();
         let new = (given.cluster_generation, pod, given.generation);
         let old = self.oracle.generations.insert(name.to_owned(), new.clone());
-        // A pod without a volume remembers no document of its predecessor.
+        // A document's own generation is compared only within one pod, because a pod without a
+        // volume remembers no document of its predecessor.
         let back = |old: &(i64, String, u64)| new.0 < old.0 || (new.1 == old.1 && new.2 <= old.2);
         if let Some(old) = old.filter(back) {
             self.oracle
@@ -434,7 +448,8 @@ impl World {
                 .fail(format!("{name} was told to serve and is told not to"));
         }
         let said = self.oracle.settings.get(&given.cluster_generation);
-        // Every simulated ring begins empty.
+        // The operator adds the default hash tag to a ring that starts empty, and every simulated
+        // ring does.
         let tag = ("hash_tag".to_owned(), "{}".to_owned());
         let said = said.map(|said| said.clone().into_iter().chain([tag]).collect());
         if said.as_ref() != Some(&given.engine.settings) {

@@ -1,5 +1,5 @@
-//! The records of lost writes that any status has shown. By `docs/runbooks/lost-writes.md`, a record's number is no
-//! less than its loss, unless its message says so.
+//! The records of lost writes that any status has shown. `docs/runbooks/lost-writes.md` promises
+//! that a record's count is at least the number of lost writes, unless its message says otherwise.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,14 +9,15 @@ use dynomite_api::crd::{LossReason, LossStatus};
 
 use crate::history::Excuse;
 
-/// A new record, or the growth of an earlier record.
+/// A new record, or an increase in the count of an earlier record.
 #[derive(Clone, Debug)]
 struct Record {
-    /// `None` stands for every token, because a key may have had another owner before a change of size.
+    /// `None` matches every token. It is used with rescales, because a key may have belonged to
+    /// another token when its write was lost.
     token: Option<Token>,
     shown_at: Duration,
     is_conflict: bool,
-    /// `None` if the number is unknown.
+    /// The number of lost writes that the record can still explain; `None` if the count is unknown.
     writes: Option<u64>,
 }
 
@@ -27,7 +28,7 @@ pub(super) struct Records {
 }
 
 impl Records {
-    /// Returns whether the record is news.
+    /// Adds a record from the status. Returns whether the record is new, or its count has grown.
     pub(super) fn note(&mut self, loss: &LossStatus, token: Option<Token>, now: Duration) -> bool {
         let counted = self.counted.get(&loss.id).copied();
         if counted >= Some(loss.writes) {
@@ -45,7 +46,8 @@ impl Records {
         true
     }
 
-    /// Counts one write against the oldest record that fits, so that younger records remain for younger writes.
+    /// Deducts one lost write from the oldest matching record, so that newer records remain for
+    /// newer writes. Returns false if a record is required and no record matches.
     pub(super) fn redeem(&mut self, token: Token, excuse: Excuse) -> bool {
         let Excuse::Recorded { since, is_conflict } = excuse else {
             return true;

@@ -1,4 +1,4 @@
-//! The rules for pods and desired states while a ring changes its size.
+//! The invariants for pods and desired documents during a rescale.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +8,9 @@ use crate::ring::Node;
 use crate::world::World;
 
 impl World {
-    /// The nodes of the spec's racks. While the size changes, the spec names nodes that do not exist yet,
-    /// or omits nodes that serve, so the sets say how many there are.
+    /// The nodes that the spec's racks should have now. During a rescale, the spec includes nodes
+    /// that do not exist yet, or omits nodes that still serve. So the number of nodes is taken from
+    /// the `StatefulSet`s.
     pub(super) fn expected_nodes(&self) -> BTreeSet<String> {
         if self.config.grows_to.is_none() {
             return self.declared();
@@ -23,7 +24,7 @@ impl World {
         nodes.collect()
     }
 
-    /// No rack gets a pod that neither its former size nor its new size needs.
+    /// Checks that no rack gets more pods than the larger of its old and its new size.
     pub(crate) fn check_new_pod(&mut self, name: &str, ordinal: u32) {
         if ordinal >= self.oracle.largest_size {
             self.oracle
@@ -31,12 +32,14 @@ impl World {
         }
     }
 
-    /// A `StatefulSet` lets a pod go. A later pod of that name is a new node.
+    /// Checks that a pod that a `StatefulSet` scales away owns no keys. A later pod of that name is
+    /// a new node.
     pub(crate) fn check_scaled_away(&mut self, name: &str) {
         let group = self.oracle.tokens.remove(name);
         self.oracle.with_serve_order.remove(name);
         self.oracle.taken.remove(name);
-        // A joining ring routes by its own map until it has the home's.
+        // A following datacenter is exempt if its own map has dropped the token. A ring that joins
+        // a home routes by its own map until it has got the home's map.
         let is_given_up = |id: dynomite_api::Token| {
             let lacks = |desired: &DesiredRescale| {
                 desired
@@ -57,7 +60,8 @@ impl World {
         }
     }
 
-    /// A sweep deletes the keys that a node with an older map would still look for.
+    /// Checks that a sweep starts only when all ready nodes have the new map. A sweep deletes moved
+    /// keys from their old owner, where a node with an older map would still look for them.
     pub(super) fn check_desired(&mut self, desired: &DesiredRescale) {
         if desired.task != Some(RescaleTask::Sweep) {
             return;

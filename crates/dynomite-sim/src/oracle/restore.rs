@@ -1,6 +1,8 @@
-//! A backup has every write from before its request. A restore gives exactly the data of its time, or changes nothing.
+//! Checks that a backup has every write from before it was requested, and that a restore either
+//! gives exactly the data of its point in time or changes nothing.
 //!
-//! The judge knows only what clients have seen: when each write was sent, and when it was acknowledged.
+//! The checks use only what clients have seen: when each write was sent, and when it was
+//! acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +16,8 @@ use crate::store::{Keys, Value};
 use crate::time::{moment, shown};
 use crate::world::World;
 
-/// The data has the writes that were acknowledged before `from`, and none that were sent after `until`.
+/// The period that restored data must reflect. The data has all writes that were acknowledged
+/// before `from`, and no write that was sent after `until`.
 #[derive(Clone, Copy)]
 struct Period {
     from: Timestamp,
@@ -23,13 +26,14 @@ struct Period {
 
 #[derive(Default)]
 pub(crate) struct Restores {
-    /// The loads that were judged, by the node's name and the beginning of its proof.
+    /// The loads of restored data that were already checked, each as the node's name and the time
+    /// of its proof.
     judged: BTreeSet<(String, Option<Timestamp>)>,
     /// The restores that have replaced the data of some node, by UID.
     loaded: BTreeSet<String>,
-    /// The acknowledged writes that are gone by a restore, with that restore's UID.
+    /// The keys of the acknowledged writes that a restore has undone, each with that restore's UID.
     undone: BTreeMap<String, String>,
-    /// The most that a clock has been off, milliseconds.
+    /// The largest offset that any clock has had, in milliseconds.
     skew_ms: u64,
 }
 
@@ -125,7 +129,7 @@ impl World {
         let completed = backup.status.as_ref()?.completed_at.as_ref()?.0;
         Some(Period {
             from: backup.metadata.creation_timestamp.as_ref()?.0,
-            // The status has whole seconds.
+            // Add a second, because the status rounds times down to whole seconds.
             until: completed + crate::time::ms(1000),
         })
     }
@@ -159,7 +163,7 @@ impl World {
         Ok(())
     }
 
-    /// Judges the backups and restores of a world that has settled.
+    /// Checks the backups and restores of a world that has settled.
     pub(crate) fn check_backups_and_restores(&self) -> Result<(), String> {
         for (name, restore) in &self.server.objects.restores {
             let uid = restore.metadata.uid.clone().unwrap_or_default();
@@ -213,7 +217,7 @@ impl World {
         Ok(())
     }
 
-    /// Whether a backup or a restore has not ended.
+    /// Whether any backup or restore is still in progress.
     pub(crate) fn has_open_work(&self) -> bool {
         let mut backups = self
             .server

@@ -1,4 +1,5 @@
-//! The status tells of every wait, and says what clients experience.
+//! Checks that the status shows every wait of the operator, and agrees with what clients
+//! experience.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +10,12 @@ use dynomite_planner::{Failure, Outcome, Plan, StepName, Wait};
 use crate::ring::Node;
 use crate::world::World;
 
-/// Entries of `status.plan`; a plan with more waits is cut there.
+/// The maximum length of `status.plan`. Further waits are truncated.
 const PLAN_LIMIT: usize = 32;
 
-/// The time within which the status must follow the ring, milliseconds.
+/// The time within which the status must reflect a change of the ring, in milliseconds.
 const FOLLOWS_MS: u64 = 10_000;
-/// Fewer replies in a row may be chance.
+/// A streak needs this many replies to count as evidence. A shorter streak may be chance.
 const ENOUGH_REPLIES: u32 = 10;
 
 /// The latest writes of a token, which have all succeeded or all failed.
@@ -28,7 +29,8 @@ struct Streak {
 #[derive(Default)]
 pub(crate) struct Experience {
     streaks: BTreeMap<Token, Streak>,
-    /// The contradictions of the last status, each with its beginning, milliseconds.
+    /// The contradictions in the last status, each with the time at which it began, in
+    /// milliseconds.
     contradictions: BTreeMap<String, u64>,
     judged_at: u64,
 }
@@ -56,7 +58,8 @@ impl Experience {
         self.streaks.values().all(|it| it.succeeds)
     }
 
-    /// How the plugin's first line or the condition `Available` contradicts the clients, if it does.
+    /// Describes how the first line of the kubectl plugin's status, or the condition `Available`,
+    /// contradicts the clients' replies. `None` if they agree.
     fn contradicts(
         &self,
         status: &DynomiteClusterStatus,
@@ -75,7 +78,8 @@ impl Experience {
             .map(|it| self.streaks.get(&it.token).filter(is_clear));
         let mut served = streaks.map(|streak| Some(streak?.succeeds)).peekable();
         served.peek()?;
-        // A node that is not ready still holds local writes, but the condition does not count on it.
+        // With local writes, even an unready node can acknowledge writes, so they may succeed while
+        // `Available` is false.
         let writes_locally = status
             .home
             .as_ref()
@@ -99,7 +103,7 @@ impl Experience {
     }
 }
 
-/// A wait of the plan that the status has room for, and does not show.
+/// A wait of the plan that is missing in `status.plan`, although that list is not full.
 pub(crate) fn untold_wait<'a>(plan: &'a Plan, made: &DynomiteClusterStatus) -> Option<&'a Wait> {
     let is_in_status = |reason: &str| {
         let mut entries = made.plan.iter();
@@ -110,7 +114,8 @@ pub(crate) fn untold_wait<'a>(plan: &'a Plan, made: &DynomiteClusterStatus) -> O
 }
 
 impl World {
-    /// Compares a status with the replies that clients get, and its voters with the engines.
+    /// Checks that a status agrees with the clients' replies, and that every voter that it lists is
+    /// admitted.
     pub(crate) fn check_experience(&mut self, status: &DynomiteClusterStatus) {
         let voters = status.tokens.iter().flat_map(|token| &token.voters);
         let unadmitted =
@@ -118,14 +123,16 @@ impl World {
         let mut found: Vec<String> = unadmitted
             .map(|name| format!("the status counts {name} as a voter while it is not admitted"))
             .collect();
-        // A pod that leaves serves its replicas' clients until its writes are merged, but nobody can count on it.
+        // A terminating pod keeps serving requests from its peers until its writes are merged. So
+        // writes may succeed although the status rightly does not count that pod.
         let has_unready_help = self
             .nodes()
             .any(|it| it.terminating.is_some() && it.reads());
         let (now, experience) = (self.now, &mut self.oracle.experience);
         found.extend(experience.contradicts(status, now, has_unready_help));
         let mut before = std::mem::take(&mut experience.contradictions);
-        // An operator that was away had no chance to correct the status.
+        // Restart the timers after the operator was down, because it had no chance to correct the
+        // status.
         if std::mem::replace(&mut experience.judged_at, now) + FOLLOWS_MS / 2 < now {
             before.clear();
         }
@@ -173,7 +180,8 @@ impl World {
             let what = format!("Ready is {} without a reason", ready.status);
             self.oracle.fail(what);
         }
-        // A ring that is ready compares its replicas, takes backups and writes Events.
+        // A ready ring still compares its replicas, takes backups and writes Events. Failures of
+        // these routine actions do not make it unready.
         let is_routine = |it: &Failure| {
             matches!(it.step, StepName::Compare | StepName::Snapshot)
                 || it.target.starts_with("Event")

@@ -1,6 +1,8 @@
-//! Acknowledged writes that may still be lost, until all replicas have them.
+//! *Tentative* writes: acknowledged writes that may still be lost, because not all replicas have
+//! them yet.
 //!
-//! Each lost write needs a cause of its own that the manual names, and the record that the manual promises for it.
+//! Each lost write needs its own cause that the manual allows, and the record of the loss that the
+//! manual promises for that cause.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +14,8 @@ use crate::ring::{Node, Ring};
 use crate::store::Keys;
 use crate::world::World;
 
-/// The pause between two searches for the writes during a partition, milliseconds.
+/// During a partition, the interval at which the stores are checked for the tentative writes, in
+/// milliseconds.
 const SEARCH_MS: u64 = 500;
 /// A store syncs its files within this time.
 const SYNC: Duration = Duration::from_secs(1);
@@ -21,16 +24,16 @@ const RESTART: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// A ring with leaders has acknowledged it at `DC_ONE`.
+    /// A ring with leaders has acknowledged the write at `DC_ONE`.
     Ordered,
-    /// The same, after so long on a network that loses packets that its coordinator may have turned away from a
-    /// replica and back.
+    /// Like `Ordered`, but the write was slow on a network that loses packets. So its coordinator
+    /// may have retried it at another replica, and then again at the first replica.
     Rerouted,
-    /// Only a minority of a classical ring has had it.
+    /// Only a minority of the replicas of a classical ring has had the write.
     Minority,
-    /// A majority of a classical ring has had it.
+    /// A majority of the replicas of a classical ring has had the write.
     Majority,
-    /// It was owed, until a recovery or a person accepted data that lacks it.
+    /// The write was owed, until a recovery or an administrator accepted data without it.
     GivenUp,
 }
 
@@ -38,9 +41,9 @@ pub(super) enum Standing {
 pub(super) struct Tentative {
     pub(super) write: Write,
     pub(super) standing: Standing,
-    /// A replica that serves may not have got it.
+    /// Whether a serving replica may have missed the write.
     pub(super) may_be_missed: bool,
-    /// A takeover or a recovery has gone on without it, and has recorded that.
+    /// Whether a takeover or a recovery has continued without the write, which it must record.
     pub(super) is_taken_over: bool,
 }
 
@@ -55,7 +58,8 @@ impl Tentative {
     }
 }
 
-/// Whether a power cut within a second has taken the write from a replica's files.
+/// Whether a power cut hit a replica within a second of the write, before the write was synced to
+/// its files.
 fn was_unsynced(ring: &Ring, write: &Write) -> bool {
     let early = write.failures(ring).filter(|it| it.at < write.sent + SYNC);
     let mut synced = early.filter_map(|it| it.synced.as_ref());
@@ -80,7 +84,9 @@ impl World {
                 |node: &&Node| it.write.is_in(node.keys()),
             );
             let serving = pods.clone().filter(|node| node.holds_data());
-            // Replicas that return with their own files may win an election, or a comparison, without the write.
+            // Whether the write is safe only when every replica has it, even those that are down.
+            // Replicas that return with their own files may win an election, or a comparison,
+            // without the write.
             let needs_all = match it.standing {
                 Standing::Minority => it.may_be_missed,
                 Standing::Majority => {
@@ -102,7 +108,8 @@ impl World {
                 ledger.owe(token, it.write, self.now);
                 continue;
             }
-            // Only the racks that count make a majority, and those that leave are none by themselves.
+            // A majority must consist of racks that count for the quorum, and must include at least
+            // one rack that stays in the spec.
             let counts = |node: &&Node| !node.is_removed();
             let mut holders = serving.filter(has_it).filter(counts);
             if it.standing == Standing::Minority
@@ -127,24 +134,27 @@ impl World {
         }
     }
 
-    /// The sentences of the manual that allow the loss of this write.
+    /// The reasons for which the manual allows the loss of this write.
     fn excuses(&self, it: &Tentative, keys: &Keys) -> Vec<Excuse> {
         let (ring, write) = (&self.ring, &it.write);
-        // The replicas that have lost their data since the write are so many that the others are no majority.
+        // Whether so many replicas have lost their data since the write that the remaining replicas
+        // are no majority.
         let ends_majority = || {
             let failed: BTreeSet<_> = write.failures(ring).map(|it| &it.node).collect();
             let token = ring.group_of(&write.key);
             let replicas = self.nodes().filter(|it| it.token() == token).count();
             !self.config.persistent && 2 * failed.len() >= replicas
         };
-        // An engine that has just started takes writes before it is connected to all replicas.
+        // An engine that has just started accepts writes before it is connected to all replicas.
         let follows_restart = || {
             let mut failures = ring.evidence.failures().iter();
             failures.any(|it| (it.at..it.at + RESTART).contains(&write.sent))
         };
-        // "Switching between the modes" in `docs/reference/consistency.md`.
+        // A write may be lost while the mode changes. See "Switching between the modes" in
+        // `docs/reference/consistency.md`.
         let is_switched = self.config.misses_writes && write.sent < self.oracle.switched_until;
-        // The record of a conflict ends with the last engine that has it: "Risk" in `docs/runbooks/lost-writes.md`.
+        // The record of a conflict is lost when all engines that have it fail. See "Risk" in
+        // `docs/runbooks/lost-writes.md`.
         let have_all_failed = || {
             let token = ring.group_of(&write.key);
             let later = ring.evidence.failures().iter();
@@ -153,7 +163,8 @@ impl World {
             let failed: BTreeSet<_> = later.map(|it| &it.node).collect();
             failed.len() >= self.server.resource.spec.racks.len()
         };
-        // The operator records the writes of a removed rack at once, although its pod may wait before it ends.
+        // The operator records the loss of a removed rack's writes at once. That may be well before
+        // the rack's pod exits, so the record can be older than the failure.
         let is_removed = || {
             let last = write.last_failure(ring);
             last.is_some_and(|it| !self.declared().contains(&it.node))
@@ -173,12 +184,14 @@ impl World {
                 excuses.push(Excuse::recorded(write.sent));
                 excuses
             }
+            // A retried write may end with another position or id than its client was told. See
             // "With a leader" in `docs/reference/recovery.md`.
             Standing::Rerouted if write.has_effect_in(keys) => vec![Excuse::Silent],
             Standing::Ordered | Standing::Rerouted => write.excuses(ring, keys),
             Standing::GivenUp => vec![Excuse::recorded(write.sent)],
-            // "In a classical ring" in `docs/reference/recovery.md`. By "Risk" in `docs/runbooks/lost-writes.md`,
-            // such a ring does not record what a crash costs.
+            // A classical ring loses a write if the last replica that had it crashes, and does not
+            // record that loss. See "In a classical ring" in `docs/reference/recovery.md`, and
+            // "Risk" in `docs/runbooks/lost-writes.md`.
             _ if write.last_failure(ring).is_some() => vec![Excuse::Silent],
             Standing::Majority if ends_majority() => vec![Excuse::Silent],
             Standing::Majority if it.may_be_missed && was_unsynced(ring, write) => {
@@ -191,7 +204,8 @@ impl World {
         }
     }
 
-    /// Call this when the world has settled.
+    /// Checks that each lost tentative write has an allowed cause, and the record that this cause
+    /// requires. Call this when the world has settled.
     pub(super) fn check_tentative_writes(&self) -> Result<(), String> {
         let ledger = &self.oracle.ledger;
         let mut lost: Vec<_> = (ledger.tentative.iter())
@@ -204,7 +218,8 @@ impl World {
                 Some((it, token, keys, self.excuses(it, keys)))
             })
             .collect();
-        // A write with two causes must not use up the only record of another write.
+        // Match the writes with the fewest causes first, so that a write with two causes does not
+        // use up the only record that fits another write.
         lost.sort_by_key(|(it, .., excuses)| (excuses.len(), it.write.sent));
         let mut records = ledger.records.clone();
         lost.iter().try_for_each(|(it, token, keys, excuses)| {

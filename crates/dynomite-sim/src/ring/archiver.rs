@@ -1,4 +1,5 @@
-//! A sidecar's uploads of the log. The real [`ArchiveDuty`] and [`Head`] decide, as in the sidecar.
+//! Simulates a sidecar's uploads of the log to the archive. As in the sidecar, the real
+//! [`ArchiveDuty`] decides when to upload, and the real [`Head`] tracks the end of the archive.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -22,7 +23,7 @@ pub(super) struct Archiver {
     duty: ArchiveDuty,
     began: Duration,
     due: Duration,
-    /// The head as this node has last read or written it.
+    /// The head of the archive chain, as this node has last read or written it.
     head: Option<(Chain, Head)>,
     is_drained: bool,
 }
@@ -52,7 +53,7 @@ impl Disk {
 }
 
 impl Ring {
-    /// Takes the round that is due. `is_last` is true when the sidecar ends.
+    /// Runs a round of archiving if one is due. `is_last` is true when the sidecar shuts down.
     pub(super) fn archive(&mut self, node: usize, is_last: bool) {
         let (now, pod) = (self.now, &mut self.nodes[node]);
         let (Some(sidecar), Some(desired)) = (&mut pod.sidecar, &pod.disk.desired) else {
@@ -117,7 +118,7 @@ impl Ring {
             };
     }
 
-    /// Returns whether another replica has moved the head.
+    /// Reads the chain's head from the bucket. Returns whether another replica has advanced it.
     fn read_head(&self, archiver: &mut Archiver) -> bool {
         let chain = self.bucket.newest_chain(&archiver.cluster, archiver.group);
         let stored = chain.and_then(|it| self.bucket.head(&it).map(|head| (it, head)));

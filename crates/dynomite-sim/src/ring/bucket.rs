@@ -1,4 +1,5 @@
-//! The object storage. Heads, segments and manifests have their real formats, and snapshots hold model keys.
+//! The simulated object storage. The archive's heads and segments and the backups' manifests have
+//! their real formats. A snapshot holds the keys of a model store instead of an RDB file.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,8 @@ use serde_json::{Value, json};
 use crate::key_name;
 use crate::store::{Keys, Store, StoreFiles};
 
-/// Small, so that listings have several pages.
+/// The number of objects in one page of a listing. It is small, so that listings have several
+/// pages.
 const PAGE: usize = 40;
 const SNAPSHOT_BYTES: u64 = 1000;
 pub(super) const STORE_RELEASE: &str = "valkey 8.1.0";
@@ -37,7 +39,7 @@ pub(super) fn place(cluster: &ClusterRef) -> Place {
     Place::new("", &cluster.namespace, &cluster.name, &cluster.uid).expect("usual names")
 }
 
-/// Whether a range has a key of database 0.
+/// Whether a key of database 0 belongs to this range.
 pub(super) fn owns(range: &TokenRange, key: &str) -> bool {
     let tokens: Vec<_> = range.tokens.iter().map(|it| Token(it.0)).collect();
     Ownership::new(&tokens, Token(range.own.0)).owns(Placement::default().token(key.as_bytes()))
@@ -98,7 +100,8 @@ impl Bucket {
         self.0.get(key)?.keys.as_ref()
     }
 
-    /// Stores the snapshot of a token in a backup, and returns its entry of the manifest.
+    /// Stores the snapshot of one token in a backup, and returns the snapshot's entry for the
+    /// manifest.
     pub(super) fn put_snapshot(
         &mut self,
         (cluster, backup): (&ClusterRef, &str),
@@ -185,7 +188,8 @@ impl Bucket {
             .ok_or_else(|| failed(FAILURE_NO_SUCH_OBJECT, format!("{} is missing", part.key)))
     }
 
-    /// Follows the real [`Walk`] through the segments, with a model store in place of the scratch store.
+    /// Replays the archive's segments in the order that the real [`Walk`] gives. A model store
+    /// replaces the store of the scratch pod.
     fn replay(
         &mut self,
         order: &ReplayOrder,

@@ -1,4 +1,5 @@
-//! The ways between datacenters, and the channels that sidecars keep open over them.
+//! The network between datacenters, and the *channels* over it: the connections that sidecars keep
+//! open between replicas in different datacenters.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use crate::world::{DATACENTERS, RACKS};
 const DISTANCE: Duration = ms(50);
 const DIAL_AGAIN: Duration = ms(500);
 
-/// Without link Secrets, a planner knows only the first replica of the home.
+/// Adds the home's other replicas as donors, because a planner without link Secrets knows only the
+/// home's first replica.
 pub(super) fn add_remote_donors(desired: &mut NodeDesired) {
     if let Some(first) = desired.donors.iter().find_map(|it| it.remote.clone())
         && desired.links.is_empty()
@@ -48,7 +50,8 @@ impl Ring {
         DISTANCE * u32::from(donor.is_some_and(|it| it.remote.is_some()))
     }
 
-    /// The node that is a donor of `node`, in its own datacenter or behind a gateway.
+    /// Finds the index of the node that `donor` refers to, in the datacenter of `node` or behind
+    /// another datacenter's gateway.
     pub(super) fn find_donor(&self, node: usize, donor: &Donor) -> Option<usize> {
         let Some(remote) = &donor.remote else {
             return self.resolve(&donor.host);
@@ -95,7 +98,8 @@ impl Ring {
         }
     }
 
-    /// What a sidecar tells its engine at the start of a channel; `None` if it opens none to that node.
+    /// The first line that a sidecar sends to its engine on a new channel to `other`. `None` if the
+    /// sidecar opens no channel to that node.
     fn greeting(&self, node: usize, other: usize) -> Option<String> {
         let own = self.nodes[node].life()?.desired()?;
         let far = &self.nodes[other].life()?.desired()?.node;
@@ -115,7 +119,8 @@ impl Ring {
         }
     }
 
-    /// Nothing passes between two datacenters. Their channels fall silent, or are reset.
+    /// Partitions two datacenters from each other. Their channels are reset if `resets` is true,
+    /// and otherwise just stop delivering.
     pub(crate) fn separate_datacenters(&mut self, pair: [usize; 2], resets: bool) {
         for a in self.all() {
             for b in self.all() {

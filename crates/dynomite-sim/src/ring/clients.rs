@@ -12,7 +12,8 @@ use super::Ring;
 use super::network::Part;
 use crate::key_name;
 
-/// Database 0 is spread over the ring, database 1 has another number in the stores, and database 3 has not.
+/// One database for each case. Database 0 is sharded over the ring. Database 1 is mapped to another
+/// number in the stores, and database 3 keeps its number.
 pub const SEVERAL_DATABASES: &[u8] = &[0, 1, 3];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,7 +21,7 @@ pub enum Reply {
     Nil,
     /// A status, a number, a string, or the elements of an array with commas between them.
     Text(String),
-    /// An error, or the end of the connection: a write may or may not have happened.
+    /// An error reply, or a lost connection. A write may or may not have been executed.
     Error(String),
 }
 
@@ -67,7 +68,7 @@ pub struct Operation {
 }
 
 impl Operation {
-    /// Word 0 is the command, word 1 the key.
+    /// One argument of the request. Index 0 is the command, and index 1 is the key.
     pub fn word(&self, index: usize) -> &str {
         self.request.split(' ').nth(index).unwrap_or_default()
     }
@@ -76,7 +77,7 @@ impl Operation {
         matches!(self.reply, Some(Reply::Nil | Reply::Text(_)))
     }
 
-    /// Whether a store has answered, if only that the key has another type.
+    /// Whether a store has answered the request. A `WRONGTYPE` error counts as an answer.
     pub(crate) fn is_served(&self) -> bool {
         self.is_acknowledged()
             || matches!(&self.reply, Some(Reply::Error(it)) if it.starts_with("WRONGTYPE"))
@@ -91,14 +92,14 @@ impl Operation {
     }
 }
 
-/// A client of one node. It connects again for the first request after a lost connection.
+/// A client of one node. After a lost connection, it reconnects with its next request.
 #[derive(Default)]
 pub(super) struct Client {
     node: usize,
     wire: Option<usize>,
     parser: ReplyParser,
     inbox: BytesMut,
-    /// The operations without a reply. `None` stands for a `SELECT`.
+    /// The indexes of the operations that have no reply yet. `None` stands for a `SELECT`.
     pending: VecDeque<Option<usize>>,
     /// The database of the last `SELECT`.
     database: Database,
@@ -107,7 +108,8 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// The client does not wait for the reply, so the engine must refuse the requests behind a failed `SELECT`.
+    /// Sends a `SELECT` if one is needed. The client does not wait for its reply, so the engine
+    /// must refuse the requests that are pipelined behind a failed `SELECT`.
     fn select(&mut self, database: Database, out: &mut BytesMut) {
         if self.must_select_again || self.database != database {
             (self.database, self.must_select_again) = (database, false);
@@ -160,7 +162,8 @@ impl Ring {
         self.clients[client].last.map(|it| &self.operations[it])
     }
 
-    /// One of the clients' databases. With a single database, it draws no random number.
+    /// A random database among those that the clients use. With a single database, no random number
+    /// is drawn.
     pub(crate) fn any_database(&mut self) -> Database {
         let number = match self.databases {
             [only] => *only,
@@ -169,17 +172,19 @@ impl Ring {
         Database::new(number).expect("a database from 0 to 15")
     }
 
-    /// A name that differs for each number. Successive numbers get the same key in different databases.
+    /// A key name that is unique for each number. Consecutive numbers get the same key in different
+    /// databases.
     pub(crate) fn numbered_key(&self, prefix: &str, number: usize) -> String {
         let count = self.databases.len();
         let database = Database::new(self.databases[number % count]);
-        // A quotient would repeat earlier names when the clients get more databases.
+        // Round down instead of dividing. With `number / count`, earlier names would repeat when
+        // `count` grows during a run.
         let key = format!("{prefix}{}", number - number % count);
         key_name::join(database.expect("a database from 0 to 15"), &key).into_owned()
     }
 
-    /// Sends requests in one piece, and returns their places in `operations`. All their keys must be of one
-    /// database, as `a@3` and `b@3` are.
+    /// Sends requests in one write, and returns their indexes in `operations`. All their keys must
+    /// be in the same database, like `a@3` and `b@3`.
     pub fn pipeline(&mut self, client: usize, requests: &[&str]) -> std::ops::Range<usize> {
         let Client { node, wire, .. } = self.clients[client];
         let wire = wire
@@ -213,24 +218,26 @@ impl Ring {
         self.pipeline(client, &[request]).start
     }
 
-    /// Ends the history of racing requests, because the data may not continue it.
+    /// Ends the current history of racing requests, because later data may not reflect those
+    /// requests, as after a restore.
     pub(crate) fn end_history(&mut self) {
         self.history_starts.push((self.operations.len(), self.now));
     }
 
-    /// The last history has ended so much earlier.
+    /// Moves the end of the last finished history back by `time`.
     pub(crate) fn date_history_back(&mut self, time: Duration) {
         if let Some((_, end)) = self.history_starts.last_mut() {
             *end = end.saturating_sub(time);
         }
     }
 
-    /// The number of the present history, from 0.
+    /// The number of the current history, counted from 0.
     pub(crate) fn history(&self) -> usize {
         self.history_starts.len()
     }
 
-    /// The operations of each history. A reply after the end of its history counts as unknown.
+    /// The operations of each history. If a reply has arrived after the end of its history, the
+    /// operation's outcome counts as unknown.
     pub(crate) fn histories(&self) -> Vec<Vec<Operation>> {
         let (mut rest, mut ended) = (self.operations.clone(), Vec::new());
         let mut taken = 0;
@@ -246,7 +253,7 @@ impl Ring {
         ended
     }
 
-    /// The operations with a request that begins with these words.
+    /// The operations whose request begins with this text.
     pub fn sent<'a>(&'a self, words: &'a str) -> impl Iterator<Item = &'a Operation> {
         let begins = move |it: &&Operation| it.request.starts_with(words);
         self.operations.iter().filter(begins)

@@ -1,7 +1,8 @@
-//! The sidecar's IO for a comparison of keys, and for the merge after a total outage. The lifecycle's
-//! [`Comparison`] decides which value wins.
+//! Simulates the sidecar's IO for a comparison of keys (anti-entropy), and for the merge after all
+//! replicas were down. The lifecycle's real [`Comparison`] decides which value wins.
 //!
-//! Keys are repaired only in classical rings. With leaders, a difference is a fault that the oracles must see.
+//! Keys are repaired only in classical rings. With leaders, a difference between replicas is a bug,
+//! and a repair would hide it from the oracles.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,13 +21,14 @@ use super::{Node, Ring};
 use crate::store::Store;
 use crate::time::{ms, shown};
 
-/// How long the other replicas may take to get the order.
+/// How long the leader of a round waits for the other replicas to get the operator's
+/// `CompareOrder`.
 const MEETING: Duration = ms(30_000);
 
 #[derive(Default)]
 pub(super) struct Comparer {
     report: CompareReport,
-    /// The round that this node leads now.
+    /// The round of comparison that this node currently leads.
     round: Option<Round>,
 }
 
@@ -37,12 +39,13 @@ struct Round {
     stage: Stage,
 }
 
-/// Each stage takes a step of the sidecar, so that writes and faults come between them.
+/// Each stage takes one step of the sidecar, so that writes and faults can happen between the
+/// stages.
 #[derive(Clone, Copy)]
 enum Stage {
     FirstLook,
     SecondLook,
-    /// The replica at this place in the order repairs its store.
+    /// The replica at this index in the `CompareOrder` repairs its store.
     Repair(usize),
 }
 
@@ -70,7 +73,8 @@ impl Node {
         (order.pod_uid == self.uid).then_some(order)
     }
 
-    /// The order, if the node takes part: in a comparison while it serves, and in a merge while it has no proof.
+    /// The operator's `CompareOrder`, if the node can take part. A comparison needs a node that
+    /// serves, and a merge needs a node without a proof.
     fn compare_work(&self) -> Option<&CompareOrder> {
         let life = self.life()?;
         self.compare_order().filter(|order| match order.merge {
@@ -99,7 +103,7 @@ impl Node {
 }
 
 impl Ring {
-    /// Takes the next step of the round that this node leads.
+    /// Advances the round of comparison that this node leads by one stage.
     pub(super) fn compare(&mut self, node: usize) {
         let (now, pod) = (self.now, &self.nodes[node]);
         let work = pod.compare_work().filter(|it| it.leader == pod.name);
@@ -132,7 +136,8 @@ impl Ring {
         };
         let outcome = match round.order.merge {
             _ if work.as_ref() == Some(&round.order) => self.advance(node, &mut round),
-            // The operator repeats the order when it reaches all replicas again.
+            // Drop an interrupted merge without a result. The operator orders it again when it
+            // reaches all replicas.
             Some(_) => return,
             None => Some(Err(broken("Withdrawn", "the order has ended".to_owned()))),
         };
@@ -157,7 +162,7 @@ impl Ring {
         }
     }
 
-    /// The outcome, once the round has ended.
+    /// Runs the next stage. Returns the outcome if the round has ended.
     fn advance(&mut self, node: usize, round: &mut Round) -> Option<Result<(), Broken>> {
         let timeout = self.nodes[node].life()?.desired()?.engine.timeout_ms;
         let ripe_at = round.keys.ripe_at(settle_time(SETTLE, ms(timeout.into())));
@@ -200,7 +205,8 @@ impl Ring {
         None
     }
 
-    /// The replicas of an order, if all of them answer this node.
+    /// The nodes of the replicas that the `CompareOrder` lists. Fails unless this node can reach
+    /// all of them.
     fn reach_replicas(&self, node: usize, order: &CompareOrder) -> Result<Vec<usize>, Broken> {
         let answers = |it: &usize| {
             let other = &self.nodes[*it];

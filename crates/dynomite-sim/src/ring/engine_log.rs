@@ -1,4 +1,5 @@
-//! The engines' log lines. They go into the transcript, and show which paths a run has taken.
+//! Captures the engines' log lines. They go into the transcript, and show which code paths a run
+//! has reached.
 
 use std::cell::RefCell;
 use std::fmt::{self, Write as _};
@@ -11,7 +12,8 @@ use tracing::{Event, Level, Metadata, Subscriber};
 use super::Ring;
 
 const LEADS: &str = "this replica leads";
-/// A replica records that the ring goes on without writes that it may have committed.
+/// The log lines of a *takeover*: a replica continues without writes that the ring may have
+/// committed, and records that possible loss.
 const TAKEOVERS: [&str; 2] = [
     "this replica leads without replicas that may have later writes",
     "no other replica has data: the order begins again with this store",
@@ -24,7 +26,8 @@ struct Line {
 }
 
 thread_local! {
-    /// A run has one thread, and calls one engine at a time.
+    /// The lines of the engine that was called last. A run has one thread and calls one engine at a
+    /// time, so the lines of different engines do not mix.
     static LINES: RefCell<Vec<Line>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -68,7 +71,7 @@ pub(super) fn listen() {
     ONCE.call_once(|| {
         tracing::subscriber::set_global_default(Listener).expect("nothing else listens");
     });
-    // A run that has panicked may have left lines.
+    // Discard the lines that an earlier run on this thread may have left when it panicked.
     LINES.take();
 }
 
@@ -78,7 +81,7 @@ impl Ring {
             self.say(format!("{}: {message}{fields}", self.nodes[node].name));
             self.reach(&message);
             self.elections += usize::from(message == LEADS && fields != " term=0");
-            // An engine whose store is down tries in vain.
+            // An engine whose store is down may log a takeover, but cannot complete it.
             if TAKEOVERS.contains(&message.as_str()) && self.nodes[node].store.is_some() {
                 self.note_takeover(node);
             }

@@ -1,4 +1,5 @@
-//! What the stores had at the moments that may explain a lost write. Only judges read this.
+//! Records what the stores contained at each event that may explain a lost write. Only the oracles
+//! read these records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,37 +13,39 @@ use crate::time::ms;
 
 /// The operator learns of a partition within this time.
 const NOTICED: Duration = ms(5000);
-/// The operator lets one side copy within this time.
+/// After replicas have diverged, the operator makes one side copy the other within this time.
 const APART: Duration = ms(90_000);
 
-/// A node has ended against its will, or has lost its data.
+/// A node has crashed or was killed, or has lost its data.
 pub(crate) struct NodeFailure {
     pub(crate) token: Option<Token>,
     pub(crate) node: String,
     pub(crate) at: Duration,
-    /// It explains no write that was sent before this time.
+    /// The failure excuses only writes that were sent at this time or later.
     pub(crate) explains_since: Duration,
-    /// Whether it has been without a majority ever since its ring was created.
+    /// Whether the node has never had a majority since its ring was created.
     pub(crate) was_always_alone: bool,
     pub(crate) keys: Keys,
-    /// The keys that a power cut has left in its files.
+    /// If the failure was a power cut, the keys that were left in the node's files.
     pub(crate) synced: Option<Keys>,
-    /// The keys of each replica that goes on.
+    /// The keys of each surviving replica.
     pub(crate) survivors: Vec<Keys>,
 }
 
-/// A replica leads without replicas that may have later writes, and says so.
+/// A replica has become the leader without replicas that may have later writes, and has logged
+/// that.
 pub(crate) struct Takeover {
     pub(crate) token: Token,
     pub(crate) keys: Keys,
-    /// The keys of each replica that could have helped it.
+    /// The keys of each other replica that was reachable and healthy, so that the new leader could
+    /// have got its writes.
     pub(crate) helpers: Vec<Keys>,
 }
 
-/// A store has executed an append to a list or a stream as a primary.
+/// A store has executed an append to a list or a stream in the role of a primary.
 pub(crate) struct Append {
     pub(crate) result: Value,
-    /// The key at the other replicas at that moment.
+    /// The values of the same key at the other replicas at that moment.
     pub(crate) elsewhere: Vec<Value>,
 }
 
@@ -68,7 +71,8 @@ impl Evidence {
         self.flushed_at = Some(now);
     }
 
-    /// The failures since the one with this number were a power cut, which has left these keys.
+    /// Marks the failures from the index `first` on as a power cut, after which the files had the
+    /// keys `synced`.
     pub(super) fn note_power_cut(&mut self, first: usize, synced: &Keys) {
         for failure in &mut self.failures[first..] {
             failure.synced = Some(synced.clone());
@@ -81,15 +85,17 @@ impl Evidence {
 }
 
 impl Ring {
-    /// The other replicas of a node, in all datacenters, whose data counts.
+    /// The other replicas of a node, in all datacenters, whose data the ring relies on.
     fn other_holders(&self, node: usize) -> impl Iterator<Item = &Node> {
         let others = self.all().filter(move |it| *it != node);
         let others = others.map(|it| &self.nodes[it]);
         others.filter(move |it| it.token() == self.nodes[node].token() && it.holds_data())
     }
 
-    /// A classical node without a volume passes nothing on when it leaves, and neither can the only replica. The
-    /// operator must not roll such a node while it has the last copy of a write, as far as the operator can know.
+    /// Records a graceful shutdown that still loses data. A classical node without a volume hands
+    /// over no writes when it stops, and the only replica has no peer to hand them to. The operator
+    /// must not roll such a node while it has the last copy of a write. So a roll excuses only
+    /// writes that were too recent for the operator to know about.
     pub(super) fn note_orderly_end(&mut self, node: usize) {
         let pod = &self.nodes[node];
         let is_loss = pod.disk.desired.as_ref().is_some_and(|it| {
@@ -106,7 +112,8 @@ impl Ring {
         }
     }
 
-    /// Notes since when a node's log exists, and whether the node is apart from the other replicas.
+    /// Records when a node's log began, whether the node has diverged from the other replicas, and
+    /// whether it leads without a majority.
     pub(super) fn note_order(&mut self, node: usize, order: Option<&OrderFacts>) {
         let (pod, position) = (&mut self.nodes[node], order.and_then(|it| it.position));
         if order.is_some_and(|it| it.apart || it.needs_copy) {
@@ -125,8 +132,9 @@ impl Ring {
         }
     }
 
-    /// A node is about to copy or to stop, and cannot join its leader. "When no merge is possible" in
-    /// `docs/reference/recovery.md` names the causes.
+    /// Called when a node is about to make a full copy or to stop. Records a failure if the node
+    /// has diverged from its leader, for a cause that prevents a merge. "When no merge is possible"
+    /// in `docs/reference/recovery.md` lists the causes.
     pub(super) fn note_end_of_proof(&mut self, node: usize) {
         let (pod, evidence) = (&self.nodes[node], &self.evidence);
         let is_recent = |at: Duration| self.now < at + APART;
@@ -136,11 +144,14 @@ impl Ring {
         let has_cause = replicas.any(|it| self.reaches_only_restarted(it))
             || evidence.flushed_at.is_some_and(is_recent)
             || self.log_bytes.is_some()
-            // See "With a home" in `docs/reference/datacenters.md`.
+            // A datacenter that is not the home may discard its diverged writes. See "With a home"
+            // in `docs/reference/datacenters.md`.
             || pod.datacenter != self.home;
-        // The operator acts on an earlier report, and a pod that leaves still waits for its merge.
+        // Use the time at which the pod began to terminate: the operator decided on an earlier
+        // report, and the pod has waited for its merge since then.
         let decided = pod.terminating.unwrap_or(self.now);
-        // A leader that no replica can join does not call itself apart.
+        // A leader does not report itself as diverged, even if no replica can join it. So it also
+        // counts as diverged if all other replicas report that.
         let others = self.other_holders(node).map(|it| it.apart_at);
         let apart_at = pod.apart_at.max(others.min().flatten());
         if has_cause && apart_at.is_some_and(|it| decided < it + NOTICED) {
@@ -148,8 +159,8 @@ impl Ring {
         }
     }
 
-    /// Whether a node was cut off a short time ago or has written alone, and each replica that it reaches has
-    /// begun a new log since then.
+    /// Whether a node was recently cut off or has led without a majority, and every replica that it
+    /// reaches has started a new log since then. Their logs then have no common entry for a merge.
     fn reaches_only_restarted(&self, node: usize) -> bool {
         let pod = &self.nodes[node];
         let is_recent = |it: &Duration| self.now < pod.cut_until.max(*it) + APART;
@@ -171,12 +182,13 @@ impl Ring {
         reached.peek().is_some() && reached.all(has_restarted)
     }
 
-    /// A node ends against its will, or must give up its data.
+    /// Records that a node has crashed, or must discard its data.
     pub fn note_failure(&mut self, node: usize) {
         self.note_loss_since(node, Duration::ZERO);
     }
 
-    /// The operator has given up on a node at `ordered`, and has recorded that in the same pass.
+    /// Records the loss of a node that the operator has removed at the time `ordered`. The failure
+    /// is backdated, because the operator has recorded the loss in the status in that same pass.
     pub(super) fn note_removal(&mut self, node: usize, ordered: Duration) {
         self.note_failure(node);
         if let Some(failure) = self.evidence.failures.last_mut() {
@@ -204,12 +216,13 @@ impl Ring {
         self.evidence.failures.push(failure);
     }
 
-    /// Whether a node that is cut off may leave or copy without its merge, by "A pod that leaves" in
-    /// `docs/reference/recovery.md`. The operator has decided at `ordered`.
+    /// Whether a node that is cut off may stop or make a full copy although its writes were not
+    /// merged. See "A pod that leaves" in `docs/reference/recovery.md`. `ordered` is the time of
+    /// the operator's decision.
     pub(super) fn has_outlasted_wait(&self, node: usize, ordered: Duration) -> bool {
         let pod = &self.nodes[node];
         let wait = (pod.disk.desired.as_ref()).and_then(|it| it.desired_order()?.wait);
-        // A removed rack gets no merge even if its network heals while its pods end.
+        // A removed rack gets no merge, even if its network heals while its pods terminate.
         let is_removed = pod.is_removed() && ordered < pod.cut_until + NOTICED;
         (pod.cut_at.or(pod.parted_at.filter(|_| is_removed))).is_some_and(|cut| {
             pod.is_deleted_by_person

@@ -1,11 +1,11 @@
-//! Partitions and frozen processes, and their ends.
+//! Injects and heals network partitions and frozen processes.
 
 use super::network::Part;
 use super::{Freeze, Node, Ring};
 use crate::time::ms;
 
 impl Ring {
-    /// Nothing arrives from one node at another; the other direction still works.
+    /// Blocks all packets from one node to another. The other direction still works.
     pub fn block(&mut self, from: usize, to: usize) {
         self.say(format!(
             "nothing arrives from {} at {}",
@@ -14,7 +14,8 @@ impl Ring {
         self.network.blocked.insert((from, to));
     }
 
-    /// The connections that one node opens to another lose their data, as behind a broken proxy.
+    /// The connections that one node opens to another are accepted but carry no data, as behind a
+    /// broken proxy.
     pub fn block_dials(&mut self, from: usize, to: usize) {
         self.say(format!(
             "the connections from {} to {} lose their packets",
@@ -42,7 +43,7 @@ impl Ring {
         }
     }
 
-    /// The connections across the partition break, so what is on its way is lost.
+    /// Resets the connections that cross the partition. Their packets in flight are lost.
     pub(crate) fn break_blocked_connections(&mut self) {
         for (from, to) in self.network.blocked.clone() {
             self.break_connections(from, to);
@@ -60,7 +61,8 @@ impl Ring {
         self.release();
     }
 
-    /// Ends the faults of all nodes and ways, except those that concern one of these nodes.
+    /// Heals all faults of nodes and network links, except faults that involve one of the `broken`
+    /// nodes.
     pub(crate) fn heal_except(&mut self, broken: &[usize]) {
         let stays = |way: &(usize, usize)| broken.contains(&way.0) || broken.contains(&way.1);
         self.network.blocked.retain(stays);
@@ -73,7 +75,7 @@ impl Ring {
         self.release();
     }
 
-    /// Whether the node, or a way to it, has a fault that lasts.
+    /// Whether the node, or a network link to or from it, has a lasting fault.
     pub(crate) fn is_troubled(&self, node: usize) -> bool {
         let pod = &self.nodes[node];
         pod.freeze != Freeze::Nothing
@@ -120,8 +122,9 @@ impl Ring {
         }
     }
 
-    /// Kubernetes gives a pod up, although its machine only stands still. The pod keeps its connections
-    /// and its clients, and gets a new number, which is returned. The node is left without pod and volume.
+    /// Simulates that Kubernetes deletes a pod by force while its machine is only frozen. The
+    /// orphaned pod keeps its connections and its clients, and gets a new node index, which is
+    /// returned. The old index is left without a pod and a volume.
     pub fn orphan_pod(&mut self, node: usize) -> usize {
         self.freeze(node, Freeze::Pod);
         self.note_failure(node);

@@ -1,4 +1,5 @@
-//! The sidecar's checks of store and engine. Its `PING` passes through the real engine.
+//! Simulates the sidecar's health checks of the store and the engine. The sidecar's `PING` passes
+//! through the real engine.
 
 use std::time::Duration;
 
@@ -11,19 +12,19 @@ use super::{Freeze, Ring};
 use crate::mutation::Without;
 use crate::time::ms;
 
-/// The default of `spec.health`, which no scenario changes.
+/// The default timeout in `spec.health`, which no scenario changes.
 const TIMEOUT: Duration = ms(1000);
 const REFUSED: &str = "cannot be reached: refused";
 
 #[derive(Default)]
 pub(super) struct Checks {
-    /// When the open check of a frozen store times out.
+    /// When the pending check of a frozen store times out.
     store_due: Option<Duration>,
-    /// When the open `PING` times out.
+    /// When the pending `PING` times out.
     ping_due: Option<Duration>,
     wire: Option<usize>,
     reply: Vec<u8>,
-    /// The engine's last role in the transcript.
+    /// The engine's role as it was last written to the transcript.
     role: String,
 }
 
@@ -124,7 +125,7 @@ impl Ring {
         }
     }
 
-    /// Takes bytes of the reply to `PING`; `None` is the end of the connection.
+    /// Receives bytes of the reply to `PING`. `None` means that the connection was closed.
     pub(super) fn take_pong(&mut self, node: usize, bytes: Option<&[u8]>) {
         let Some(checks) = self.sidecar(node).map(|it| &mut it.checks) else {
             return;
@@ -133,12 +134,13 @@ impl Ring {
             Some(bytes) => checks.reply.extend_from_slice(bytes),
             None => checks.wire = None,
         }
-        let has_all_confirmed = bytes.is_none() || checks.reply.ends_with(b"\n");
-        if checks.ping_due.take_if(|_| has_all_confirmed).is_none() {
+        let is_complete = bytes.is_none() || checks.reply.ends_with(b"\n");
+        if checks.ping_due.take_if(|_| is_complete).is_none() {
             return;
         }
         let reply = String::from_utf8_lossy(&checks.reply);
-        // A store that cannot save still serves reads.
+        // `MISCONF` counts as healthy, because a store that cannot save its files still serves
+        // reads.
         let answer = if reply.starts_with("+PONG") || reply.starts_with("-MISCONF") {
             PingAnswer::Pong
         } else {

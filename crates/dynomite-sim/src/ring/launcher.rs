@@ -1,4 +1,5 @@
-//! The containers of a pod, and the launchers that start and stop store and engine in them.
+//! The containers of a pod. Each has a *launcher*, the process that starts and stops the store or
+//! the engine at the sidecar's request.
 
 use std::time::Duration;
 
@@ -43,7 +44,7 @@ impl Ring {
         self.start_containers(node);
     }
 
-    /// The whole pod disappears at once, and only the volume stays.
+    /// Removes the whole pod at once. Only its volume remains.
     pub fn remove_pod(&mut self, node: usize) {
         self.close_all(node, Part::Sidecar);
         for name in PROCESSES {
@@ -65,8 +66,8 @@ impl Ring {
         };
     }
 
-    /// Ends a pod as the kubelet does: store and engine first, then the sidecar. Returns whether the
-    /// pod has ended; call it again until then.
+    /// Terminates a pod as the kubelet does: first the store and the engine, then the sidecar.
+    /// Returns whether the pod has exited; call it again until then.
     pub(crate) fn terminate_pod(&mut self, node: usize, grace: Duration) -> bool {
         if self.nodes[node].terminating.is_none() {
             for name in PROCESSES {
@@ -87,8 +88,8 @@ impl Ring {
         pod.exited || self.now >= since + grace || (stopped && pod.sidecar.is_none())
     }
 
-    /// Starts the sidecar and the containers that are due. Containers wait for their configuration
-    /// files.
+    /// Starts the sidecar and the containers whose start time has come. A container also waits
+    /// until the sidecar has written its configuration files.
     pub(super) fn start_containers(&mut self, node: usize) {
         let pod = &self.nodes[node];
         let is_new =
@@ -164,14 +165,14 @@ impl Ring {
         Some(Event::Process(name, event))
     }
 
-    /// The store gets `SIGTERM`, and writes its files before it ends.
+    /// The store gets `SIGTERM`, and writes its files before it exits.
     pub(super) fn stop_store(&mut self, node: usize) -> Option<Event> {
         self.nodes[node].durable_at = self.now;
         self.note_orderly_end(node);
         self.exit(node, ProcessName::Store, "exit status 0")
     }
 
-    /// Ends a process, and returns its launcher's message.
+    /// Makes a process exit, and returns the event with which its launcher reports that.
     pub(super) fn exit(&mut self, node: usize, name: ProcessName, how: &str) -> Option<Event> {
         self.nodes[node].incarnation(name)?;
         self.end_process(node, name);
@@ -202,7 +203,7 @@ impl Ring {
         }
     }
 
-    /// A process dies, and its launcher says so.
+    /// Kills a process. Its launcher reports the exit to the sidecar.
     pub fn kill_process(&mut self, node: usize, name: ProcessName) {
         self.say(format!(
             "the {} of {} is killed",
@@ -215,7 +216,7 @@ impl Ring {
         }
     }
 
-    /// A container goes, launcher and process, and stays away for a time.
+    /// Kills a container with its launcher and its process. It stays down for the time `away`.
     pub(crate) fn kill_container(&mut self, node: usize, name: ProcessName, away: Duration) {
         self.note_crash(node, name);
         self.end_process(node, name);

@@ -1,8 +1,8 @@
 //! The nodes of a ring, their network and their clients, driven by one queue of timers.
 //!
 //! Each node has a real [`Engine`](dynomite_engine::Engine), a real
-//! [`Lifecycle`](dynomite_lifecycle::Lifecycle) and a model store. The ring knows no Kubernetes:
-//! its caller starts the pods and sends the documents.
+//! [`Lifecycle`](dynomite_lifecycle::Lifecycle) and a model store. The ring does not include
+//! Kubernetes: its caller starts the pods and sends them their desired documents.
 
 mod archiver;
 mod bucket;
@@ -56,15 +56,15 @@ enum Timer {
     StoreTick(usize),
     Sidecar(usize),
     Volume(usize),
-    /// Packets may have arrived at one end of a wire.
+    /// Packets may have arrived at one end of a *wire*, which is a simulated TCP connection.
     Arrival(usize, usize),
     /// The second attempt to connect a wire.
     Knock(usize),
-    /// Sidecars open the channels that they lack.
+    /// The sidecars open any missing channels to other datacenters.
     Channels,
 }
 
-/// The longest times that the imitated IO takes, in milliseconds.
+/// The maximum durations of the simulated IO, in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pace {
     /// A sidecar carries out a command of its lifecycle.
@@ -86,45 +86,48 @@ pub struct Ring {
     pub network: Network,
     pub(crate) bucket: Bucket,
     pub pace: Pace,
-    /// Whether engines start NORMAL, or else on standby.
+    /// Whether engines start in the state `NORMAL`. Otherwise they start on standby.
     pub starts_normal: bool,
     /// The databases over which random requests spread their keys.
     pub databases: &'static [u8],
     /// All requests of clients, with their replies.
     pub operations: Vec<Operation>,
-    /// Where each history but the first begins: its first operation, and the time.
+    /// For each history after the first: the index of its first operation, and its start time.
     history_starts: Vec<(usize, Duration)>,
     pub(crate) evidence: Evidence,
-    /// Warm-ups that began.
+    /// The number of warm-ups that have begun to copy a donor.
     pub copies: usize,
-    /// Warm-ups that began with a donor in another datacenter.
+    /// How many of those warm-ups had a donor in another datacenter.
     pub(crate) distant_copies: usize,
-    /// Warm-ups that ended.
+    /// The cutovers of the warm-ups that have finished.
     pub commits: Vec<Commit>,
-    /// The complaints of all stores.
+    /// The errors that the model stores have detected.
     pub complaints: Vec<String>,
     /// The transcript.
     pub log: Vec<String>,
-    /// The messages of engines, and the reasons of sidecars and operators, that have occurred.
+    /// The engines' log messages, and the reasons of sidecars and operators, that have occurred in
+    /// this run.
     pub(crate) reached: BTreeSet<String>,
     /// How many elections were won.
     pub(crate) elections: usize,
-    /// The engines' limit for their logs, if it is lower than the product's.
+    /// The size limit of the engines' logs, if it is lower than the product's default.
     pub(crate) log_bytes: Option<u64>,
     /// Whether the stores have the module Search.
     pub(crate) has_search: bool,
     without: Without,
     map: Option<RingMap>,
-    /// The group of the first node, which must hold databases 1 to 15.
+    /// The token of the first node, whose replicas must hold databases 1 to 15.
     first_group: Option<Token>,
     clients: Vec<Client>,
-    /// The latest wire between each two replicas in different datacenters.
+    /// For each pair of replicas in different datacenters, the wire of their latest channel.
     channels: BTreeMap<(usize, usize), usize>,
-    /// Whether the operators read link Secrets, and only nodes with a link reach another datacenter.
+    /// If true, the operators read link Secrets, and only nodes that have a link can reach another
+    /// datacenter.
     pub(crate) needs_links: bool,
-    /// The datacenter that a person has last named as the home.
+    /// The datacenter that an administrator has last set as the home.
     pub(crate) home: usize,
-    /// From `DYNOMITE_TEST_TRACE`: 1 prints the transcript at once, 2 also every message.
+    /// From `DYNOMITE_TEST_TRACE`: 1 prints each line of the transcript immediately, and 2 also
+    /// prints every network message.
     verbosity: u8,
     queue: BTreeMap<(Duration, u64), Timer>,
     timers: u64,
@@ -207,7 +210,7 @@ impl Ring {
             .position(|it| it.has_pod() && (it.address == host || it.name == label))
     }
 
-    /// Lets time pass.
+    /// Advances the simulated time, and fires the timers that become due.
     pub fn run(&mut self, time: Duration) {
         let end = self.now + time;
         self.date_cuts();
@@ -253,7 +256,8 @@ impl Ring {
         }
     }
 
-    /// Calls a store if it runs, and carries out its actions.
+    /// Calls `act` on a node's store if the store is running, and then performs the IO that the
+    /// store has requested.
     pub fn with_store(&mut self, node: usize, act: impl FnOnce(&mut Store)) {
         let Node {
             store: Some(store),
@@ -285,7 +289,8 @@ impl Ring {
         self.nodes[node].keys()
     }
 
-    /// The first key in which two running replicas differ. Expiry times count only with equal clocks.
+    /// Describes the first key in which two running replicas differ. Exact expiry times are
+    /// compared only if `equal_clocks` is true.
     pub fn difference(&self, equal_clocks: bool) -> Option<String> {
         self.difference_except(&BTreeSet::new(), equal_clocks)
     }

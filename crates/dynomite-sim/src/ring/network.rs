@@ -1,7 +1,8 @@
-//! Connections that keep their order, with random delays.
+//! The simulated network. A *wire* is a TCP connection, which delivers packets in order and with
+//! random delays.
 //!
-//! Packets for a frozen process, or across a partition, wait as they do in TCP: they arrive late
-//! unless an end gives the connection up.
+//! Packets for a frozen process, or across a partition, are held as in TCP: they arrive late,
+//! unless one end closes the connection first.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
@@ -14,10 +15,10 @@ use super::{Ring, Timer};
 use crate::store::{Action, Store};
 use crate::time::ms;
 
-/// TCP repeats an unanswered attempt to connect after this time. The server gives up after twice
-/// this time.
+/// TCP repeats an unanswered attempt to connect after this time. The engine's connect timeout is
+/// twice this time.
 const CONNECT_AGAIN: Duration = ms(1000);
-/// TCP sends a lost packet again after this time, which doubles with each further loss.
+/// TCP retransmits a lost packet after this time, which doubles with each further loss.
 const SEND_AGAIN: Duration = ms(200);
 const LONGEST_DELAY: Duration = ms(5000);
 
@@ -36,14 +37,15 @@ enum Packet {
     Opened,
     Bytes(Bytes),
     Closed,
-    /// The end's own system gives the connection up; no partition delays that.
+    /// The kernel at this end aborts the connection. The event is local, so a partition does not
+    /// delay it.
     Failed,
 }
 
 struct End {
     node: usize,
     part: Part,
-    /// An engine's name for the connection.
+    /// The id by which an engine knows the connection.
     conn: Option<Conn>,
     is_open: bool,
     is_paused: bool,
@@ -61,21 +63,22 @@ struct Wire {
 pub struct Network {
     /// The longest time that a message takes between two nodes.
     pub delay: Duration,
-    /// The percentage of packets between nodes that are lost and sent again.
+    /// The percentage of packets between nodes that are lost and retransmitted.
     pub loss_percent: u64,
     /// When the last packet was lost.
     pub(crate) lost_at: Option<Duration>,
-    /// Nothing arrives from the first node at the second node.
+    /// The pairs of nodes for which all packets from the first to the second are blocked.
     pub(super) blocked: BTreeSet<(usize, usize)>,
     /// The first node can open connections to the second node, but they carry no data.
     pub(super) dead_dials: BTreeSet<(usize, usize)>,
-    /// Ways with a longer delay than the usual delay.
+    /// The pairs of nodes whose maximum delay is longer than `delay`.
     pub slow: BTreeMap<(usize, usize), Duration>,
     /// How often any process has written to a connection.
     pub messages: usize,
     wires: Vec<Wire>,
     ends: HashMap<(usize, Conn), (usize, usize)>,
-    /// Ends with packets that are overdue.
+    /// The connection ends whose packets are due, but are held by a partition, a freeze or paused
+    /// reading.
     stuck: BTreeSet<(usize, usize)>,
 }
 
@@ -155,7 +158,7 @@ impl Ring {
         }
     }
 
-    /// Begins a connection, and returns its wire.
+    /// Opens a connection, and returns its wire.
     pub(super) fn dial(
         &mut self,
         from: (usize, Part),
@@ -167,7 +170,8 @@ impl Ring {
         wire
     }
 
-    /// Joins the feed addresses of two engines, as their sidecars do. Each engine first reads its greeting.
+    /// Connects the feed ports of two engines in different datacenters, as their sidecars do. Each
+    /// engine first receives its greeting.
     pub(super) fn splice(&mut self, nodes: [usize; 2], greetings: [Bytes; 2]) -> usize {
         let wire = self.lay_wire((nodes[0], Part::Engine), None, (nodes[1], Part::Engine));
         for (end, greeting) in greetings.into_iter().enumerate() {
@@ -206,7 +210,8 @@ impl Ring {
         let [from, to] = &mut self.network.wires[wire].ends;
         let listens = match to.part {
             Part::Store => self.nodes[to.node].is_exposed(),
-            // A leader that drains needs its store's connection to hand over.
+            // A draining engine refuses new connections, except from its own store, which a leader
+            // needs for its handover.
             Part::Engine => self.nodes[to.node]
                 .server
                 .as_ref()
@@ -231,7 +236,7 @@ impl Ring {
         }
     }
 
-    /// The latest attempt of an engine's link that is still open.
+    /// The latest connection attempt of an engine's link, among the attempts that are still open.
     pub fn attempt(&self, node: usize, link: LinkId) -> Option<Attempt> {
         let open = self.network.ends.keys().filter_map(|end| match *end {
             (at, Conn::Link(id, attempt)) if (at, id) == (node, link) => Some(attempt),
@@ -279,7 +284,7 @@ impl Ring {
         self.enqueue(wire, to, delay + self.distance(way.0, way.1), packet);
     }
 
-    /// Draws whether one packet is lost.
+    /// Decides at random whether one packet is lost.
     pub(crate) fn is_lost(&mut self) -> bool {
         let percent = self.network.loss_percent;
         let is_lost = percent > 0 && self.random.below(100) < percent;
@@ -304,7 +309,7 @@ impl Ring {
         }
     }
 
-    /// Hands an end the packets that are due.
+    /// Delivers the packets that are due at one end of a wire.
     pub(super) fn arrive(&mut self, wire: usize, to: usize) {
         loop {
             let ends = &self.network.wires[wire].ends;
@@ -345,7 +350,7 @@ impl Ring {
         }
     }
 
-    /// Lets overdue packets go on, after a partition or a freeze has ended.
+    /// Resumes the delivery of held packets, after a partition or a freeze has ended.
     pub(super) fn release(&mut self) {
         for (wire, end) in std::mem::take(&mut self.network.stuck) {
             let delay = self.random.millis(30);
@@ -461,7 +466,7 @@ impl Ring {
         self.post(wire, 1 - end, Packet::Closed);
     }
 
-    /// Closes all connections of a process that has ended.
+    /// Closes all connections of a process that has exited.
     pub(super) fn close_all(&mut self, node: usize, part: Part) {
         for wire in 0..self.network.wires.len() {
             for at in 0..2 {
@@ -473,14 +478,15 @@ impl Ring {
         }
     }
 
-    /// Breaks the connections that one node has made to another. Each direction loses its last
-    /// packets, and each end learns of the break at a moment of its own.
+    /// Resets the connections that one node has opened to another. Each direction loses some of its
+    /// last packets, and each end notices the reset at a different time.
     pub fn break_connections(&mut self, from: usize, to: usize) {
         self.say(format!(
             "the connections from {} to {} break",
             self.nodes[from].name, self.nodes[to].name
         ));
-        // An engine that loses its store's connection no longer knows what that store has.
+        // This breaks the engine's connection to its own store. That counts as a failure, because
+        // the engine then cannot know which writes the store has executed.
         if from == to {
             self.note_failure(from);
         }

@@ -17,12 +17,12 @@ use super::slowdown::Slowdown;
 use super::volume::Disk;
 use crate::store::{Keys, Store, StoreFiles};
 
-/// The processes of a node that stand still. Their clocks go on.
+/// Which processes of a node are frozen. Their clocks keep running.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Freeze {
     #[default]
     Nothing,
-    /// The store answers nothing, but uses processor time.
+    /// The store does not answer, but uses CPU time.
     BusyStore,
     Store,
     Pod,
@@ -32,36 +32,39 @@ pub enum Freeze {
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Node {
     pub name: String,
-    /// The number of its datacenter.
+    /// The index of the node's datacenter.
     pub(crate) datacenter: usize,
     pub disk: Disk,
-    /// How far the machine's clock is off, milliseconds.
+    /// The offset of the machine's clock, in milliseconds.
     pub clock_ms: i64,
     /// The pod's UID; empty without a pod.
     pub uid: String,
     pub(crate) address: String,
     pub(crate) has_newer_image: bool,
-    /// Whether sidecar and engine report as a release without databases does.
+    /// Whether the sidecar and the engine report like an older release, which supports only
+    /// database 0.
     pub(crate) is_earlier_release: bool,
-    /// Since when the pod is told to end.
+    /// The time at which the pod began to terminate.
     pub(crate) terminating: Option<Duration>,
-    /// Whether the sidecar has ended after the other containers.
+    /// Whether the sidecar has exited, which it does after the other containers.
     pub exited: bool,
-    /// Whether the pod leaves without the operator's consent.
+    /// Whether an administrator has deleted the pod, and not the operator.
     pub(crate) is_deleted_by_person: bool,
-    /// Whether its volume claim is deleted, so that its files end with the pod.
+    /// Whether the volume claim is deleted, so that the files are lost with the pod.
     pub(crate) loses_volume: bool,
-    /// When its engine last said that it cannot join the log of another leader.
+    /// When the engine last reported that it has diverged, which means that it cannot join the log
+    /// of another leader.
     pub(super) apart_at: Option<Duration>,
-    /// Since when some way to it is cut.
+    /// Since when a network link to or from the node is blocked.
     pub(super) cut_at: Option<Duration>,
-    /// The base of its log, and when that log began or got that base.
+    /// The id of the base data on which the node's log builds, and when the log began or got that
+    /// base.
     pub(super) log_base: (Option<u64>, Duration),
-    /// From when until when it last led without a majority.
+    /// The start and the end of the last period in which the node led without a majority.
     pub(super) led_alone: Option<(Duration, Duration)>,
-    /// When the last cut or freeze began.
+    /// When the node's last partition or freeze began.
     pub(super) parted_at: Option<Duration>,
-    /// The last time at which it was cut off.
+    /// The last time at which the node was cut off.
     pub(super) cut_until: Duration,
     pub(super) freeze: Freeze,
     pub(super) slowdown: Option<Slowdown>,
@@ -72,11 +75,11 @@ pub struct Node {
     pub(super) launchers: [Launcher; 2],
     pub(super) server: Option<Box<Server>>,
     pub(super) store: Option<Store>,
-    /// The run of the store whose socket lies where the engine looks.
+    /// The `run_id` of the store whose socket is at the path to which the engine connects.
     pub(super) socket: Option<String>,
-    /// Until when the store reads its files.
+    /// The time at which the store has finished loading its files.
     pub(super) loaded_at: Duration,
-    /// From when on the store's files hold its last copy.
+    /// The time at which the data of the last full copy is in the store's files.
     pub(crate) durable_at: Duration,
 }
 
@@ -88,7 +91,7 @@ impl Node {
         }
     }
 
-    /// Whether its rack has stopped counting.
+    /// Whether the node's rack was dropped from the quorum.
     pub(crate) fn is_removed(&self) -> bool {
         let desired = self.disk.desired.as_ref();
         desired.is_some_and(|it| {
@@ -120,7 +123,7 @@ impl Node {
         self.facts().rescale.map_or_default(|it| *it)
     }
 
-    /// The desired state that the node has saved.
+    /// The desired state of a rescale, as the node has saved it.
     pub fn desired_rescale(&self) -> Option<&DesiredRescale> {
         self.disk.record.rescale.as_ref()
     }
@@ -138,7 +141,7 @@ impl Node {
         self.store.as_ref().is_some_and(|it| it.syncs)
     }
 
-    /// The keys of the store; none while it is down.
+    /// The keys of the store; empty while the store is down.
     pub fn keys(&self) -> &Keys {
         static NONE: Keys = Keys::new();
         self.store.as_ref().map_or(&NONE, |store| &store.data.keys)
@@ -152,7 +155,8 @@ impl Node {
         }
     }
 
-    /// The name of a process's run; `None` while the process is down.
+    /// The id of this run of a process, which changes with each restart. `None` while the process
+    /// is down.
     pub(crate) fn incarnation(&self, name: ProcessName) -> Option<&str> {
         Some(match name {
             ProcessName::Store => &self.store.as_ref()?.run_id,
@@ -164,7 +168,8 @@ impl Node {
         self.incarnation(name).is_some()
     }
 
-    /// Whether the engine can connect to the store. The socket of an earlier run refuses that.
+    /// Whether the engine can connect to the store. A socket that is left from an earlier run of
+    /// the store refuses connections.
     pub(super) fn is_exposed(&self) -> bool {
         self.socket.is_some() && self.socket.as_deref() == self.incarnation(ProcessName::Store)
     }
@@ -174,12 +179,12 @@ impl Node {
         self.is_exposed() && self.engine().map(Engine::state) == Some(RunState::Normal)
     }
 
-    /// The token in the node's document.
+    /// The token in the node's desired document.
     pub(crate) fn token(&self) -> Option<Token> {
         Some(self.disk.desired.as_ref()?.node.token)
     }
 
-    /// Whether the node's document tells it to serve.
+    /// Whether the node's desired document tells it to serve.
     pub(crate) fn has_serve_order(&self) -> bool {
         self.disk.desired.as_ref().is_some_and(|it| it.serve)
     }
@@ -202,12 +207,13 @@ impl Node {
             .is_some_and(|it| it.kind != ProofKind::Unproven)
     }
 
-    /// Whether the ring relies on the store's data. That goes on while the sidecar is down.
+    /// Whether the ring relies on the store's data. That stays true while the sidecar is down.
     pub(crate) fn holds_data(&self) -> bool {
         self.store.is_some() && self.server.is_some() && (self.reads() || self.is_proven())
     }
 
-    /// Whether the node was told to give up the proof that it has.
+    /// Whether the operator has told the node to discard its current proof, and so to warm up
+    /// again.
     pub fn is_distrusted(&self) -> bool {
         let desired = self.disk.desired.as_ref();
         let distrust = desired.and_then(|desired| desired.distrust.as_ref());
@@ -215,7 +221,7 @@ impl Node {
         distrust.is_some_and(|distrust| Some(distrust.proof_since) == since)
     }
 
-    /// The engine's state and its role in the order, in words.
+    /// The engine's state and its replication role, as text for the transcript.
     pub fn role(&self) -> String {
         let facts = self.facts();
         let flags = [
@@ -243,7 +249,7 @@ impl Node {
         )
     }
 
-    /// The role, with the position in the order.
+    /// The node's name and [`Self::role`], with its position in the log.
     pub fn describe(&self) -> String {
         let position = self.facts().position.map(|it| {
             let (term, leader) = (it.term.election(), it.term.leader % 1000);

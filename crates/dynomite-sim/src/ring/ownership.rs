@@ -1,4 +1,5 @@
-//! Which group truly owns a key: by the latest ring map that any node of the home has had.
+//! Which *group* (the replicas of one token) really owns a key. That follows from the latest ring
+//! map that any node of the home has had.
 
 use dynomite_api::Token;
 use dynomite_protocol::hash::Placement;
@@ -15,12 +16,13 @@ fn lists(map: &RingMap, group: Token) -> bool {
 }
 
 impl Ring {
-    /// `None` until the ring begins to change its size.
+    /// The latest ring map. `None` until the first rescale begins.
     pub fn map(&self) -> Option<&RingMap> {
         self.map.as_ref()
     }
 
-    /// A power cut can make all nodes forget that a move was completed. They then end its epoch again.
+    /// Updates the latest map. A map of the same epoch may replace it: a power cut can make all
+    /// nodes forget that a move was completed, and they then finish that epoch a second time.
     pub(super) fn note_maps(&mut self) {
         self.first_group = self.first_group.or_else(|| self.nodes.first()?.token());
         let maps = self
@@ -49,7 +51,8 @@ impl Ring {
         if let Some(map) = &self.map {
             return Some(Token(map.owners.group_of(place).0));
         }
-        // A new ring may shrink before it joins the home, and the volumes of its former nodes stay.
+        // Ignore nodes that their own map does not list. A new ring may shrink before it joins the
+        // home, and the volumes of its removed nodes remain.
         let ids = self.nodes.iter().filter_map(|node| {
             let map = node.desired_rescale().map(|it| &it.map);
             node.token()
@@ -58,20 +61,20 @@ impl Ring {
         ids.min_by_key(|id| id.0.wrapping_sub(place.0))
     }
 
-    /// Whether a group has a range, or databases that the clients use.
+    /// Whether a group owns a range of keys, or holds further databases that the clients use.
     pub(crate) fn owns_keys(&self, group: Token) -> bool {
         self.map.as_ref().is_none_or(|it| lists(it, group))
             || (self.databases != [0] && self.first_group == Some(group))
     }
 
-    /// A key as the replicas of its owner have it.
+    /// The value of a key, from the first replica of its owning group that has the key.
     pub fn item(&self, key: &str) -> Option<&Item> {
         let group = self.group_of(key);
         let mut replicas = self.nodes.iter().filter(|it| it.token() == group);
         replicas.find_map(|it| it.keys().get(key))
     }
 
-    /// Fails if a store has a key of another group, or a key that a move has kept for itself.
+    /// Fails if a store has a key of another group, or a temporary key that a move has left behind.
     pub fn check_no_foreign_key(&self) -> Result<(), String> {
         for node in &self.nodes {
             let is_foreign = |key: &&String| {

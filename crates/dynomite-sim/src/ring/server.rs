@@ -1,4 +1,5 @@
-//! The process around an engine: its configuration, its seeds provider, its admin port and its end.
+//! Simulates the server process around an engine: its configuration, its seeds provider, its admin
+//! port and its shutdown.
 
 use std::time::Duration;
 
@@ -27,11 +28,13 @@ use crate::time::{ms, unix_millis};
 
 /// How often an engine reads its seeds.
 const SEEDS_INTERVAL: Duration = ms(1000);
-/// The same while the ring changes its size.
+/// How often an engine reads its seeds during a rescale.
 const SEEDS_INTERVAL_WITH_TASK: Duration = ms(250);
-/// How long a sidecar prefers the operator's addresses after the last contact.
+/// For this long after its last contact with the operator, a sidecar prefers the peer addresses
+/// from the operator to those from DNS.
 const OPERATOR_FRESH: Duration = ms(30_000);
-/// A network that lets no merge through for this long has failed.
+/// If a terminating pod cannot get its writes merged for this long, that counts as a network
+/// failure, which excuses their loss.
 const MERGE_LIMIT: Duration = ms(29_000);
 
 const STATES: [(EngineState, RunState); 4] = [
@@ -50,10 +53,10 @@ pub(super) struct Server {
     pub(super) knows_failure: bool,
     pub(super) started: Duration,
     seeds_at: Duration,
-    /// When an idle engine slept through a tick.
+    /// The time of a tick that an idle engine has postponed.
     postponed_tick: Option<Duration>,
     provided: Option<Provided>,
-    /// After `SIGTERM`: when open requests are given up.
+    /// After `SIGTERM`: the deadline at which the engine exits even with open requests.
     stop_by: Option<Duration>,
 }
 
@@ -66,13 +69,13 @@ struct Provided {
     rescale: Option<DesiredRescale>,
 }
 
-/// The moment at which an engine took over from a donor.
+/// The cutover of a warm-up, at which an engine stops copying its donor and applies live writes.
 pub struct Commit {
-    /// What became of the held writes.
+    /// What happened to the live writes that the engine had buffered during the copy.
     pub held: Committed,
     /// The writes in the copy.
     pub donor: Received,
-    /// The writes in the copy, together with the held writes.
+    /// The writes in the copy, together with the buffered writes.
     pub own: Received,
 }
 
@@ -151,9 +154,11 @@ impl Ring {
 
     /// The engine gets `SIGTERM`.
     pub(super) fn stop_server(&mut self, node: usize, grace: Duration) {
-        // See "A pod that leaves" in `docs/reference/recovery.md`.
+        // Record whether this shutdown excuses lost writes. See "A pod that leaves" in
+        // `docs/reference/recovery.md`.
         let since = self.nodes[node].terminating;
-        // Nobody merges with a rack that has been removed, so only the operator waits for that.
+        // No replica merges the writes of a removed rack. So its pod does not wait for a merge, and
+        // only the operator's wait counts.
         let is_removed = self.nodes[node].is_removed();
         let has_waited = |since| {
             since + MERGE_LIMIT <= self.now
@@ -180,7 +185,7 @@ impl Ring {
             .stop_by
             .is_some_and(|end| self.now >= end || server.engine.is_drained())
         {
-            // The real server also waits for its volume before it ends.
+            // The real server also finishes its writes to the volume before it exits.
             self.end_volume_jobs(node);
             if let Some(event) = self.exit(node, ProcessName::Engine, "exit status 0") {
                 self.tell(node, event);
@@ -218,7 +223,8 @@ impl Ring {
         }
     }
 
-    /// Calls an engine if it runs, and carries out its outputs.
+    /// Calls `act` on a node's engine if the engine is running, and then performs the IO that the
+    /// engine has requested.
     pub fn with_engine<T>(
         &mut self,
         node: usize,
@@ -301,7 +307,7 @@ impl Ring {
         })
     }
 
-    /// Carries out a command at the engine's admin port.
+    /// Executes a sidecar's command, which a real sidecar would send to the engine's admin port.
     pub(super) fn administer(&mut self, node: usize, command: &Command) -> Result<(), String> {
         let mut commit = None;
         let outcome = self.with_engine(node, |engine, now| {
@@ -373,7 +379,8 @@ impl Ring {
     }
 }
 
-/// An engine knows all other commands of the model store without a greeting.
+/// The replies with which a store that has the Search module greets its engine. An engine knows all
+/// other commands of the model store without a greeting.
 fn greeting_with_search() -> Greeting {
     let names = ["getex", "lmpop", "ft.create", "ft.dropindex"];
     let described = names.map(|it| {

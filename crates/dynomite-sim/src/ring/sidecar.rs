@@ -1,4 +1,5 @@
-//! The sidecar's IO: it carries out what the real lifecycle decides, and decides nothing itself.
+//! Simulates the sidecar's IO. It executes what the real lifecycle decides, and decides nothing
+//! itself.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -25,7 +26,7 @@ use crate::time::{ms, shown};
 
 pub(super) struct Sidecar {
     pub(super) life: Lifecycle,
-    /// The lifecycle's outline after its last effect or health check.
+    /// The lifecycle's part of the node's report, as of its last effect or health check.
     pub(super) outline: Outline,
     pub(super) checks: Checks,
     pub(super) tunnel: Tunnel,
@@ -33,16 +34,16 @@ pub(super) struct Sidecar {
     pub(super) archiver: Option<Archiver>,
     pub(super) snapshot: Option<SnapshotJob>,
     pub(super) staging: Option<Staging>,
-    /// When the operator was last heard.
+    /// When the operator last contacted this sidecar.
     pub(super) heard_at: Option<Duration>,
-    /// The offset of its clock, milliseconds. The sidecar reads it at its start and then counts on
-    /// steadily.
+    /// The offset of the sidecar's clock, in milliseconds. A sidecar reads the wall clock once at
+    /// its start, and then uses a monotonic clock.
     pub(super) clock_ms: i64,
-    /// Which document it holds.
+    /// Identifies the desired document that the sidecar has.
     mark: Option<DesiredMark>,
     /// Since when the node is in its phase.
     since: Timestamp,
-    /// IO that has begun and not ended, with the earliest time of its end.
+    /// The IO operations in progress, each with the earliest time at which it completes.
     tasks: Vec<(Duration, Task)>,
     wake_at: Duration,
 }
@@ -100,7 +101,8 @@ impl Ring {
         self.nodes[node].sidecar.as_deref_mut()
     }
 
-    /// Hands the lifecycle an event, and the events that its effects cause at once.
+    /// Passes an event to the lifecycle, followed by any events that the resulting effects cause
+    /// immediately.
     pub fn tell(&mut self, node: usize, event: Event) {
         let mut is_news = matches!(event, Event::Tick);
         let mut events = VecDeque::from([event]);
@@ -159,7 +161,7 @@ impl Ring {
             NodeEffect::EndProviding => self.sidecar(node)?.tunnel.provide(None),
             NodeEffect::OpenStream => self.sidecar(node)?.tunnel.open(),
             NodeEffect::Save(record) => self.begin(node, Task::Save(record)),
-            // The real sidecar carries these commands out at once too.
+            // The real sidecar also executes these commands synchronously.
             NodeEffect::Command(
                 id,
                 command @ (Command::Expose | Command::PauseStream | Command::KeepFiles),
@@ -192,7 +194,7 @@ impl Ring {
         self.wake(node, delay);
     }
 
-    /// Has the sidecar take a step after this time at the latest.
+    /// Schedules a step of the sidecar within `delay`.
     pub(super) fn wake(&mut self, node: usize, delay: Duration) {
         let (now, at) = (self.now, self.now + delay);
         if let Some(sidecar) = self.sidecar(node)
@@ -203,7 +205,7 @@ impl Ring {
         }
     }
 
-    /// Ends the IO that has begun, and then checks store and engine.
+    /// Completes the IO that is due, and then runs the health checks of the store and the engine.
     pub(super) fn step_sidecar(&mut self, node: usize) {
         let (now, runs) = (self.now, !self.is_frozen(node, Part::Sidecar));
         let Some(sidecar) = self.sidecar(node).filter(|it| runs && it.wake_at == now) else {
@@ -218,7 +220,8 @@ impl Ring {
             match task {
                 Task::Save(record) => self.nodes[node].disk.record = *record,
                 Task::Answer(event) => self.tell(node, *event),
-                // A slow store has the engine's earlier writes in its sockets, and executes those first.
+                // Delay the command. A slow store still has earlier writes of the engine in its
+                // sockets, and executes those first.
                 Task::Command(_, Command::CopyDonor)
                     if let Some(stall) = self.stall(node, Part::Store) =>
                 {
@@ -244,7 +247,8 @@ impl Ring {
         self.compare(node);
     }
 
-    /// Carries out a command. Returns the answer, unless it comes later.
+    /// Executes a command of the lifecycle. Returns the resulting event, or `None` if that event
+    /// comes later.
     fn obey(&mut self, node: usize, id: CommandId, command: Command) -> Option<Event> {
         let pod = &mut self.nodes[node];
         let outcome = match command {
@@ -282,7 +286,8 @@ impl Ring {
                 self.command_store(node, &command)
             }
             command if command.addressee() == Addressee::Engine => {
-                // The next observation must show the result of this command.
+                // Drop a pending `PING`, because the next health check must show the state after
+                // this command.
                 self.abandon_ping(node);
                 self.administer(node, &command)
             }
@@ -317,7 +322,7 @@ impl Ring {
         Ok(())
     }
 
-    /// Accepts or rejects a document, as a real sidecar does.
+    /// Accepts or rejects a desired document, as a real sidecar does.
     pub fn assign(&mut self, node: usize, mut given: NodeDesired) -> Result<(), DesiredRefusal> {
         let pod = &mut self.nodes[node];
         if self.without != Without::OrderOfDocuments {

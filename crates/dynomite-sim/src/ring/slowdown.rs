@@ -12,22 +12,24 @@ const FACTOR: u32 = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Slowdown {
-    /// The engine runs for 10 ms of every 200 ms, as under a tight limit of processor time.
+    /// The engine runs for 10 ms of every 200 ms, as under a tight CPU limit.
     Engine,
-    /// The same for the store.
+    /// The store runs for 10 ms of every 200 ms.
     Store,
-    /// The store waits for a processor for so long that it seems to work on a slow request.
+    /// The store is starved of CPU for so long that it looks as if it were executing a slow
+    /// request.
     StarvedStore,
     /// The store runs for 2 ms between syncs of 38 ms.
     Disk,
-    /// All ways to and from other nodes take longer.
+    /// All messages to and from other nodes take longer.
     Network,
-    /// The store answers as late as with `Store`, but because it computes.
+    /// The store answers as late as with `Store`, but because it is busy with expensive requests.
     HeavyRequests,
 }
 
 impl Ring {
-    /// Slows a node's machine, and so its later pods too. `None` gives the machine its speed back.
+    /// Slows down a node's machine, which also affects its later pods. `None` restores the normal
+    /// speed.
     pub fn slow_down(&mut self, node: usize, slowdown: Option<Slowdown>) {
         self.say(format!(
             "{} is slowed by: {slowdown:?}",
@@ -36,7 +38,7 @@ impl Ring {
         self.nodes[node].slowdown = slowdown;
     }
 
-    /// For how long a slowed process still stands still; `None` if it runs now.
+    /// The time until a slowed process runs again; `None` if it runs now.
     pub(super) fn stall(&self, node: usize, part: Part) -> Option<Duration> {
         let period = Duration::from_millis(match (self.nodes[node].slowdown?, part) {
             (Slowdown::Engine, Part::Engine)
@@ -60,7 +62,7 @@ impl Ring {
         }
     }
 
-    /// Whether a silent store computes, or waits for a processor.
+    /// Whether an unresponsive store is runnable: it either uses the CPU or waits for a CPU.
     pub(super) fn is_store_runnable(&self, node: usize) -> bool {
         let pod = &self.nodes[node];
         pod.freeze == Freeze::BusyStore || pod.slowdown == Some(Slowdown::StarvedStore)

@@ -1,4 +1,6 @@
-//! A sidecar's part in a backup: it waits for its replicas' writes, and notes the snapshot's position in the log.
+//! Simulates a sidecar's part in a backup. The sidecar waits until its store has the writes that
+//! the other replicas have committed, takes a snapshot, and records the snapshot's position in the
+//! log.
 
 use std::time::Duration;
 
@@ -18,15 +20,17 @@ use crate::store::Keys;
 use crate::time::shown;
 
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The attempts that fail without a position.
+/// This many attempts fail if the snapshot has no log position. Later attempts succeed without a
+/// position.
 const INSISTS: u32 = 2;
 
 pub(super) struct SnapshotJob {
     pub(super) report: SnapshotReport,
     deadline: Duration,
-    /// The last entry that a replica had committed when the order came.
+    /// The last entry that any replica had committed when the snapshot was requested.
     awaited: Option<LogIndex>,
-    /// The keys and their applied position, and when their upload ends.
+    /// The snapshot's keys, their applied log position, and the time at which their upload
+    /// finishes.
     taken: Option<(Keys, Option<Cursor>, Duration)>,
 }
 
@@ -59,7 +63,9 @@ fn range_end(desired: &NodeDesired) -> Option<Token> {
 }
 
 impl Ring {
-    /// An order that a sidecar finds at its start was begun by an earlier sidecar.
+    /// Advances the snapshot that the desired document asks for. If a sidecar finds such a request
+    /// when it starts (`is_start`), an earlier sidecar has begun that snapshot, so it is reported
+    /// as interrupted.
     pub(super) fn take_snapshot(&mut self, node: usize, is_start: bool) {
         let held = self.sidecar(node).and_then(|it| it.snapshot.take());
         let Some((desired, order)) =
@@ -104,7 +110,7 @@ impl Ring {
         }
     }
 
-    /// Returns the job's last state, once it has ended.
+    /// Returns the job's final state if the job has ended.
     fn advance_snapshot(
         &mut self,
         node: usize,
@@ -169,7 +175,8 @@ impl Ring {
         Some(SnapshotState::Done { entry })
     }
 
-    /// The store's exact applied position, if the newest chain continues it.
+    /// The store's exact applied log position, if the newest chain of the archive continues from
+    /// that position.
     fn position_in_chain(&self, node: usize, desired: &NodeDesired) -> Option<Cursor> {
         let applied_position = self.nodes[node]
             .store
@@ -191,7 +198,8 @@ impl Ring {
     }
 }
 
-/// The next stamp in the backlog, which shows that the entry has committed.
+/// The first timestamp in the backlog after `cursor`. Its presence shows that the entry at `cursor`
+/// is committed.
 fn time_after(pod: &Node, cursor: Cursor) -> Option<Timestamp> {
     let Ok(Continuation::Entries(entries)) = pod.disk.backlog_reader().after(cursor) else {
         return None;

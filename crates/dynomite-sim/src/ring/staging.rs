@@ -1,4 +1,5 @@
-//! A sidecar's data for a restore: the downloaded keys, and the store's keys from before the load.
+//! The data that a sidecar stages for a restore: the downloaded keys, and the store's previous keys
+//! for a rollback.
 
 use std::time::Duration;
 
@@ -124,7 +125,8 @@ impl Ring {
         self.begin(node, super::sidecar::Task::Answer(Box::new(saved)));
     }
 
-    /// Makes the tunnel serve this data to the store.
+    /// Makes the tunnel send the staged or the previous data to the store, as if it came from a
+    /// donor.
     pub(super) fn provide_data(&mut self, node: usize, which: WhichData) -> Option<Provided> {
         let history = format!("{:040x}", self.random.below(u64::MAX));
         let pod = &mut self.nodes[node];

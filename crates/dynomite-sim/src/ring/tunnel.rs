@@ -1,4 +1,5 @@
-//! The tunnel between two sidecars: it carries a donor's snapshot, its stream and its cuts.
+//! The tunnel between two sidecars in a warm-up. It carries the donor's snapshot, its replication
+//! stream, and its *cuts*: the points in that stream at which a copy can end.
 
 use std::time::Duration;
 
@@ -26,11 +27,12 @@ pub(super) struct Tunnel {
     snapshot: Option<(Snapshot, Duration)>,
     /// The data of a restore, which the tunnel serves in place of a donor.
     provided: Option<Snapshot>,
-    /// The offset beyond which nothing passes.
+    /// While the stream is paused, the replication offset beyond which no bytes pass.
     limit: Option<usize>,
-    /// Whole copies that began.
+    /// The number of full copies that have begun.
     copies: u64,
-    /// The cut that a donor is making, and the command that waits for it.
+    /// A pending request for a cut: the donor, the cut's id, and the command that waits for the
+    /// cut.
     cut: Option<(usize, CutId, CommandId)>,
 }
 
@@ -54,8 +56,9 @@ impl Tunnel {
 }
 
 impl Ring {
-    /// The donor that a node's lifecycle has chosen, if the donor's lifecycle agrees. The stream
-    /// from `streaming` goes on for as long as that donor is proven.
+    /// The donor that a node's lifecycle has chosen, if it is reachable and agrees to be copied. A
+    /// stream that is already running from the node `streaming` continues for as long as that donor
+    /// is proven.
     fn reach_donor(&self, node: usize, streaming: Option<usize>) -> Result<usize, String> {
         let life = self.nodes[node].life();
         let chosen = life.and_then(|it| it.donor().zip(it.desired()));
@@ -102,12 +105,13 @@ impl Ring {
         })
     }
 
-    /// The reports of the donors that a node of a classical ring reaches.
+    /// In a classical ring, the reports of the donors that a node can reach.
     fn donor_reports(&self, node: usize) -> Vec<NodeReport> {
         let life = self.nodes[node].life();
         let desired = life.and_then(Lifecycle::desired);
         let asks = self.without != Without::DonorWrites;
-        // The chosen donor may have left the document since the attempt began.
+        // Include the chosen donor even if it was removed from the desired document after the
+        // attempt began.
         let chosen = life.and_then(Lifecycle::donor);
         let donor = chosen.and_then(|it| self.find_donor(node, it));
         let lacks_log = donor.is_some_and(|it| self.nodes[it].facts().position.is_none());
@@ -122,7 +126,8 @@ impl Ring {
             .collect()
     }
 
-    /// A report with the writes of this moment, which only a proven node tells.
+    /// A node's report. If the node is proven, the report has up-to-date facts about the writes
+    /// that it has received.
     fn current_report(&self, node: usize) -> Option<NodeReport> {
         let (pod, mut report) = (&self.nodes[node], self.own_report(node)?);
         let answers = pod.life()?.donates() && !self.is_frozen(node, Part::Engine);
@@ -138,7 +143,8 @@ impl Ring {
         }
     }
 
-    /// Passes on to a store that copies what its donor has for it.
+    /// If a node's store replicates through the tunnel, forwards the donor's next data to that
+    /// store.
     pub(super) fn relay(&mut self, node: usize) {
         if !self.nodes[node]
             .store
@@ -187,7 +193,8 @@ impl Ring {
         Some(())
     }
 
-    /// Begins a whole copy, ends it, or continues the stream; `None` if the stream breaks.
+    /// Begins a full copy, finishes it, or continues the replication stream. Returns `None` if the
+    /// stream breaks.
     fn transfer(&mut self, from: usize, to: usize) -> Option<()> {
         let [donor, pod] = self.nodes.get_disjoint_mut([from, to]).ok()?;
         let (source, store) = (donor.store.as_mut()?, pod.store.as_ref()?);
@@ -231,7 +238,8 @@ impl Ring {
         Some(())
     }
 
-    /// The store's files keep the older data until the store has rewritten them.
+    /// Loads a snapshot into the store's memory. The store's files keep the older data until the
+    /// store has rewritten them.
     fn load_snapshot(&mut self, node: usize, snapshot: Snapshot) {
         let pod = &mut self.nodes[node];
         let desired = pod.disk.desired.as_ref();
@@ -278,7 +286,8 @@ impl Ring {
         if let Some(sidecar) = self.sidecar(node) {
             sidecar.tunnel.cut = Some((donor, id, command));
         }
-        // The outputs may already have the cut, so they come after the note of who waits for it.
+        // Process the engine's outputs only now. They may already contain the cut, so the waiting
+        // command must be recorded first.
         self.with_engine(donor, |_, _| ());
         Ok(())
     }

@@ -21,9 +21,9 @@ pub struct Disk {
     pub desired: Option<NodeDesired>,
     /// The sidecar's record.
     pub record: Record,
-    /// The store's files, as of its last end or copy.
+    /// The store's files, as of the store's last exit or full copy.
     pub files: StoreFiles,
-    /// The store's files that were last kept aside before a copy.
+    /// The store's files that were last moved aside before a full copy.
     pub kept: Option<StoreFiles>,
     /// The keys from before a restore.
     pub previous: Option<Keys>,
@@ -60,7 +60,8 @@ impl Ring {
                 failure: fails.then(|| "Input/output error".to_owned()),
             })
         });
-        // The server tries a hard state again and again.
+        // While the disk fails, a job that saves the hard state stays queued, because the real
+        // server keeps retrying it.
         let is_due = |job: &mut VolumeJob| !fails || matches!(job, VolumeJob::Backlog(_));
         let mut no_files = BTreeMap::new();
         let events = server
@@ -99,13 +100,14 @@ impl Ring {
         }
     }
 
-    /// The store gets no further than into its next large write, so a power cut finds its files torn there.
+    /// Makes the store stop in the middle of its next large write, so that a power cut leaves its
+    /// files torn at that point.
     pub(crate) fn tear_large_write(&mut self, node: usize) {
         self.with_store(node, |store| store.stops_in_large_write = true);
     }
 
-    /// The machine loses its power. The store's files are as they were `synced`, the backlog ends inside a
-    /// record, and a hard state that was on its way is old, new or torn.
+    /// Cuts the machine's power. The store's files revert to `synced`, and the backlog is truncated
+    /// in the middle of a record. A hard state that was being written ends up old, new or torn.
     pub fn cut_power(&mut self, node: usize, synced: StoreFiles) {
         self.say(format!("{} loses its power", self.nodes[node].name));
         let jobs = self.nodes[node]

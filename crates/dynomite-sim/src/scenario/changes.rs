@@ -25,8 +25,8 @@ pub(super) fn provision(world: &mut World) -> Result<(), String> {
     world.settle()
 }
 
-/// A node has its bootstrap grant, but its containers start only when the other nodes may have
-/// begun without it. It may be unreachable meanwhile.
+/// A node of a new ring is allowed to bootstrap, but its store starts so late that the other nodes
+/// may have begun serving without it. The operator may be unable to reach the node meanwhile.
 fn late_node(world: &mut World) -> Result<(), String> {
     let names: Vec<String> = world.declared().into_iter().collect();
     let Some(name) = world.random.pick(&names).cloned() else {
@@ -74,8 +74,8 @@ pub(super) fn calm_roll(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// The ring is held as for a restore. No node answers, even when processes die. After the release,
-/// a node that kept its data does not copy.
+/// The ring is held out of service, as for a restore. No node may answer reads, even when processes
+/// die. After the release, a node that has kept its data must not copy a donor.
 pub(super) fn held_ring(world: &mut World) -> Result<(), String> {
     world.settle()?;
     world.hold(Some(RestorePhase::Holding));
@@ -117,8 +117,9 @@ pub(super) fn held_ring(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// A process that a person stopped stays stopped, its node stays out, and no other node is taken
-/// down. After the person starts it, the node gets the missed writes.
+/// An administrator stops a process. It must stay stopped, its node must stay out of service, and
+/// no other node may be taken down. After the administrator starts the process again, the node gets
+/// the writes that it has missed.
 pub(super) fn stopped_by_hand(world: &mut World) -> Result<(), String> {
     world.settle()?;
     let name = world.any_node();
@@ -157,7 +158,7 @@ pub(super) fn stopped_by_hand(world: &mut World) -> Result<(), String> {
             return Err(format!("a pod was replaced while {name} was stopped"));
         }
     }
-    // The sidecar may be down for a moment, and a call needs one.
+    // Wait for the sidecar, which may be down for a moment, because it must receive the call.
     world.until("somebody listens", 10_000, |world| {
         world.ring.nodes[world.index(&name)].life().is_some()
     })?;
@@ -165,7 +166,7 @@ pub(super) fn stopped_by_hand(world: &mut World) -> Result<(), String> {
     world.settle_with_a_person()
 }
 
-/// The ring changes between one order and the classical mode under load, and loses nothing.
+/// The ring switches between leaders and the classical mode under load, and must lose nothing.
 pub(super) fn order_switch(world: &mut World) -> Result<(), String> {
     world.settle()?;
     for classical in [!world.config.classical, world.config.classical] {
@@ -176,7 +177,8 @@ pub(super) fn order_switch(world: &mut World) -> Result<(), String> {
             WriteOrder::One
         };
         world.pause_races();
-        // A classical ring promises nothing for a key with several writers.
+        // Stop the appends, because a classical ring guarantees nothing for a key with concurrent
+        // writers.
         world.application.sequences = None;
         world.edit(|spec| spec.consistency.order = Some(order));
         world.until("the engines follow the spec", SETTLES_MS, |world| {
@@ -187,8 +189,8 @@ pub(super) fn order_switch(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// The ring moves from rack to rack, and at last to a rack that it has left before. The volumes of
-/// that rack hold documents from long ago.
+/// A ring of one rack moves to another rack several times, and finally back to its first rack. The
+/// volumes of that rack still hold outdated desired documents.
 pub(super) fn rack_returns(world: &mut World) -> Result<(), String> {
     world.settle()?;
     for rack in ["b", "c", "a"] {
@@ -198,8 +200,8 @@ pub(super) fn rack_returns(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// A rack hears nothing from the others, although its connections stay open. Then it is to be the
-/// only rack. The others must stay until it has their writes.
+/// A rack is cut off from the other racks, while its connections stay open. Then the spec makes it
+/// the only rack. The other racks must not be removed until this rack has their writes.
 pub(super) fn silent_rack(world: &mut World) -> Result<(), String> {
     world.settle()?;
     world.cut_rack("c");

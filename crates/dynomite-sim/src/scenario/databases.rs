@@ -1,4 +1,4 @@
-//! Scenarios in which clients use other databases than 0.
+//! Scenarios in which clients also use databases other than 0.
 
 use dynomite_api::annotations::ANNOTATION_UPDATE_IMAGES;
 
@@ -8,7 +8,8 @@ use crate::mutation::Without;
 use crate::ring::{Node, Reply, SEVERAL_DATABASES};
 use crate::world::{World, WorldConfig, defaults};
 
-/// The seeds take these scenarios in turn. Only a long run gets to all of them.
+/// The scenarios that are rerun with several databases. Consecutive seeds cycle through them, so
+/// only a long run reaches all of them.
 const REPLAYED: [Scenario; 7] = [
     Scenario::TroubledSwitchover,
     Scenario::RescaleTroubles,
@@ -19,11 +20,12 @@ const REPLAYED: [Scenario; 7] = [
     Scenario::LinkedGrowth,
 ];
 
-/// The scenario and its seed that a seed of `databases` stands for.
+/// Maps a seed of the scenario `databases` to the scenario that it reruns, and that scenario's
+/// seed.
 pub(super) fn replayed(seed: u64) -> (Scenario, u64) {
     let (turn, count) = (seed.saturating_sub(1), REPLAYED.len() as u64);
     let scenario = REPLAYED[usize::try_from(turn % count).expect("a small number")];
-    // Odd seeds run in one order.
+    // Use an odd seed, because odd seeds give a ring with leaders.
     (scenario, turn / count * 2 + 1)
 }
 
@@ -46,7 +48,8 @@ pub(super) fn configure(scenario: Scenario, config: &mut WorldConfig) {
     }
 }
 
-/// Database 0 stays empty, so any part that counts only its keys takes the nodes for empty.
+/// Clients use only database 3. Any code that counted only the keys of database 0 would mistake the
+/// nodes for empty.
 pub(super) fn only_database_3(world: &mut World) -> Result<(), String> {
     let write_every = world.config.write_every;
     total_outage::all_deleted(world)?;
@@ -89,7 +92,8 @@ pub(super) fn after_upgrade(world: &mut World) -> Result<(), String> {
     check(world.nodes().all(|it| !it.is_earlier_release), || {
         "the databases begin beside a node of an earlier release".to_owned()
     })?;
-    // Every scenario ends with a load in which no request may fail.
+    // Every scenario ends with a load in which no request may fail. Make that load use the new
+    // databases.
     world.ring.databases = SEVERAL_DATABASES;
     world.settle()
 }

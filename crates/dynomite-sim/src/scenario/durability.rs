@@ -1,4 +1,5 @@
-//! Power cuts in a durable ring. No loss is excused, and a person helps only when two volumes are gone.
+//! Power cuts in a durable ring. No write may be lost, and an administrator intervenes only when
+//! two volumes are gone.
 
 use dynomite_api::contract::OrderRole;
 use dynomite_api::crd::Durability;
@@ -15,7 +16,7 @@ use crate::world::{RACKS, STEP_MS, World};
 
 type Play = fn(&mut World, Roles) -> Result<(), String>;
 
-/// Each leaves the last acknowledged writes on a single volume.
+/// Faults that each leave the last acknowledged writes on only one volume.
 const TROUBLES: [(&str, Play); 7] = [
     ("only the leader", |world, it| world.outage(it, it.ahead)),
     ("only a follower", |world, it| world.outage(it, it.leader)),
@@ -26,7 +27,7 @@ const TROUBLES: [(&str, Play); 7] = [
     ("switch", switch),
 ];
 
-/// What is going on when the power goes.
+/// The disturbances that are in progress when the power is cut.
 const UPSETS: [Play; 6] = [
     |world, it| world.fall_behind(it),
     |world, it| {
@@ -54,7 +55,7 @@ const UPSETS: [Play; 6] = [
     },
 ];
 
-/// The steps after an upset that [`every_step`] covers.
+/// The number of simulation steps after a disturbance at which [`every_step`] may cut the power.
 const STEPS: u64 = 200;
 
 #[derive(Clone, Copy)]
@@ -70,13 +71,13 @@ impl Roles {
     }
 }
 
-/// The seeds of `durable_trouble` that have this trouble.
+/// The seeds with which the scenario `durable_trouble` runs the fault of this name.
 pub fn seeds_of_durable_trouble(name: &str) -> impl Iterator<Item = u64> {
     let index = TROUBLES.iter().position(|it| it.0 == name);
     (index.expect("a trouble of that name") as u64..).step_by(TROUBLES.len())
 }
 
-/// Even seeds have unequal clocks.
+/// Runs one of the durable scenarios. With an even seed, the machines' clocks differ.
 pub(super) fn play(scenario: Scenario, seed: u64, world: &mut World) -> Result<(), String> {
     world.config.skews_clocks = seed.is_multiple_of(2);
     match scenario {
@@ -86,7 +87,8 @@ pub(super) fn play(scenario: Scenario, seed: u64, world: &mut World) -> Result<(
     }
 }
 
-/// The leader's files have every write, but it must hear a replica before it serves them.
+/// Only the leader's volume survives a power cut. Its files have every write, but it must reach
+/// another replica before it serves them.
 fn lone_leader(world: &mut World) -> Result<(), String> {
     world.edit(|spec| spec.recovery.wait_seconds = 10);
     let roles = world.cast()?;
@@ -97,7 +99,8 @@ fn lone_leader(world: &mut World) -> Result<(), String> {
         waits.any(|it| matches!(it.wait, Wait::NoProvenReplica(_)))
     })?;
     world.accept_proposals();
-    // Every node passes through this state, so the message must last.
+    // Wait before checking the message. Every starting node shows it briefly, so it proves
+    // something only if it persists.
     world.steps(20_000)?;
     let outline = world.ring.nodes[roles.leader].outline();
     let message = outline.map_or("", |it| &it.message);
@@ -115,21 +118,25 @@ fn one_trouble(world: &mut World, seed: u64) -> Result<(), String> {
     let index = usize::try_from(seed % TROUBLES.len() as u64).expect("a small number");
     let (name, play) = TROUBLES[index];
     world.say(format!("the trouble: {name}"));
-    // Any other ring would give a missing replica up within these runs.
+    // Use a short wait, after which a ring that is not durable would continue without a missing
+    // replica during these runs.
     world.edit(|spec| spec.recovery.wait_seconds = 10);
     let roles = world.cast()?;
     play(world, roles)
 }
 
-/// Any [`STEPS`] seeds in a row cut the power at every step after each upset.
+/// Cuts the power after each disturbance, with a delay that depends on the seed. Any [`STEPS`]
+/// consecutive seeds together cover every delay.
 fn every_step(world: &mut World, seed: u64) -> Result<(), String> {
     for (round, upset) in (0..).zip(UPSETS) {
         let roles = world.cast()?;
         upset(world, roles)?;
-        // The factor spreads the first seeds, and shares no divisor with the number of steps.
+        // The factor 13 spreads the first seeds over the range. It is coprime with `STEPS`, so
+        // every delay still occurs.
         world.steps((seed % STEPS * 13 + round * 3) % STEPS * STEP_MS)?;
         world.ring.run(ms(world.random.below(STEP_MS)));
-        // Beside a replica that recovers, the loss of a volume would be a second fault.
+        // Lose a volume only if both other replicas are durable. While a replica recovers, losing a
+        // volume would be a second fault.
         let is_spare = |node: &usize| {
             let mut others = world.own().filter(|it| it != node);
             others
@@ -144,7 +151,9 @@ fn every_step(world: &mut World, seed: u64) -> Result<(), String> {
     Ok(())
 }
 
-/// Two zones lose their power, and the third goes on serving. The last holder's record tells it to copy.
+/// The two replicas with the latest writes lose power, and one of them also loses its volume. The
+/// third replica is behind, and keeps running. The record on the surviving volume forbids a resume,
+/// so that replica would normally make a full copy.
 fn survivor_behind(world: &mut World, roles: Roles) -> Result<(), String> {
     let holders = [roles.leader, roles.ahead];
     let lost = world.random.choose(&holders);
@@ -167,7 +176,8 @@ fn large_write(world: &mut World, roles: Roles) -> Result<(), String> {
     world.recovers(Some(roles.leader))
 }
 
-/// A new copy serves before its store has rewritten its files, and the third replica is cut off.
+/// A replica serves a new full copy before its store has written that copy to its files. Then the
+/// third replica is cut off, and the power fails.
 fn unwritten_copy(world: &mut World, roles: Roles) -> Result<(), String> {
     world.remove_pod(&world.name_of(roles.ahead));
     world.ring.nodes[roles.ahead].disk = Disk::default();
@@ -183,7 +193,8 @@ fn unwritten_copy(world: &mut World, roles: Roles) -> Result<(), String> {
     world.recovers(None)
 }
 
-/// One holder returns with an old copy of its volume, and the other returns late.
+/// Of the two replicas with the latest writes, one comes back with an old snapshot of its volume,
+/// and the other comes back late.
 fn old_volume(world: &mut World, roles: Roles) -> Result<(), String> {
     let pairs = [[roles.ahead, roles.leader], [roles.leader, roles.ahead]];
     let [old, late] = world.random.choose(&pairs);
@@ -197,7 +208,7 @@ fn old_volume(world: &mut World, roles: Roles) -> Result<(), String> {
     world.recovers(None)
 }
 
-/// The field goes and comes back while the ring serves.
+/// Removes `durability: Disk` and sets it again while the ring serves.
 fn switch(world: &mut World, _: Roles) -> Result<(), String> {
     world.edit(|spec| spec.consistency.durability = None);
     world.steps(1000)?;
@@ -239,7 +250,8 @@ impl World {
         })
     }
 
-    /// Waits until the promise holds, and gives the followers their roles.
+    /// Waits until all replicas sync their writes. Then chooses at random which follower stays
+    /// `ahead`, and which will fall `behind`.
     fn cast(&mut self) -> Result<Roles, String> {
         let holds = |it: &Self| {
             it.all_ready()
@@ -269,7 +281,8 @@ impl World {
         self.recovers(Some(lost))
     }
 
-    /// These machines lose their power, and some come back with a wrong clock. One zone may stay `away`.
+    /// Cuts the power of these nodes. Some may come back with a wrong clock. The zone of the node
+    /// `away` stays down.
     fn black_out(&mut self, nodes: &[usize], away: Option<usize>) {
         self.ring.break_blocked_connections();
         for &node in nodes {
@@ -281,7 +294,8 @@ impl World {
                 pod.disk.files.clone()
             };
             self.ring.cut_power(node, synced);
-            // A torn hard state costs its volume, and the ring can spare only one.
+            // If a zone stays down, do not tear the hard state. A torn hard state makes a volume
+            // unusable, and the ring can spare only one volume.
             if away.is_some() {
                 self.ring.nodes[node].disk.hard_state = hard_state;
             }
@@ -296,9 +310,10 @@ impl World {
         self.ring.end_partitions();
     }
 
-    /// A majority serves all acknowledged writes. Only then does the `lost` replica get a new volume.
+    /// Checks that a majority comes back with all acknowledged writes. Only then does the `lost`
+    /// replica get a new volume.
     fn recovers(&mut self, lost: Option<usize>) -> Result<(), String> {
-        // The last replies reach their clients first.
+        // First let the replies in flight reach their clients, so that the ledger has those writes.
         self.steps(100)?;
         let before = self.now;
         self.until("a majority is back", 90_000, |it| {

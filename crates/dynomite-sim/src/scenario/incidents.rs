@@ -1,4 +1,4 @@
-//! The faults and the actions of a person that scenarios are made of.
+//! The building blocks of scenarios: faults, and the actions of an administrator.
 
 use dynomite_api::annotations::{ANNOTATION_ACCEPT_LOSS, ANNOTATION_REPLACE};
 use dynomite_api::contract::ConsistencyLevel;
@@ -15,7 +15,8 @@ use crate::time::{moment, ms};
 use crate::world::{DATACENTERS, RACKS, World};
 
 impl World {
-    /// A person accepts what the status proposes.
+    /// An administrator accepts the data of the replica that the status proposes after a token has
+    /// lost all its proven replicas.
     pub(crate) fn accept_proposals(&mut self) {
         let waits = self.operator.last.waits.iter();
         let proposals = waits.filter_map(|waiting| match &waiting.wait {
@@ -49,7 +50,8 @@ impl World {
         }
     }
 
-    /// A person sets the machines' clocks when the status asks for it. The ring must recover first.
+    /// An administrator corrects the machines' clocks when the status asks for it, but only after
+    /// the ring has recovered.
     pub(crate) fn synchronise_clocks(&mut self) {
         let mut waits = self.operator.last.waits.iter();
         if self.all_ready() && waits.any(|waiting| waiting.wait.reason() == "ClockDiffers") {
@@ -95,7 +97,8 @@ impl World {
         }
     }
 
-    /// Cuts these racks off from all other nodes, with requests in flight. The operator and clients reach them.
+    /// Cuts these racks off from all other nodes while requests are in flight. The operator and the
+    /// clients still reach the racks.
     pub(crate) fn cut_racks(&mut self, letters: &[&str]) {
         self.send_requests_in_flight();
         let inside = |node: &usize| {
@@ -144,8 +147,8 @@ impl World {
         self.say(format!("a person has {name} replaced"));
     }
 
-    /// A person marks the pods of a dead machine for replacement. Kubernetes may have deleted them
-    /// already, and wait in vain for their end.
+    /// An administrator marks the pods of a dead machine for replacement. Kubernetes may have
+    /// deleted the pods already, so that they are stuck in `Terminating`.
     pub(super) fn annotate_replace_all(&mut self, pods: &[String]) {
         let evicted = self.random.one_in(2);
         for pod in pods {
@@ -156,7 +159,7 @@ impl World {
         }
     }
 
-    /// Creates a restore in a phase that holds the ring; `None` aborts it.
+    /// Creates a restore in a phase that holds the ring out of service. `None` aborts that restore.
     pub(super) fn hold(&mut self, phase: Option<RestorePhase>) {
         self.say(format!("the ring is held: {}", phase.is_some()));
         let name = "restored".to_owned();
@@ -164,7 +167,8 @@ impl World {
         restore.metadata.uid = Some(STANDING_RESTORE.to_owned());
         "ring".clone_into(&mut restore.spec.cluster);
         let phase = phase.unwrap_or(RestorePhase::Aborted);
-        // The operator runs no restore that has a status without its annotation.
+        // Add the annotation, because the operator ignores a restore that has a status but not this
+        // annotation.
         let end = if phase.is_final() { ",Aborted" } else { "" };
         let mark = (
             dynomite_api::annotations::ANNOTATION_BEGUN.to_owned(),
@@ -179,7 +183,7 @@ impl World {
         self.server.bump();
     }
 
-    /// A person stops or starts a process by one of the old REST calls.
+    /// An administrator stops or starts a process through the sidecar's legacy REST API.
     pub(super) fn rest_call(&mut self, name: &str, call: ProcessCall) {
         self.say(format!("a person tells {name} {call:?}"));
         let by = "dynomite-admin".to_owned();
@@ -240,7 +244,7 @@ impl World {
 
     pub(crate) fn change_settings(&mut self, value: u64) {
         self.edit(|spec| {
-            // The engine accepts no smaller value.
+            // The engine accepts no `max_msgs` below 100,000.
             let value = 100_000 + value;
             let setting = ("max_msgs".to_owned(), value.to_string());
             spec.dynomite.settings.extend([setting]);

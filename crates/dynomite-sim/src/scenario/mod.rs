@@ -1,4 +1,4 @@
-//! The list of scenarios, and how one is configured, run and reported.
+//! The list of scenarios, and how a scenario is configured, run and reported.
 
 mod changes;
 mod databases;
@@ -25,42 +25,44 @@ use crate::world::{World, WorldConfig};
 /// The time within which a healthy world must settle, milliseconds.
 pub(crate) const SETTLES_MS: u64 = 240_000;
 
-/// A sequence of events that a ring must survive. Its number enters its seeds, so the numbers must stay.
+/// A scripted sequence of events that a ring must survive. A variant's discriminant is mixed into
+/// its random seeds, so the discriminants must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scenario {
     /// The ring is created, sometimes with a rack that cannot be scheduled.
     Provision,
-    /// The operator dies after each of its actions in turn.
+    /// The run is repeated once for each action of the operator, and the operator dies after that
+    /// action.
     CrashAfterEveryAction,
-    /// The operator misses what happened to some kinds of objects.
+    /// The operator's view of some kinds of objects is stale, as after dropped watch events.
     DroppedEvent = 3,
     /// The operator sees an old state of all objects.
     StaleObservation,
-    /// Nothing dies and settings change: every token stays served.
+    /// A change of settings rolls the pods, without any fault. Every token must stay available.
     CalmRoll = 7,
     /// The stores of all replicas of a token are killed at once.
     AllReplicasLost,
-    /// All pods are deleted, at once or one after the other, and end in order.
+    /// All pods are deleted, at once or one after the other, and shut down gracefully.
     AllDeleted,
-    /// One node ends in order, and the others are killed later.
+    /// One node shuts down gracefully, and the other nodes are killed later.
     OneEndsFirst,
-    /// All machines lose their power: files and accounts are those of the last sync.
+    /// All machines lose power, so their files revert to the last sync.
     PowerCut,
-    /// Kubernetes nodes and volumes are lost for good, or a person says so.
+    /// Kubernetes nodes and volumes are lost for good, or an administrator declares them lost.
     LostForGood = 13,
-    /// The operator is away for an hour while things die.
+    /// The operator is down for a long time while processes die.
     OperatorAway = 16,
-    /// The whole ring is held while things die, and then released.
+    /// The whole ring is held out of service while processes die, and is then released.
     HeldRing,
-    /// A person stops a process of a node, while other things happen, and starts it.
+    /// An administrator stops a process of a node, and starts it again after other events.
     StoppedByHand,
-    /// Clocks of the operator and of nodes jump by an hour, while things die.
+    /// The clocks of the operator and of nodes jump by an hour, while processes die.
     ClockJumps = 20,
-    /// The volumes of a token's nodes fill one after the other.
+    /// The volumes of a token's nodes fill up one after the other.
     VolumesFill = 22,
-    /// A replica restarts while another replica is away.
+    /// A replica restarts while another replica is down.
     SecondRestart,
-    /// One order is switched on and off.
+    /// The ring switches between leaders and the classical mode, and back.
     OrderSwitch = 25,
     /// A removed rack comes back with its old volumes.
     RackReturns,
@@ -68,13 +70,13 @@ pub enum Scenario {
     SilentRack,
     /// Two datacenters join a ring with data.
     DatacenterJoins,
-    /// Rings with different data get a home.
+    /// Rings with different data are linked, and one of them becomes the home.
     HomeIsNamed,
-    /// Three datacenters meet partitions, killed leaders, rolls, deleted pods and damaged files.
+    /// Three datacenters suffer partitions, killed leaders, rolls, deleted pods and corrupt files.
     DatacenterFaults,
-    /// The home moves and returns, under load.
+    /// The home moves to another datacenter and back, under load.
     Switchover,
-    /// The same with a fault during each move.
+    /// Like `Switchover`, with a fault during each move.
     TroubledSwitchover,
     /// The home is lost, another datacenter is promoted, and the old home returns.
     ForcedPromotion,
@@ -84,43 +86,50 @@ pub enum Scenario {
     EmptiedHome,
     /// The ring grows and shrinks, and no request fails.
     Rescale,
-    /// The operator, a sidecar, an engine or a store crashes at every step of a change of size.
+    /// The operator, a sidecar, an engine or a store crashes at every step of a rescale.
     RescaleCrashes,
-    /// Two faults at once hit a change of size.
+    /// Two faults at once hit a rescale.
     RescaleTroubles,
-    /// A group or the whole ring loses its power during a change of size.
+    /// The replicas of one token, or the whole ring, lose power during a rescale.
     RescalePowerCut,
-    /// The operator changes the size while it sees old objects.
+    /// The operator rescales the ring while its view of the objects is stale.
     RescaleStaleReads,
-    /// A person pauses a change of size, or asks for another size half-way.
+    /// An administrator pauses a rescale, or asks for another size half-way.
     RescaleSecondThoughts,
-    /// A replacement, a restart of all pods or a lost record interrupts a change of size.
+    /// A replacement, a restart of all pods or a deleted token record interrupts a rescale.
     RescaleOtherWork,
-    /// Three datacenters write the same keys locally, through three troubles.
+    /// Three datacenters write the same keys as local writes, while three faults happen one after
+    /// another.
     LocalWrites,
-    /// The same with the usual rings and one trouble, which the seed names.
+    /// Like `LocalWrites`, with the default rings and a single fault, which the seed selects.
     LocalTrouble,
-    /// A following ring detaches, the home grows, and that ring and a new ring join it.
+    /// A following ring detaches, and the home is rescaled. Then the detached ring and a new ring
+    /// join the home.
     LinkedGrowth,
     /// Two or three operations overlap, with a slow node or unequal clocks.
     Overlap,
-    /// A durable ring loses its power at each step of elections, restarts and recoveries, and often a volume.
+    /// A durable ring loses power at each step of elections, restarts and recoveries, and often
+    /// loses a volume too.
     DurablePowerCut,
-    /// A durable ring has its last writes on a single volume, by a trouble that the seed names.
+    /// A fault, which the seed selects, leaves the last writes of a durable ring on only one
+    /// volume.
     DurableTrouble,
-    /// Only the leader's volume outlasts a power cut, and a person follows the manual.
+    /// Only the leader's volume survives a power cut, and an administrator follows the manual.
     DurableLoneLeader,
-    /// Another scenario, which the seed names, with equal keys in several databases.
+    /// Reruns another scenario, which the seed selects, with the same key names in several
+    /// databases.
     Databases,
-    /// A ring with keys only in database 3 restarts as a whole, grows, shrinks and loses its power.
+    /// A ring with keys only in database 3 restarts all its pods, grows, shrinks and loses power.
     OnlyDatabase3,
-    /// A ring of an earlier release gets its databases when its last pod is upgraded.
+    /// A ring of an older release begins to support databases 1 to 15 when its last pod is
+    /// upgraded.
     DatabasesAfterUpgrade,
     /// The pods roll or hibernate at `DC_ONE`, while packets are lost and racks are cut off.
     RoughRoll,
     /// A backup or a restore overlaps another operation, while operators and a node crash.
     BackupOverlap,
-    /// Two to five racks split in any way, and a pod may restart before they are repaired.
+    /// Two to five racks are partitioned in random ways, and a pod may restart before the racks are
+    /// in sync again.
     Splits,
 }
 
@@ -231,11 +240,11 @@ pub struct FinishedRun {
     pub log: Vec<String>,
     /// Virtual time, milliseconds.
     pub took_ms: u64,
-    /// The number of writes, of accepted losses, and of writes that never reached all replicas.
+    /// Three counts: all writes, accepted losses, and writes that never reached all replicas.
     pub writes: (usize, usize, usize),
     /// The end state, for comparisons.
     pub end: String,
-    /// Actions of the operator.
+    /// The number of actions of the operator.
     pub actions: usize,
 }
 
@@ -274,7 +283,7 @@ impl fmt::Display for FailedRun {
 
 impl std::error::Error for FailedRun {}
 
-/// Runs a scenario with a seed; `without` leaves a protection out.
+/// Runs a scenario with a seed. `without` disables one safeguard of the product.
 pub fn run(scenario: Scenario, seed: u64, without: Without) -> Result<FinishedRun, Box<FailedRun>> {
     match scenario {
         Scenario::CrashAfterEveryAction => crash_after_every_action(seed, without),
@@ -336,7 +345,7 @@ fn config_of(scenario: Scenario, seed: u64, without: Without) -> WorldConfig {
     let mut chance = Random::new(seed ^ ((scenario as u64 + 1) << 32));
     let mut config = WorldConfig {
         persistent: chance.one_in(2),
-        // The first two seeds cover both modes at a quorum, and the next two at `DC_ONE`.
+        // Seeds 1 and 2 cover both modes at `DC_QUORUM`, and seeds 3 and 4 cover them at `DC_ONE`.
         classical: seed.is_multiple_of(2),
         quorum: !matches!(seed % 8, 3 | 4),
         starts_normal: chance.one_in(2),
@@ -352,16 +361,18 @@ fn config_of(scenario: Scenario, seed: u64, without: Without) -> WorldConfig {
         Scenario::DroppedEvent | Scenario::StaleObservation => {
             config.stale_ms = 5000;
             config.stale_at_once = scenario == Scenario::StaleObservation;
-            // This view also steps back in time, unlike the real cache. The operator then hands out a
-            // pod's former address, which cuts that node off as a partition does.
+            // Unlike the real cache, the simulated view can also go back in time. The operator may
+            // then hand out a pod's old address, which cuts that node off like a partition.
             config.misses_writes = config.classical;
         }
         Scenario::CalmRoll | Scenario::OrderSwitch => config.calm = true,
         Scenario::AllReplicasLost => config.nodes = 1,
-        // These scenarios are long, so the seeds of a usual run get the smaller ring.
+        // These scenarios are slow, so the low seeds that a normal test run uses get the smaller
+        // ring.
         Scenario::CrashAfterEveryAction if seed <= 4 => config.nodes = 1,
         Scenario::OperatorAway if seed <= 2 => config.nodes = 1,
-        // An idle hour costs as much as twenty other runs.
+        // Later seeds shorten the outage to six minutes, because a simulated idle hour costs as
+        // much as twenty other runs.
         Scenario::OperatorAway => config.away_ms = 360_000,
         Scenario::AllDeleted | Scenario::OneEndsFirst | Scenario::PowerCut => {
             config.persistent = true;
@@ -371,7 +382,8 @@ fn config_of(scenario: Scenario, seed: u64, without: Without) -> WorldConfig {
             config.spare = true;
             config.local = config.persistent && chance.one_in(2);
         }
-        // A rack without volumes that cannot start would stop counting for the quorum.
+        // Use volumes, because a rack without volumes is dropped from the quorum when it cannot
+        // start.
         Scenario::SecondRestart => config.persistent = true,
         Scenario::RackReturns => (config.persistent, config.nodes) = (true, 1),
         Scenario::SilentRack => {
@@ -463,18 +475,20 @@ impl World {
         self.operator.quiet >= 2 && self.all_ready() && !self.has_leaving_pod()
     }
 
-    /// The pods of a removed rack get no further writes, and may still wait before they end.
+    /// Whether any pod is terminating. The pods of a removed rack get no further writes, and may
+    /// wait for a while before they exit.
     pub(crate) fn has_leaving_pod(&self) -> bool {
         self.nodes().any(|it| it.terminating.is_some())
     }
 
-    /// Whether all engines are classical, or else all in one order.
+    /// Whether all engines are in the classical mode or, if `classical` is false, in the mode with
+    /// leaders.
     fn runs_in_mode(&self, classical: bool) -> bool {
         self.nodes()
             .all(|node| (node.facts().role == OrderRole::Classical) == classical)
     }
 
-    /// Like `settle`, with a person who does what the status asks for.
+    /// Like `settle`, with an administrator who does what the status asks for.
     fn settle_with_a_person(&mut self) -> Result<(), String> {
         self.operator.quiet = 0;
         self.config.stale_ms = 0;
@@ -508,7 +522,8 @@ fn crash_after_every_action(seed: u64, without: Without) -> Result<FinishedRun, 
         conclude(scenario, seed, &mut world, went)
     };
     let whole = attempt(None)?;
-    // The seeds of CI have one level each, and share the actions.
+    // CI runs seeds 1 to 4. To save time, seeds 1 and 2 crash after the odd actions, and seeds 3
+    // and 4 after the even actions.
     let is_own = |k: &usize| seed > 4 || k.is_multiple_of(2) == (seed > 2);
     for k in (1..=whole.actions).filter(is_own) {
         let finished = attempt(Some(k))?;
@@ -528,15 +543,17 @@ fn crash_after_every_action(seed: u64, without: Without) -> Result<FinishedRun, 
     Ok(whole)
 }
 
-/// When nothing is written any more the replicas are equal, and they stay so.
+/// Checks that the replicas are equal once writes have stopped, and that they stay in sync when
+/// clients write again.
 fn ends_in_sync(world: &mut World) -> Result<(), String> {
     world.config.write_every = 0;
     world.settle_with_a_person()?;
-    // The last writes of a dead coordinator count only some seconds later.
+    // Wait, because the last writes of a dead coordinator are counted as missed only some seconds
+    // later.
     world.steps(8000)?;
     world.settle()?;
     world.check_in_sync()?;
-    // And it stays so while clients write.
+    // The replicas must also stay in sync while clients write.
     let first = world.ring.operations.len();
     world.config.write_every = 2;
     world.steps(2000)?;
@@ -549,7 +566,8 @@ fn ends_in_sync(world: &mut World) -> Result<(), String> {
     {
         return Err(format!("a settled ring fails a request: {failed:?}"));
     }
-    // A ring that has shrunk to one rack keeps its order, because its databases need it.
+    // A single rack normally runs in the classical mode. But a ring that has shrunk to one rack
+    // keeps its leader if its databases need one.
     let needs_no_order = world.config.racks == 1 && !world.config.asks_for_order();
     if !world.runs_in_mode(world.config.classical || needs_no_order) {
         return Err("the engines do not run in the mode of the spec".to_owned());

@@ -10,7 +10,8 @@ pub(super) fn stale(world: &mut World) -> Result<(), String> {
         match world.random.below(5) {
             0 => {
                 world.kill_something();
-                // A former address from a stale view may have cut the third replica off.
+                // An old address from a stale view may have cut off the third replica, so this
+                // crash can leave only one survivor.
                 if world.config.stale_ms > 0 {
                     world.excuse_what_survivors_lack();
                 }
@@ -26,7 +27,8 @@ pub(super) fn stale(world: &mut World) -> Result<(), String> {
     world.settle_with_a_person()
 }
 
-/// Nodes heal on their own while the operator is away, and its return takes nothing down.
+/// Nodes must heal on their own while the operator is down, and the returning operator must take no
+/// pod down.
 pub(super) fn operator_away(world: &mut World) -> Result<(), String> {
     let away_ms = world.config.away_ms;
     world.settle()?;
@@ -37,7 +39,8 @@ pub(super) fn operator_away(world: &mut World) -> Result<(), String> {
         let name = world.any_node();
         let process = world.any_process();
         world.ring.kill_process(world.index(&name), process);
-        // One after the other: without a replica a person has to decide.
+        // Kill one process at a time. If no replica were left, the nodes could not recover on their
+        // own.
         world.until("nodes heal alone", 60_000, World::all_ready)?;
     }
     // Clients keep writing, but rarely: more writes would show nothing new.
@@ -52,13 +55,14 @@ pub(super) fn operator_away(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// All pods roll on a bad network, on which racks are cut off at the worst moments. Nothing fails.
+/// All pods roll on a lossy network, and racks are cut off at the worst moments. No node crashes.
 pub(super) fn rough_roll(world: &mut World) -> Result<(), String> {
     world.settle()?;
     world.ring.network.loss_percent = *world.random.pick(&[0, 10, 30]).unwrap_or(&0);
     for round in 0..world.random.between(3, 6) {
         let letter = *world.random.pick(&RACKS).unwrap_or(&"a");
-        // A pod that leaves already waits only for so long, so a long cut must come before the change.
+        // A long partition must begin before the change, because a pod that is already terminating
+        // waits only a limited time for its merge.
         let is_long = world.random.one_in(4);
         if is_long {
             let loss = std::mem::take(&mut world.ring.network.loss_percent);

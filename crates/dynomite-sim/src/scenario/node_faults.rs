@@ -7,11 +7,12 @@ use crate::kubernetes::Death;
 use crate::ring::Node;
 use crate::world::{RACKS, World};
 
-/// Something of one rack is lost for good; the node comes back with its token
-/// and all data, on another Kubernetes node or with another volume.
+/// A volume or a Kubernetes node of one rack is lost for good. The node must come back with its
+/// token and all its data, on another Kubernetes node or with a new volume.
 pub(super) fn lost_for_good(world: &mut World) -> Result<(), String> {
     world.settle()?;
-    // Pods are old enough that their Kubernetes nodes must be known.
+    // Wait a minute. The operator trusts that a Kubernetes node is gone only if its pods are old
+    // enough for that node to be in the cache.
     world.steps(61_000)?;
     for _ in 0..world.random.between(1, 2) {
         let name = world.any_node();
@@ -27,7 +28,8 @@ pub(super) fn lost_for_good(world: &mut World) -> Result<(), String> {
                 world.somebody_deletes_claim(&name);
                 true
             }
-            // A zone without any Kubernetes node is outside this scenario.
+            // Kill a Kubernetes node only if its zone has another. A zone without any Kubernetes
+            // node is outside this scenario.
             _ if harm == 2 || !world.has_spare_host(&name) => {
                 world.annotate_replace(&name);
                 claim.is_some()
@@ -55,9 +57,9 @@ pub(super) fn lost_for_good(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// Volumes of replicas are equal, and fill one after the other. One node of the token at
-/// most leaves for that, so reads at a quorum are answered all the time; when there is room
-/// again all end equal.
+/// The replicas' volumes have the same size, so they fill up one after the other. At most one node
+/// of the token may leave the Service because of that, so quorum reads keep working. When space is
+/// free again, all replicas must end equal.
 pub(super) fn volumes_fill(world: &mut World) -> Result<(), String> {
     world.settle()?;
     let mut names = world.running();
@@ -72,13 +74,13 @@ pub(super) fn volumes_fill(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a node follows its donor, and looks at it every moment.
+/// Whether a node is catching up with its donor, a phase in which it polls the donor constantly.
 fn follows(node: &Node) -> bool {
     let outline = node.outline();
     outline.is_some_and(|outline| outline.phase == NodePhase::CatchingUp)
 }
 
-/// A ready node stays ready through the next health checks after its clock has jumped.
+/// Checks that a ready node stays ready through the next health checks after its clock has jumped.
 fn stays_ready(world: &mut World, name: &str) -> Result<(), String> {
     let is_ready = |world: &World| world.node(name).is_some_and(Node::is_ready);
     let was_ready = is_ready(world);
@@ -91,8 +93,9 @@ fn stays_ready(world: &mut World, name: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Clocks jump an hour ahead or back. The operator follows at once, a sidecar at its next start. A
-/// jump replaces no pod, and processes that die meanwhile recover.
+/// Clocks jump an hour forward or back. The operator sees the jump at once, and a sidecar at its
+/// next start. A jump must cause no pod to be replaced, and processes that die meanwhile must
+/// recover.
 pub(super) fn clock_jumps(world: &mut World) -> Result<(), String> {
     const HOUR_MS: i64 = 3_600_000;
     let calm = world.random.one_in(2);
@@ -101,7 +104,8 @@ pub(super) fn clock_jumps(world: &mut World) -> Result<(), String> {
     }
     let standing = |world: &World| -> Vec<_> {
         let nodes = world.nodes();
-        // In one order, a replica asks for a copy after a jump, because its expiry times are wrong.
+        // Compare proofs only in a classical ring. With leaders, a replica asks for a full copy
+        // after a jump, because its expiry times are wrong.
         let proof = |node: &Node| node.proof().filter(|_| world.config.classical).cloned();
         let all = nodes.map(|node| (node.uid.clone(), proof(node)));
         all.collect()
@@ -111,7 +115,7 @@ pub(super) fn clock_jumps(world: &mut World) -> Result<(), String> {
     for _ in 0..world.random.between(2, 6) {
         world.pause(500, 9000)?;
         if !calm {
-            // Clocks jump while something is waited for.
+            // Kill something first, so that the clock jumps while a node is waiting to catch up.
             world.kill_something();
             for _ in 0..100 {
                 if world.nodes().any(follows) {
@@ -160,8 +164,9 @@ pub(super) fn clock_jumps(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// One replica is away, and another restarts without its votes. In one order two pods are then ready,
-/// but only one replica is admitted. Quorum requests fail, and the status must say so.
+/// One replica is down, and another restarts without its saved votes. With leaders, two pods are
+/// then ready, but only one replica is admitted as a voter. Quorum requests fail, and the status
+/// must say so.
 pub(super) fn second_restart(world: &mut World) -> Result<(), String> {
     world.settle()?;
     let mut racks = RACKS;

@@ -15,15 +15,15 @@ use crate::store::MEMORY_FULL;
 use crate::time::ms;
 use crate::world::{RACKS, STEP_MS, World, WorldConfig};
 
-/// The sizes that follow one node in each rack.
+/// The values of `nodesPerRack` through which a ring goes, after it has started with 1.
 const SIZES: [u32; 3] = [2, 3, 2];
-/// The time within which a change must take its next step, milliseconds.
+/// The time within which a rescale must reach its next step, in milliseconds.
 const STEP_WITHIN_MS: u64 = 400_000;
 
-/// How far a change is.
+/// The progress of a rescale.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
-    /// So many pods exist and are not being deleted.
+    /// This many pods exist and are not being deleted.
     Pods(usize),
     /// The operator hands out a map without a task.
     Map,
@@ -32,7 +32,7 @@ enum Step {
     Copied,
     HandOver,
     Hold,
-    /// An engine knows the outcome, and the operator does not.
+    /// An engine knows the outcome of the handover, and the operator does not know it yet.
     Decided,
 }
 
@@ -46,7 +46,8 @@ pub(super) fn configure(
     config.racks = if seed % 5 == 2 { 1 } else { 3 };
     config.quorum = seed % 7 != 3;
     config.write_every = 6;
-    // A quorum may lose nothing, and the files of a single rack lack nothing after a crash of a process.
+    // Whether no write may be lost. That holds at `DC_QUORUM`, and for a single rack with a volume,
+    // whose files survive the crash of a process.
     config.in_order = if config.racks == 1 {
         config.persistent
     } else {
@@ -99,7 +100,8 @@ impl World {
         steps.max_by_key(|(desired, step)| (desired.map.rank(), *step))
     }
 
-    /// The step of the present move, and a number that all attempts of that move share.
+    /// A number that identifies the current move across all its attempts, and the step of that
+    /// move.
     fn step_of_move(&self) -> Option<(u64, Step)> {
         let (desired, step) = self.desired()?;
         let mut facts = self.nodes().map(Node::rescale_facts);
@@ -123,7 +125,8 @@ impl World {
         )
     }
 
-    /// Whether ranges and pods are as many as the spec says, and no node has a task.
+    /// Whether the rescale is complete: the numbers of ranges and pods match the spec, and no node
+    /// has a task.
     fn has_its_size(&self) -> bool {
         let size = self.server.resource.spec.nodes_per_rack as usize;
         self.ring
@@ -136,8 +139,8 @@ impl World {
             && self.all_ready()
     }
 
-    /// Changes the size, and calls `at_step` once for each step of each move. A handover takes only
-    /// milliseconds, so time passes in small slices then.
+    /// Rescales the ring, and calls `at_step` once for each step of each move. A handover takes
+    /// only milliseconds, so the simulation advances in small slices during a handover.
     fn resize(
         &mut self,
         size: u32,
@@ -197,7 +200,7 @@ impl World {
         Ok(())
     }
 
-    /// Any node, but a leader more often.
+    /// A random node, with a bias towards leaders.
     fn victim(&mut self) -> usize {
         let leads = |node: &usize| self.ring.nodes[*node].rescale_facts().term.is_some();
         let leaders: Vec<usize> = self.own().filter(leads).collect();
@@ -207,7 +210,8 @@ impl World {
             .unwrap_or(self.index(&any))
     }
 
-    /// A node whose replicas all count. A group may lose writes if two of its replicas crash.
+    /// A random node whose other replicas are all ready and admitted. A token may lose writes if
+    /// two of its replicas crash.
     fn dispensable_victim(&mut self) -> Option<usize> {
         (0..20).find_map(|_| {
             let node = self.victim();
@@ -251,7 +255,7 @@ impl World {
         }
     }
 
-    /// Fails if a request from this operation on has got an error.
+    /// Fails if any request from the index `first` on has got an error.
     fn check_no_request_fails(&self, first: usize) -> Result<(), String> {
         let mut operations = self.ring.operations[first..].iter();
         let failed = operations.find(|it| it.reply.is_some() && !it.is_acknowledged());
@@ -279,7 +283,8 @@ pub(super) fn calm(world: &mut World) -> Result<(), String> {
     world.check_no_request_fails(first)
 }
 
-/// One kind of process crashes at every step. The operator does so in the middle of its next actions.
+/// One kind of process crashes at every step of a rescale. If it is the operator, it crashes after
+/// one of its next few actions.
 pub(super) fn crashes(world: &mut World, seed: u64) -> Result<(), String> {
     world.fill()?;
     world.begin_watches(true);
@@ -316,7 +321,8 @@ pub(super) fn troubles(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// Once in each change, one group or the whole ring loses its power, and the writes of its last second.
+/// Once in each rescale, one token's replicas or the whole ring lose power, and with it the writes
+/// of the last second.
 pub(super) fn power_cuts(world: &mut World) -> Result<(), String> {
     world.fill()?;
     for size in SIZES {
@@ -335,7 +341,8 @@ pub(super) fn power_cuts(world: &mut World) -> Result<(), String> {
                 let names = hit.map(|it| it.name.clone()).collect();
                 let most = world.random.choose(&[0, 1000, 1000]);
                 world.cut_power(names, most)?;
-                // Several racks give the later writes up in their recovery.
+                // Drop the later writes from the ledger by hand. With several racks, the recovery
+                // does that.
                 if world.config.racks == 1 {
                     world.oracle.ledger = synced.clone();
                 }
@@ -351,13 +358,15 @@ pub(super) fn power_cuts(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// The operator sees old objects, its calls fail, and a former operator acts beside it.
+/// The operator sees stale objects, its API calls fail, and a former operator still acts alongside
+/// it.
 pub(super) fn stale_reads(world: &mut World) -> Result<(), String> {
     world.fill()?;
     for size in SIZES {
         world.config.stale_ms = 5000;
         world.resize(size, |world, _| {
-            // A crash makes the operator abandon a move, which is the dangerous decision on an old record.
+            // Crash an engine, so that the operator abandons a move. That is the dangerous decision
+            // to make from a stale token record.
             if world.random.one_in(8) {
                 world.crash(1);
             }
@@ -367,7 +376,8 @@ pub(super) fn stale_reads(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// A person pauses the change or asks for another size, at any step. Clients notice nothing.
+/// An administrator pauses the rescale or asks for another size, at a random step. No request may
+/// fail.
 pub(super) fn second_thoughts(world: &mut World) -> Result<(), String> {
     world.fill()?;
     let first = world.ring.operations.len();
@@ -383,7 +393,7 @@ pub(super) fn second_thoughts(world: &mut World) -> Result<(), String> {
                 return Ok(());
             }
             world.set_paused(true);
-            // A handover that was ordered still ends.
+            // Wait, because a handover that was already ordered still completes during a pause.
             world.steps(5000)?;
             let map = world.ring.map().map_or(0, |it| it.changed_at);
             world.steps(15_000)?;
@@ -398,8 +408,8 @@ pub(super) fn second_thoughts(world: &mut World) -> Result<(), String> {
     world.check_no_request_fails(first)
 }
 
-/// Other work comes in between: a replaced node, an orderly restart of all pods, a lost token
-/// record, or a store with full memory.
+/// Another event interrupts the rescale: a replaced node, a graceful restart of all pods, a deleted
+/// token record, or a store that is out of memory.
 pub(super) fn other_work(world: &mut World) -> Result<(), String> {
     world.fill()?;
     for size in SIZES {

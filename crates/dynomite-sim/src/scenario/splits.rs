@@ -1,4 +1,4 @@
-//! Two to five racks split in any way, and return in any order.
+//! Two to five racks are partitioned in random ways, and reconnect in a random order.
 
 use crate::random::Random;
 use crate::world::{World, WorldConfig};
@@ -14,7 +14,8 @@ pub(super) fn configure(chance: &mut Random, config: &mut WorldConfig) {
     config.persistent |= chance.one_in(2);
 }
 
-/// A split may begin before the last one is repaired, and a person may delete a pod in between.
+/// A partition may begin before the ring has recovered from the previous partition, and an
+/// administrator may delete a pod in between.
 pub(super) fn splits(world: &mut World) -> Result<(), String> {
     world.settle()?;
     for _ in 0..world.random.between(2, 4) {
@@ -35,7 +36,7 @@ pub(super) fn splits(world: &mut World) -> Result<(), String> {
                 world.ring.break_blocked_connections();
             }
             world.ring.heal_network();
-            // One rack returns, or its whole side.
+            // Reconnect either one rack of the first side, or that whole side.
             if sides[0].pop().is_none() || sides[0].is_empty() || !world.random.one_in(3) {
                 sides.remove(0);
             }

@@ -1,4 +1,4 @@
-//! Scenarios in which all replicas stop. The ring must recover without a person.
+//! Scenarios in which all replicas stop. The ring must recover without an administrator.
 
 use super::SETTLES_MS;
 use super::changes::set_zone;
@@ -6,8 +6,8 @@ use crate::oracle::{ARRIVES_MS, Ledger};
 use crate::world::{RACKS, World};
 
 impl World {
-    /// Within `most` milliseconds, these nodes lose their power, and all that their stores write from now on,
-    /// unless those sync each write.
+    /// Cuts the power of these nodes after a random delay of up to `most` milliseconds. Their
+    /// stores lose everything that they write during that delay, unless they sync each write.
     pub(crate) fn cut_power(&mut self, names: Vec<String>, most: u64) -> Result<(), String> {
         let files = |name: String| {
             (
@@ -30,7 +30,8 @@ impl World {
         Ok(())
     }
 
-    /// Waits until the ring is back for its clients. It is an error if the operator asks a person.
+    /// Waits until the ring serves its clients again. Fails if the operator stalls and asks for an
+    /// administrator.
     fn comes_back(&mut self) -> Result<(), String> {
         self.operator.quiet = 0;
         self.until("the ring is back", SETTLES_MS, |world| {
@@ -42,7 +43,8 @@ impl World {
         match waits.find(|wait| wait.stalls()) {
             Some(wait) => Err(format!("a person is asked: {}", wait.message())),
             None if self.config.write_every == 0 => Ok(()),
-            // A leader that has resumed from its files first lets one request timeout pass.
+            // Allow some time, because a leader that has resumed from its files waits for one
+            // request timeout before it executes writes.
             None => self.until("writes succeed", 10_000, |world| {
                 world.oracle.experience.is_served()
             }),
@@ -58,7 +60,8 @@ impl World {
     }
 }
 
-/// All stores are killed and restart. The replicas' data is compared, and one replica serves it.
+/// All stores are killed, and restart. The operator compares the replicas' data, and chooses one
+/// replica to serve it.
 pub(super) fn all_replicas_lost(world: &mut World) -> Result<(), String> {
     world.settle()?;
     world.steps(3000)?;
@@ -70,7 +73,7 @@ pub(super) fn all_replicas_lost(world: &mut World) -> Result<(), String> {
 
 pub(super) fn all_deleted(world: &mut World) -> Result<(), String> {
     world.settle()?;
-    // The first time, no pod returns before all pods have ended.
+    // In the first round, no new pod starts until all old pods have exited.
     for returns_at_once in [false, true] {
         world.steps(3000)?;
         for zone in RACKS {
@@ -81,7 +84,7 @@ pub(super) fn all_deleted(world: &mut World) -> Result<(), String> {
         let at_once = world.random.one_in(2);
         for name in names {
             world.begin_deletion(&name);
-            // As fast as a person types.
+            // The delay imitates an administrator who deletes the pods by hand.
             let pause = if at_once {
                 0
             } else {
@@ -126,7 +129,7 @@ pub(super) fn one_ends_first(world: &mut World) -> Result<(), String> {
     for name in names.iter().filter(|name| !name.contains(first)) {
         world.remove_pod(name);
     }
-    // The last replies reach their clients first.
+    // First let the replies in flight reach their clients, so that the ledger has those writes.
     world.steps(100)?;
     world.excuse_what_survivors_lack();
     world.comes_back()?;
@@ -145,7 +148,8 @@ pub(super) fn power_cut(world: &mut World) -> Result<(), String> {
     world.ends_whole()
 }
 
-/// Whether every node has the writes that were acknowledged by some moment.
+/// Checks that every node has all writes of `owed`, which is a copy of the ledger from an earlier
+/// moment.
 pub(super) fn holds(world: &World, owed: &Ledger) -> Result<(), String> {
     for node in world.nodes() {
         if let Some(lack) = owed.lack(node, world.now) {

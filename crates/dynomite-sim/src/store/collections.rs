@@ -99,7 +99,8 @@ impl Execution<'_> {
             ["LRANGE", key, "0", "-1"] => {
                 Ok(write::strings_reply(self.read(key, Value::List)?.iter()))
             }
-            // A merge repeats the effects of the other side.
+            // The faulty effect also arrives here as a command, when a merge replays the effects of
+            // the other side of a partition.
             _ if words == super::FAULTY_EFFECT => Err("ERR the effect has lost its key"),
             _ => panic!("the model store does not know {words:?}"),
         }
@@ -157,7 +158,8 @@ impl Execution<'_> {
         })
     }
 
-    /// A missing key counts as empty, and an empty key is removed.
+    /// Edits a collection. A missing key counts as an empty collection, and a collection that ends
+    /// up empty is removed.
     fn change<T>(
         &mut self,
         key: &str,

@@ -1,4 +1,5 @@
-//! The model store's part in a warm-up: snapshots, the donor's stream, and what sidecars read.
+//! The model store's part in a warm-up: snapshots, the donor's replication stream, and the facts
+//! that sidecars read.
 
 use bytes::BytesMut;
 use dynomite_api::contract::{StoreFacts, StoreRole};
@@ -8,7 +9,7 @@ use dynomite_protocol::resp::RequestParser;
 
 use super::{Feed, Keys, Store, StoreFiles, VOLUME_FULL};
 
-/// A donor's data at one offset of its stream.
+/// A donor's data at one offset of its replication stream.
 #[derive(Clone)]
 pub(crate) struct Snapshot {
     files: StoreFiles,
@@ -55,7 +56,7 @@ impl Store {
         }
     }
 
-    /// Replaces the data. Clients stay connected, and replicas do not.
+    /// Replaces the data with a snapshot. Clients stay connected, and replicas are disconnected.
     pub(crate) fn load(&mut self, snapshot: Snapshot) {
         (self.data, self.selected) = (snapshot.files, snapshot.selected);
         (self.id, self.start) = (snapshot.history, snapshot.offset);
@@ -65,13 +66,14 @@ impl Store {
         }
     }
 
-    /// The part of a donor's stream that this store lacks; `None` if only a whole copy helps.
+    /// The part of a donor's replication stream that this store is missing. `None` if the store
+    /// needs a full copy.
     pub(crate) fn backlog<'a>(&self, donor: &'a Self) -> Option<&'a [u8]> {
         self.stream.as_ref()?;
         donor.stream_from(&self.id, self.offset() + 1)
     }
 
-    /// Executes a piece of a donor's stream.
+    /// Executes a piece of a donor's replication stream.
     pub(crate) fn catch_up(&mut self, history: String, mut piece: BytesMut) {
         let mut parser = RequestParser::default();
         while let Some(request) = parser
@@ -90,14 +92,16 @@ impl Store {
         self.catch_up(String::new(), effects.into());
     }
 
-    /// Reports an earlier offset than the data has, for [`Without::Cut`](crate::mutation::Without).
+    /// Makes the store report a lower replication offset than its data has reached, for
+    /// [`Without::Cut`](crate::mutation::Without).
     pub(crate) fn understate_offset(&mut self, offset: usize) {
         if let Some(stream) = &mut self.stream {
             stream.truncate(offset - self.start);
         }
     }
 
-    /// The answer to a health check. A store that follows its own engine counts as a primary.
+    /// The facts that a health check reads. A store that replicates from its own engine is reported
+    /// as a primary.
     pub(crate) fn sight(&self, link: ReplicaLink) -> StoreInfo {
         let (keys, offset) = (self.data.keys.len() as u64, self.offset() as u64);
         let left = self.old_id.clone().filter(|_| self.is_primary());
@@ -129,7 +133,7 @@ impl Store {
         }
     }
 
-    /// The answer to the sidecar of a node that copies this store.
+    /// The facts that another node's sidecar reads when it copies this store.
     pub(crate) fn donor_sight(&self) -> DonorObservation {
         let refuses = self.refusal.filter(|error| *error == VOLUME_FULL);
         DonorObservation {

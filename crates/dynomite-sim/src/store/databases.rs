@@ -1,4 +1,4 @@
-//! The numbered databases of a model store, and the commands that concern more than one key space.
+//! The numbered databases of a model store, and the commands that involve more than one database.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -25,9 +25,12 @@ pub struct StoreFiles {
     pub keys: Keys,
     /// The names of the search indexes, which are definitions without keys.
     pub indexes: BTreeSet<String>,
-    /// The engine's databases: for the applied position and the ledger, and for overlays.
+    /// The engine's two internal databases. The first has the applied position and the ledger of
+    /// delivered local writes. The second has overlays, which are the values of keys with pending
+    /// local writes.
     further: [Keys; OF_ENGINE],
-    /// The databases above the engine's that a command has used. Periodic work skips the rest.
+    /// The numbers of the higher databases that any command has used. Periodic work skips the
+    /// unused databases.
     used: BTreeSet<usize>,
 }
 
@@ -145,7 +148,8 @@ impl Store {
         let ["COPY", from, to, _, target, ref replace @ ..] = *words else {
             return self.within(selected, expiry, effects, |it| it.run(words));
         };
-        // The source is only read, so a replica does not delete it.
+        // The source key is only read, so a replica hides it if it has expired, and does not delete
+        // it.
         let reading = if expiry == Expiry::Overwrite {
             Expiry::Hide
         } else {
@@ -167,7 +171,9 @@ impl Store {
         Ok(write::integer_reply(is_copied.into()))
     }
 
-    /// As in `RediSearch`, an effect succeeds whatever indexes the store has, so no rejection shows a difference.
+    /// Creates or drops a search index. As in `RediSearch`, the replicated form of the command
+    /// always succeeds. So replicas with different indexes cause no rejected effect that would
+    /// reveal the difference.
     fn change_index(&mut self, name: &str, index: &str, effects: &mut Vec<Effect>) -> Outcome {
         let (has_changed, effect) = if name.contains("CREATE") {
             (

@@ -1,4 +1,5 @@
-//! The keys of a model store, and the commands on them with their effects, as in Redis 7.
+//! The keys of a model store, and the commands on them. Each command produces the same replicated
+//! effects as in Redis 7.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -25,7 +26,7 @@ pub enum Value {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Item {
     pub value: Value,
-    /// By the clock of the store.
+    /// The expiry time in Unix milliseconds, by the store's clock.
     pub expires: Option<i64>,
 }
 
@@ -38,16 +39,17 @@ pub(super) enum Expiry {
     Delete,
     /// A replica, or a paused primary, hides the key from clients.
     Hide,
-    /// A client's write at a writable replica deletes the key, and has no effects for the stream.
+    /// A client's write at a writable replica deletes the key, and adds nothing to the replication
+    /// stream.
     Overwrite,
-    /// The replication stream still sees the key.
+    /// Commands from the replication stream still see the key.
     Ignore,
 }
 
 /// The execution of commands at one moment.
 pub(super) struct Execution<'a> {
     pub(super) keys: &'a mut Keys,
-    /// The part of `keys` that commands see.
+    /// The selected database. Commands see only those of `keys` that belong to it.
     pub(super) database: Database,
     pub(super) random: &'a mut Random,
     pub(super) clock: i64,
@@ -130,7 +132,8 @@ fn has(options: &[&str], name: &str) -> bool {
     options.iter().any(|it| it.eq_ignore_ascii_case(name))
 }
 
-/// The reply of a single store with these keys, which oracles compare with the replies of a ring.
+/// Executes a request on a standalone store with these keys. Oracles compare its reply with that of
+/// the ring.
 pub(crate) fn execute_alone(keys: &mut Keys, clock: i64, request: &str) -> Bytes {
     let mut execution = Execution {
         keys,
@@ -145,7 +148,7 @@ pub(crate) fn execute_alone(keys: &mut Keys, clock: i64, request: &str) -> Bytes
 }
 
 impl Value {
-    /// The elements of a collection; none for a text.
+    /// The elements of a collection; empty for a string.
     pub fn elements(&self) -> Vec<&str> {
         match self {
             Self::Text(_) => Vec::new(),
@@ -288,7 +291,8 @@ impl Execution<'_> {
         }
     }
 
-    /// The cursor is a place in an order of hashes, so a key that exists all the time is not missed.
+    /// The cursor is a position in the order of the keys' hashes, so a key that exists during the
+    /// whole scan is never missed.
     fn scan(&self, cursor: i64) -> Bytes {
         let place =
             |key: &str| i64::from(Placement::default().token(key.as_bytes()).0.reverse_bits());
@@ -296,7 +300,8 @@ impl Execution<'_> {
         let mut rest: Vec<_> = keys.filter(|it| it.0 >= cursor).collect();
         rest.sort_unstable();
         let next = rest.get(PAGE_KEYS).map_or(0, |it| it.0).to_string();
-        // A real store may repeat a key too.
+        // Return one extra key, which the next page repeats, because a real `SCAN` may repeat keys
+        // too.
         let page = rest.iter().take(PAGE_KEYS + 1).map(|it| it.1);
         array(vec![bulk(Some(&next)), write::strings_reply(page)])
     }

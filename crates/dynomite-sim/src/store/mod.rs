@@ -1,4 +1,6 @@
-//! A model store's connections and replication, as in Redis 7.
+//! A *model store*: an in-memory imitation of Redis 7. This file has its connections and its
+//! replication. As a replica, it reads the *feed*, the replication stream that its own engine
+//! serves.
 //!
 //! ```text
 //!   primary:  commands ─▶ keys ─▶ effects ─▶ stream ─▶ connections that sent PSYNC
@@ -29,25 +31,27 @@ use crate::random::Random;
 pub(crate) const FEED_PORT: u16 = 22123;
 const TUNNEL_PORT: u16 = 22124;
 
-/// The stores of this image report a later release than all others.
+/// Stores with this image report a later version than all other stores.
 pub(crate) const NEWER_IMAGE: &str = "docker.io/library/redis:7.2";
 
 /// The error of a store with a full volume, for writes and for `PING`.
 pub const VOLUME_FULL: &str = "MISCONF Errors writing to the AOF file: No space left on device";
-/// The error of a store with full memory, for writes.
+/// The error of a store that is out of memory, for writes.
 pub const MEMORY_FULL: &str = "OOM command not allowed";
 
-/// The effect of a `DECRBY` of this key lacks the key, so every replica rejects it.
+/// A `DECRBY` of this key is replicated as a faulty command that does not name the key, so every
+/// replica rejects it.
 pub const FAULTY_KEY: &str = "faulty";
 const FAULTY_EFFECT: [&str; 2] = ["DECR", "lost"];
 
-/// A store reports each append to a key whose name begins with this.
+/// A store reports each append to a key with this prefix to the oracles.
 pub(crate) const SEQUENCE_PREFIX: &str = "seq";
 
-/// Bytes of a write that a follower gets outside the transaction of its applied position.
+/// The size of a write so large that a follower executes it outside the transaction that updates
+/// its applied position.
 pub(crate) const LARGE_WRITE: usize = 5 << 20;
 
-/// An action that a store asks for; the numbers name connections.
+/// The IO that a store asks the simulation to perform. The numbers identify connections.
 pub(crate) enum Action {
     Send(usize, Bytes),
     Close(usize),
@@ -57,7 +61,7 @@ pub(crate) enum Action {
 /// A replica's connection to the feed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Feed {
-    /// The next attempt is at this time of the store's clock.
+    /// Disconnected. The next attempt to connect is at this time of the store's clock.
     Down(i64),
     Connecting,
     Pinged(usize),
@@ -71,18 +75,18 @@ enum Feed {
 struct Connection {
     parser: RequestParser,
     inbox: BytesMut,
-    /// A request that waits for the end of a pause.
+    /// A request that is blocked until `CLIENT PAUSE` ends.
     blocked: Option<Request>,
     /// The requests since `MULTI`.
     transaction: Option<Vec<Request>>,
     is_replica: bool,
     database: usize,
-    /// The watched keys with their databases, and whether one has been written.
+    /// The watched keys with their databases. `is_dirty` says whether any of them has been written.
     watched: Vec<(usize, String)>,
     is_dirty: bool,
 }
 
-/// One run of a store.
+/// One store process, from its start to its exit.
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Store {
     pub(crate) run_id: String,
@@ -91,41 +95,46 @@ pub struct Store {
     pub(crate) is_upgraded: bool,
     /// Whether it has `appendfsync always`.
     pub(crate) syncs: bool,
-    /// Whether its files still lack its last copy.
+    /// Whether the store is still writing its last full copy to its files.
     pub(crate) rewrites: bool,
     pub(crate) stops_in_large_write: bool,
     /// The setting `replica-read-only`.
     is_read_only: bool,
-    /// A store that has started as a replica has no history that a primary could continue.
+    /// Whether the store asks for a full sync. A store that has started as a replica has no
+    /// replication history that a primary could continue.
     wants_copy: bool,
     pub(crate) actions: Vec<Action>,
     /// The keys that its clients have appended to, each with the value after that write.
     pub(crate) appends: Vec<(String, Value)>,
     /// The error with which the store refuses writes.
     pub refusal: Option<&'static str>,
-    /// Errors in the feed, and requests that would make a real store send a whole copy.
+    /// Errors that fail a run: commands from the feed that have failed, and `PSYNC` requests that
+    /// would make a real store send a full copy.
     pub(crate) complaints: Vec<String>,
-    /// The rejected effects of [`FAULTY_KEY`], which are no complaints.
+    /// The number of rejected effects of [`FAULTY_KEY`]. They are expected, and so are not among
+    /// the `complaints`.
     rejected: usize,
     /// How many commands it has executed.
     pub commands: usize,
     random: Random,
     clock: i64,
     id: String,
-    /// The id before the last promotion, and the offset up to which it is valid.
+    /// The replication id before the last promotion, and the offset up to which that id is valid.
     old_id: Option<(String, usize)>,
     /// The offset of the first byte of `stream`.
     start: usize,
-    /// A new store has no stream, and its offset stays 0, until it takes part in a replication.
+    /// The replication stream. A new store has no stream, and its offset stays 0, until it takes
+    /// part in replication.
     stream: Option<Vec<u8>>,
-    /// The database that the stream has selected; `None` if a primary must select it again.
+    /// The database that the replication stream has selected; `None` if a primary must send
+    /// `SELECT` again.
     selected: Option<usize>,
     /// `None` for a primary.
     feed: Option<Feed>,
     connections: BTreeMap<usize, Connection>,
     paused_until: i64,
     ticks: u64,
-    /// The writes since the start.
+    /// The number of writes since the store started.
     changes: u64,
 }
 
@@ -238,7 +247,8 @@ impl Store {
         }
     }
 
-    /// The sidecar gives a key another replica's value, or deletes the key. Returns whether the store has done so.
+    /// Repairs a key for the sidecar: sets it to another replica's value, or deletes it. Returns
+    /// whether the store has done so.
     pub(crate) fn rewrite(&mut self, name: &str, item: Option<Item>) -> bool {
         let (database, key) = key_name::split(name);
         let value = item.map(|it| (it.expires.unwrap_or(0).to_string(), it.value.dump()));
@@ -259,7 +269,7 @@ impl Store {
         self.connections.insert(id, Connection::default());
     }
 
-    /// The connection to the feed stands.
+    /// The connection to the feed is established.
     pub(crate) fn connected(&mut self, id: usize) {
         if self.feed == Some(Feed::Connecting) {
             self.accept(id);
@@ -403,7 +413,7 @@ impl Store {
         }
     }
 
-    /// Executes a request or a transaction of the primary's stream.
+    /// Executes a request or a transaction from the primary's replication stream.
     fn repeat(&mut self, feed: Option<usize>, batch: &[Request]) {
         for request in batch {
             let name = name(request);
@@ -456,15 +466,18 @@ impl Store {
             ["PING"] if self.refusal == Some(VOLUME_FULL) => write::error_reply(VOLUME_FULL),
             ["PING"] => write::status_reply("PONG"),
             ["ECHO", _] => write::bulk_reply(request.arg(1)),
-            // The engine finds its place among the replies by the name in this error.
+            // The engine sends an unknown command as a marker, and finds its position among the
+            // replies by the name in this error.
             [fence] if fence.starts_with("DYNOMITE_FENCE_") => {
                 let name = request.arg(0).escape_ascii();
                 write::error_reply(&format!("ERR unknown command '{name}'"))
             }
             ["CLIENT", "NO-EVICT", _] => write::status_reply("OK"),
-            // No import and no script leaves users' keys in the engine's databases here.
+            // This script looks for users' keys in the engine's databases. The simulation has no
+            // imports or scripts that could put any there.
             ["EVAL", script, ..] if script.starts_with("-- Strays") => write::integer_reply(0),
-            // No copy has unread bytes here.
+            // In the simulation, no replication connection has unread bytes, so the list can be
+            // empty.
             ["CLIENT", "LIST", ..] => write::bulk_reply(b""),
             ["ROLE"] if matches!(self.feed, Some(Feed::Up(_))) => format!(
                 "*5\r\n+slave\r\n+127.0.0.1\r\n:{FEED_PORT}\r\n+connected\r\n:{}\r\n",
@@ -507,7 +520,8 @@ impl Store {
                 ok()
             }
             ["PSYNC", history, next] => self.attach(id, history, next.parse().unwrap_or(0)),
-            // An engine with a home listens for messages, and no client here sends any.
+            // An engine of a linked ring subscribes to pub/sub messages. No simulated client needs
+            // them, so the store only confirms the subscription.
             ["SUBSCRIBE" | "PSUBSCRIBE", channel] => {
                 let mut reply = BytesMut::new();
                 write::array(&mut reply, 3);
@@ -568,7 +582,8 @@ impl Store {
         let second = self.old_id.as_ref();
         let former = second.map_or("", |old| &old.0);
         let second = second.map_or("-1".to_owned(), |old| old.1.to_string());
-        // A follower asks for the section `stats` after each batch, and only this section takes long.
+        // Build the slow section `keyspace` only on request, because a follower asks for the
+        // section `stats` after each batch.
         let has_keyspace = sections.is_empty() || sections.contains(&"keyspace");
         let keyspace = if has_keyspace {
             self.data.info()
@@ -610,7 +625,8 @@ impl Store {
         matches!(self.feed, None | Some(Feed::Up(_)))
     }
 
-    /// The stream from byte `next` of a history on; `None` if only a whole copy helps.
+    /// The replication stream with the id `history`, from byte `next` on. `None` if the replica
+    /// needs a full copy.
     fn stream_from(&self, history: &str, next: usize) -> Option<&[u8]> {
         let is_old = |old: &(String, usize)| old.0 == history && next <= old.1;
         let is_known = history == self.id || self.old_id.as_ref().is_some_and(is_old);

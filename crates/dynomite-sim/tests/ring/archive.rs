@@ -1,4 +1,5 @@
-//! What the archive finds in the backlogs of a ring that stamps its entries.
+//! Tests what the archive reads from the backlogs of a ring that adds timestamps to its log
+//! entries.
 
 use dynomite_api::contract::{ArchiveOrder, BackupPlace, Provider};
 use dynomite_engine::archive::writes;
@@ -51,7 +52,8 @@ impl Testbed {
             .unwrap()
     }
 
-    /// The entries after `cursor`, as far as any replica of this node continues them.
+    /// The entries after `cursor`, as far as the backlog of any replica of this node's token
+    /// continues them.
     pub(super) fn archived(&self, node: usize, mut cursor: Cursor) -> Vec<ArchivedEntry> {
         let next = |node: usize, cursor| match self.nodes[node].disk.backlog_reader().after(cursor)
         {

@@ -1,9 +1,11 @@
-//! What the stores owe their clients at `DC_QUORUM`, in a ring that switches between its modes.
+//! Checks which writes the stores must keep at `DC_QUORUM`, in a ring that switches between leaders
+//! and the classical mode.
 //!
-//! Classical stores may differ, so racing writes are only judged to count at most once. A key that is written once
-//! is owed by every replica if it was written under the last order, or if all replicas have had it. Otherwise a
-//! majority owes it, less the replicas that have restarted or copied since: quorum writes can be lost "when a
-//! replica loses its data meanwhile" (`docs/reference/recovery.md`).
+//! Classical stores may differ, so racing writes are only checked for taking effect at most once. A
+//! key that is written once must be on every replica if it was written in the latest period with
+//! leaders, or if all replicas have had it. Otherwise it must be on a majority, minus the replicas
+//! that have restarted or copied since the write. That is because a classical ring can lose a
+//! quorum write if a replica loses its data meanwhile (`docs/reference/recovery.md`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,14 +18,17 @@ use dynomite_sim::store::Value;
 use crate::testbed::{Testbed, token};
 
 pub(super) struct Audit {
-    /// Since when all replicas are in one order, which has not been switched off.
+    /// Since when all replicas have been in the mode with leaders, without a switch to the
+    /// classical mode.
     ordered_since: Option<Duration>,
-    /// The order was switched on while a node was silent, or had not left the last order.
+    /// Whether leaders were switched on while a node was unreachable, or had not yet left the
+    /// previous period with leaders.
     is_premature: bool,
     was_wanted: bool,
     /// The keys that all replicas have had at one time.
     spread: BTreeSet<String>,
-    /// The proof of each node at each look. A restart and a copy end a proof.
+    /// The proof of each node at each call of `look`. A restart or a full copy gives a node a new
+    /// proof.
     proofs: BTreeMap<Duration, Vec<Option<Proof>>>,
 }
 
@@ -48,7 +53,7 @@ impl Audit {
         }
     }
 
-    /// Call it before any node is told.
+    /// Records a switch of the mode. Call it before any node is told of the switch.
     pub(super) fn note_switch(
         &mut self,
         world: &Testbed,
@@ -63,7 +68,8 @@ impl Audit {
         Ok(())
     }
 
-    /// Call it after each switch. Further looks make the judgement stricter.
+    /// Samples the state of the ring. Call it after each switch. Further calls make the checks
+    /// stricter.
     pub(super) fn look(&mut self, world: &Testbed) {
         let is_ordered = |node| {
             let history = |node| world.facts(node).position.map_or(0, |it| it.history);
@@ -86,7 +92,8 @@ impl Audit {
         self.ordered_since == Some(Duration::ZERO)
     }
 
-    /// How many replicas of a key have got another proof since this time.
+    /// How many replicas of a key have got a new proof since this time, by a restart or a full
+    /// copy.
     fn renewed(&self, world: &Testbed, key: &str, since: Duration) -> usize {
         let (_, before) = self.proofs.range(..=since).next_back().unwrap();
         let tokens = world.plan.tokens;
@@ -99,7 +106,8 @@ impl Audit {
         world.all().filter(is_replica).filter(is_renewed).count()
     }
 
-    /// Judges a ring that has settled, before its followers copy a new leader.
+    /// Checks that a settled ring has the writes that it must keep. Call it before the followers
+    /// copy a new leader.
     pub(super) fn judge_owed_writes(&self, world: &Testbed) -> Result<(), String> {
         for write in world.sent("SET u").filter(|it| it.is_acknowledged()) {
             let (key, racks) = (write.word(1), world.plan.racks);
@@ -117,8 +125,10 @@ impl Audit {
         Ok(())
     }
 
-    /// "A request is executed only once, even if nodes retry it" (`docs/reference/consistency.md`). A new order does
-    /// not know the requests from before it, so "that switch waits while a node is silent or has missed writes".
+    /// Checks that no request was executed twice, as `docs/reference/consistency.md` promises. New
+    /// leaders do not know the requests from before the switch. So the operator delays that switch
+    /// while a node is unreachable or has missed writes, and a run with an earlier switch is not
+    /// checked.
     pub(super) fn judge_repeated_writes(&self, world: &Testbed) -> Result<(), String> {
         let judged = world.all().filter(|_| !self.is_premature);
         for (key, item) in judged.flat_map(|node| world.keys(node)) {

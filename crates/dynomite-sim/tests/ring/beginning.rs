@@ -1,4 +1,5 @@
-//! The first second of an order, in which the engines learn about each other, and its end.
+//! Tests the first second of the mode with leaders, in which the engines learn about each other,
+//! and the switch back to the classical mode.
 
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::order::{DesiredOrder, OrderRole};
@@ -33,7 +34,8 @@ fn a_peer_that_falls_silent_before_its_hello_causes_no_write_outside_the_order()
     assert!(tried > 0, "no engine has waited for a hello");
 }
 
-/// Another rack may lack the writes that the connection has made through its own.
+/// Reads must not go to another rack, which may not yet have the writes that the connection has
+/// sent through its own rack.
 #[test]
 fn reads_at_dc_one_stay_in_their_rack_as_soon_as_its_replicas_serve() {
     for seed in 0..10 {
@@ -57,8 +59,9 @@ fn reads_at_dc_one_stay_in_their_rack_as_soon_as_its_replicas_serve() {
     }
 }
 
-/// Node 0 misses the end of an order, and the beginning of the next. The two others then copy it, and the sidecar
-/// of their leader takes the store away while the engine has paused it for a change of role.
+/// Node 0 misses a switch to the classical mode and the switch back. The two other nodes then copy
+/// node 0. Their leader's sidecar takes the store over for that copy, while the engine has paused
+/// the store for a change of role.
 #[test]
 fn a_leader_that_begins_a_copy_while_it_steps_down_follows_at_once() {
     for seed in 0..8 {
@@ -69,7 +72,8 @@ fn a_leader_that_begins_a_copy_while_it_steps_down_follows_at_once() {
         });
         world.copies_when_apart = true;
         world.ask(0, "SET k old");
-        // A log that still has its first entry could be joined.
+        // Wait until the log has dropped its first entry. Otherwise the replicas could still join
+        // their logs without a copy.
         world.run(ms(3000));
         world.isolate(0);
         world.expect(ms(3000), "a new leader", |it| it.leader(0) > Some(0));
@@ -91,7 +95,8 @@ fn a_leader_that_begins_a_copy_while_it_steps_down_follows_at_once() {
     }
 }
 
-/// A follower has forwarded a write, and is cut off before its answer. It then ends the order alone.
+/// A follower has forwarded a write, and is cut off before the answer arrives. Then it switches to
+/// the classical mode on its own.
 #[test]
 fn a_write_that_the_leader_may_have_is_not_distributed_after_the_order() {
     for seed in 0..4 {
@@ -115,7 +120,7 @@ fn a_write_that_the_leader_may_have_is_not_distributed_after_the_order() {
     }
 }
 
-/// Node 2 copies writes that node 1 has taken alone, and is cut off before it has their entries.
+/// Node 2 copies unreplicated writes from node 1, and is cut off before it gets their log entries.
 #[test]
 fn a_new_copy_of_an_unelected_leader_leaves_the_order_without_a_leader() {
     let mut world = Testbed::new(Plan {

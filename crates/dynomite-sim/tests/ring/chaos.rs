@@ -1,4 +1,5 @@
-//! Random faults under a load at `DC_QUORUM`, and the proof that each rule of the protocol is needed.
+//! Random faults under a load at `DC_QUORUM`, and mutation tests which show that each rule of the
+//! protocol is needed.
 //!
 //! `DYNOMITE_SIM_SEED=7` runs one seed (`7..20` several), `DYNOMITE_TEST_TRACE=1` prints what happens, and
 //! `DYNOMITE_TEST_LONG=1` runs more seeds.
@@ -21,14 +22,15 @@ use crate::load::Load;
 use crate::testbed::{Plan, Testbed};
 
 const SEEDS: u64 = 200;
-/// All but the first so many seeds have three times as many faults.
+/// Seeds below this number get the usual number of faults. Most higher seeds get three times as
+/// many.
 const SHORT_SEEDS: u64 = 1000;
 const FAULTS: usize = 4;
 
 struct Chaos {
     world: Testbed,
     load: Load,
-    /// Whether a fault keeps some node from hearing another.
+    /// Whether a fault keeps some node from reaching another node.
     has_silent_node: bool,
 }
 
@@ -82,7 +84,7 @@ impl Chaos {
         self.load.run(&mut self.world, time);
     }
 
-    /// Any node, but a leader more often.
+    /// A random node, with a bias towards leaders.
     fn victim(&mut self) -> usize {
         let world = &mut self.world;
         let nodes: Vec<usize> = world.all().collect();
@@ -96,7 +98,8 @@ impl Chaos {
         self.world.random.choose(&others.collect::<Vec<_>>())
     }
 
-    /// Whether a majority of its token still remembers if this node loses its memory.
+    /// Whether a majority of the token's replicas keeps its state if this node crashes and loses
+    /// its own.
     fn may_forget(&self, node: usize) -> bool {
         let world = &self.world;
         let remembers = |it: &usize| {
@@ -108,7 +111,7 @@ impl Chaos {
         world.replicas(node).filter(remembers).count() > world.plan.racks / 2
     }
 
-    /// Ends a freeze, a standby or the absence of a node.
+    /// Brings a node back: thaws it, takes it out of standby, or restarts it.
     fn revive(&mut self, node: usize) {
         let world = &mut self.world;
         world.thaw(node);
@@ -156,7 +159,8 @@ impl Chaos {
                 && world.keeps_data(node)
                 && world.nodes[node].freeze() != Freeze::Pod =>
             {
-                // Its sidecar takes that for a failure of the engine, and replaces the data.
+                // The node's sidecar treats the standby as a failure of the engine, and replaces
+                // the node's data.
                 world.note_failure(node);
                 world.set_state(node, RunState::Standby);
             }
@@ -164,7 +168,8 @@ impl Chaos {
             11 | 12 => self.return_during_an_election(node),
             13 if may_forget && world.keeps_data(node) => {
                 world.break_connections(node, node);
-                // The node counts as one that remembers until its engine has seen the break.
+                // Wait, because until its engine has noticed the broken connection, the node
+                // wrongly counts as having kept its state.
                 self.heal();
                 self.pass(400, 500);
             }
@@ -177,7 +182,8 @@ impl Chaos {
         }
     }
 
-    /// The engine gets `SIGTERM`, and a short time to hand over.
+    /// The engine gets `SIGTERM`, and is killed after a short time in which it may hand over its
+    /// leadership.
     fn terminate(&mut self, node: usize) {
         self.world.say(format!("n{node} drains"));
         self.world.with_engine(node, Engine::handle_drain);
@@ -199,8 +205,8 @@ impl Chaos {
         self.pass(1000, 2000);
     }
 
-    /// A node is away for about the time in which the others elect a new leader. When it returns,
-    /// it does not reach that leader.
+    /// A node is cut off for about as long as the other replicas need to elect a new leader. When
+    /// it returns, it cannot reach that leader.
     fn return_during_an_election(&mut self, node: usize) {
         self.world.isolate(node);
         self.pass(450, 900);
@@ -241,7 +247,8 @@ impl Chaos {
         self.heal();
     }
 
-    /// Plays faults while the order is switched on and off, and heals the ring.
+    /// Injects faults while the ring switches between leaders and the classical mode, and then
+    /// heals the ring.
     fn play_with_switches(&mut self) -> Result<Audit, String> {
         let mut audit = Audit::new(&self.world);
         for _ in 0..FAULTS {
@@ -279,7 +286,8 @@ impl Chaos {
                 && world.state(node) == Some(RunState::Normal)
                 && world.nodes[node].is_primary()
         };
-        // After missed writes, the engines wait 30 s for an operator, which this ring lacks.
+        // Allow 40 s. After missed writes, the engines wait 30 s for an operator, and this ring has
+        // no operator.
         let is_done = world.reaches(ms(40_000), |world| match world.plan.desired {
             Some(_) => world.is_in_sync(),
             None => world.all().all(|node| is_classical(world, node)),
@@ -296,11 +304,12 @@ impl Chaos {
         audit.judge_repeated_writes(&self.world)
     }
 
-    /// The operator's part of a switch: each follower that has begun with other data copies its leader.
+    /// Does the operator's part of a switch to leaders: each follower that has started with
+    /// different data copies its leader.
     fn copy_leaders(&mut self) -> Result<(), String> {
         let world = &mut self.world;
         let base = |world: &Testbed, node| world.facts(node).position.map(|it| it.base);
-        // A copy may move the lead, so each node may need a second copy.
+        // A copy may change the leader, so each node may need a second copy.
         for node in world.all().chain(world.all()) {
             world.reaches(ms(10_000), Testbed::is_in_sync);
             if let Some(leader) = world.leader(node)
@@ -324,7 +333,7 @@ impl Chaos {
         })
     }
 
-    /// Every request gets a reply, and every replica follows a leader again.
+    /// Waits until every request has a reply, and every replica follows a leader again.
     fn recover(&mut self) -> Result<(), String> {
         self.await_replies()?;
         let world = &mut self.world;
@@ -334,7 +343,7 @@ impl Chaos {
         self.load.read_all(world)
     }
 
-    /// Judges the replies and the data.
+    /// Checks the replies and the data.
     fn judge(&mut self) -> Result<(), String> {
         let world = &mut self.world;
         let is_equal = world.reaches(ms(2000), |it| it.difference().is_none());
@@ -391,12 +400,14 @@ fn random_faults_lose_no_acknowledged_write() {
 fn random_faults_at_dc_one_end_in_equal_stores() {
     let failure = |seed| {
         let mut chaos = Chaos::at(Consistency::DcOne, &[0], seed, None);
-        // A copy of an unelected leader's tail has no entry in common with another leader's log.
+        // A node that has copied an unelected leader has no log entry in common with another
+        // leader, so it can rejoin only by a further copy.
         chaos.world.copies_when_apart = true;
         let fault = chaos.run().err()?;
         Some(format!("seed {seed}: {fault}\n{}", chaos.world.report()))
     };
-    // A copy of a deposed leader's entries is cut off, and a node that has missed the first election stops.
+    // Seeds with rare cases: a node is cut off after it has copied a deposed leader's entries, and
+    // a node stops after it has missed the first election.
     let rare = [5560, 4784, 2888];
     let seeds = seeds(0..SEEDS).step_by(8).chain(rare);
     expect_none(seeds.filter_map(failure).collect());
@@ -406,7 +417,8 @@ fn random_faults_at_dc_one_end_in_equal_stores() {
 fn random_faults_keep_equal_keys_of_several_databases_apart() {
     let mut checker = Checker::from_environment();
     let mut failures = Vec::new();
-    // With the last seed, a coordinator gets the late answer of a replica that it has turned away from.
+    // With seed 1867, a coordinator gets a late answer from a replica that it has already switched
+    // away from.
     for seed in seeds(0..16).chain([1867]) {
         let is_quorum = seed % 4 != 3;
         let level = if is_quorum {
@@ -456,7 +468,7 @@ fn random_faults_and_unequal_clocks_make_no_read_of_a_follower_stale() {
     let (mut failures, mut in_racks) = (Vec::new(), 0);
     for seed in seeds(1000..1024) {
         let mut chaos = Chaos::new(seed, None);
-        // These differences are too small for a shift of expiry times.
+        // These clock offsets are too small to make the engines shift expiry times.
         for node in chaos.world.all() {
             let offset = chaos.world.random.choose(&[-15, 0, 15, 400]);
             chaos.world.nodes[node].clock_ms += offset;
@@ -479,12 +491,14 @@ fn random_faults_and_unequal_clocks_make_no_read_of_a_follower_stale() {
 fn the_order_begins_and_ends_under_random_faults() {
     let failure = |seed| {
         let mut chaos = Chaos::new(seed, None);
-        // A replica may miss an end and a new beginning.
+        // A replica may miss a switch to the classical mode and the switch back, and then needs a
+        // copy.
         chaos.world.copies_when_apart = true;
         let fault = chaos.run_with_switches().err()?;
         Some(format!("seed {seed}: {fault}\n{}", chaos.world.report()))
     };
-    // With these seeds, the order ends just before a node resumes, and while it does.
+    // With these seeds, the ring becomes classical just before a node resumes, and while a node
+    // resumes.
     let found = [1_799_087_063, 1_799_088_791];
     let all = seeds(0..SEEDS).step_by(16).chain(found);
     expect_none(all.filter_map(failure).collect());
@@ -501,14 +515,14 @@ fn a_seed_gives_the_same_run_every_time() {
     }
 }
 
-/// Some seed passes with the protection, and fails without it: by the built-in judges, and by the
-/// checker if one is given.
+/// Asserts that some seed passes with the protection and fails without it. The built-in checks must
+/// find the failure, and so must the linearizability checker if one is given.
 fn expect_needed(protection: Protection, mut checker: Option<Checker>) {
     let mut is_found = false;
     for seed in 0..2 * SHORT_SEEDS {
         let mut chaos = Chaos::new(seed, Some(protection));
         chaos.play();
-        // A ring that only stands still has given no wrong answer.
+        // Skip a run in which the ring only stalls, because it has given no wrong answer.
         let Ok(Err(fault)) = chaos.recover().map(|()| chaos.judge()) else {
             continue;
         };

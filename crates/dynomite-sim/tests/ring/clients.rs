@@ -12,7 +12,7 @@ impl Testbed {
         nodes.into_iter().map(|node| self.client(node)).collect()
     }
 
-    /// The reply to the request of a new client.
+    /// Sends a request from a new client, and waits for the reply.
     #[track_caller]
     pub(super) fn ask(&mut self, node: usize, request: &str) -> Reply {
         let client = self.client(node);
@@ -50,7 +50,7 @@ impl Testbed {
         }
     }
 
-    /// Waits for all replies, of which none may be an error.
+    /// Waits for all replies, and asserts that no reply is an error.
     #[track_caller]
     pub(super) fn expect_no_errors(&mut self, clients: &[usize]) {
         self.await_replies(clients);
@@ -59,7 +59,8 @@ impl Testbed {
         assert!(first.is_none(), "{first:?}\n{}", self.report());
     }
 
-    /// The counter has given out every number from 1 on once, and every node reads the last number.
+    /// Asserts that the counter has returned every number from 1 upwards exactly once, and that
+    /// every node reads the last number.
     #[track_caller]
     pub(super) fn expect_exact_count(&mut self, key: &str) -> usize {
         let request = format!("INCR {key}");

@@ -81,13 +81,15 @@ fn a_node_that_has_missed_more_than_the_log_gets_a_copy() {
     assert!(world.expect_exact_count("n") > 10);
 }
 
-/// Clients at the other nodes count while the leader fails. Returns their longest wait.
+/// Clients at the other nodes increment a counter while the leader fails. Returns their longest
+/// wait.
 fn fail_over(seed: u64, racks: usize, fault: fn(&mut Testbed, usize)) -> Duration {
     let mut world = Testbed::new(Plan {
         seed,
         ..Plan::racks(racks)
     });
-    // A leader is more patient with its store until it has led for as long as a request may take.
+    // Let the leader age first. A new leader tolerates an unresponsive store until it has led for
+    // one request timeout.
     world.run(TIMEOUT);
     let old = world.leader(0).unwrap();
     let clients = world.clients_at(world.all().filter(|node| *node != old));
@@ -159,7 +161,7 @@ fn the_clients_of_a_follower_with_a_frozen_store_get_their_answers_elsewhere() {
         world.work(&clients, ms(50 + seed * 7), count);
         world.freeze_store(follower);
         world.work(&clients, ms(100), count);
-        // The other racks now drop each entry as soon as they may.
+        // Fill the logs, so that the other racks drop each entry as soon as they are allowed to.
         for _ in 0..5 {
             world.ask(leader, &format!("SET large {}", "x".repeat(1 << 20)));
         }
@@ -415,8 +417,8 @@ fn a_node_that_missed_the_first_election_joins_and_nobody_is_apart() {
     assert_eq!((world.keys(2).len(), world.copies), (2, 0));
 }
 
-/// Two of three nodes are killed, and one of them returns. Returns the ring, the node that was not
-/// killed, and the node that is still away.
+/// Two of three nodes are killed, and one of them restarts. Returns the ring, the node that was not
+/// killed, and the node that is still down.
 fn ring_without_a_majority_that_remembers(wait: Option<Duration>) -> (Testbed, usize, usize) {
     let mut world = Testbed::new(Plan {
         desired: Some(DesiredOrder {

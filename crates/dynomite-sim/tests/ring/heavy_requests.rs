@@ -19,7 +19,7 @@ fn ring(plan: Plan) -> (Testbed, usize) {
     (world, leader)
 }
 
-/// The store answers nothing, and uses processor time.
+/// Makes the store unresponsive while it uses CPU time, as during a slow request.
 fn compute(world: &mut Testbed, node: usize, time: Duration) {
     world.ring.freeze(node, Freeze::BusyStore);
     world.run(time);
@@ -29,7 +29,7 @@ fn term(world: &Testbed, node: usize) -> u64 {
     world.facts(node).position.unwrap().term.counter
 }
 
-/// A heavy request that the model store knows.
+/// A request that counts as heavy, and that the model store supports.
 fn delete_many() -> String {
     format!("DEL{}", " kept".repeat(40))
 }
@@ -215,7 +215,8 @@ fn leaders_that_stall_again_and_again_cause_few_elections() {
         world.run(ms(300));
         world.settle(ms(3000));
     }
-    // A leader that keeps its lead through five such stalls is slow, and hands over on purpose.
+    // A leader that is still the leader after five such stalls counts as slow, and hands over on
+    // purpose.
     let engines = world.nodes.iter().filter_map(|it| it.engine());
     let handovers: u64 = engines.map(|it| it.report().slow_handovers).sum();
     assert!(handovers <= 2, "{handovers} handovers");

@@ -1,4 +1,4 @@
-//! An idle node does little, however wide its ring is, and still notices failures.
+//! An idle node does little work, however many nodes its ring has, and still detects failures.
 
 use dynomite_engine::{Engine, LinkReport};
 use dynomite_protocol::consistency::Consistency;
@@ -32,7 +32,8 @@ fn trusts(world: &Testbed, node: usize, peer: usize) -> bool {
 
 #[test]
 fn the_work_of_an_idle_node_does_not_grow_with_the_ring() {
-    // Single seconds differ by a sixth, so a short count depends on when it begins.
+    // The counts of single seconds differ by a sixth, so a short measurement would depend on when
+    // it begins.
     const SECONDS: u32 = 20;
     for (tokens, most_messages, most_commands) in [(1, 47, 8), (6, 56, 10)] {
         let mut world = idle_ring(3, tokens);
@@ -63,9 +64,11 @@ fn all_idle_nodes_bypass_a_frozen_peer_or_store() {
         for freeze in [Testbed::freeze, Testbed::freeze_store] {
             assert!(world.all().skip(1).all(|node| trusts(&world, node, 0)));
             freeze(&mut world, 0);
-            // The peer's own replicas hear its heartbeats, and read their own stores.
+            // Leave out the peer's own replicas. They watch its heartbeats instead, and read from
+            // their own stores.
             let others = || (0..racks * tokens).filter(|node| node % tokens != 0);
-            // A second until the next probe, the alarm, and a quarter of the timeout.
+            // The limit covers a second until the next probe, the alarm that the watching node then
+            // sends to the idle nodes, and a quarter of the request timeout.
             world.expect(ms(1800), "no other node trusts the peer", |world| {
                 others().all(|node| !trusts(world, node, 0))
             });
@@ -106,7 +109,7 @@ fn steady_requests_through_a_neighbour_bypass_a_frozen_store() {
         (Consistency::DcOne, &requests[..]),
         (Consistency::DcQuorum, &requests[..]),
     ] {
-        // Each seed cuts other messages into pieces.
+        // Each seed splits different messages into several packets.
         for (seed, racks_after_leader) in (1..).zip([1, 0].repeat(4)) {
             let timeout = ms(5000);
             let mut world = Testbed::new(Plan {
@@ -116,7 +119,8 @@ fn steady_requests_through_a_neighbour_bypass_a_frozen_store() {
                 timeout,
                 ..Plan::racks(3)
             });
-            // A younger leader waits for its store until a request has timed out.
+            // Let the leader age first. A new leader waits for its store until a request has timed
+            // out.
             world.run(timeout);
             let frozen = (world.leader(0).unwrap() + 2 * racks_after_leader) % 6;
             let bypassed = world.now + ms(500 + 1300);
@@ -143,7 +147,8 @@ fn steady_requests_through_a_neighbour_bypass_a_frozen_store() {
     }
 }
 
-/// The store is that of a young leader, so no handover helps these reads.
+/// The frozen store belongs to a new leader, which does not hand over yet. So no handover helps
+/// these reads.
 #[test]
 fn steady_reads_through_a_neighbour_bypass_a_frozen_store() {
     let mut world = Testbed::new(Plan {

@@ -8,7 +8,7 @@ use dynomite_sim::time::ms;
 
 use crate::testbed::Testbed;
 
-/// A client that has waited this long goes on with a second connection.
+/// A client that has waited this long for a reply continues on a second connection.
 const PATIENCE: Duration = ms(400);
 
 struct Worker {
@@ -42,7 +42,7 @@ impl Load {
         }
     }
 
-    /// A load with keys all around the ring, commands with several keys, and transactions.
+    /// A load with keys of all tokens, commands with several keys, and transactions.
     pub(super) fn wide(world: &mut Testbed) -> Self {
         Self {
             mix: Mix::wide(),

@@ -1,5 +1,6 @@
-//! Real engines under real lifecycles, without Kubernetes and the planner. The tests write the
-//! documents, so they can set any shape and assert exact values and times.
+//! Tests real engines under real lifecycles, without Kubernetes and the planner. The tests write
+//! the nodes' desired documents themselves, so they can build any ring and assert exact values and
+//! times.
 //!
 //! | files | contents |
 //! |---|---|
@@ -7,9 +8,9 @@
 //! | `beginning`, `races`, `failures`, `heavy_requests`, `receipts`, `rejections`, `renewal`, `restarts`, `slow_nodes` | scenarios with exact values |
 //! | `reported_facts` | what the engines tell sidecars and the operator |
 //! | `idle` | the work of an idle ring, and its failures |
-//! | `archive` | the stamped entries in the backlogs |
-//! | `chaos`, `audit` | random faults in one order, and while the order is switched |
-//! | `cut/` | random faults around the exact cut of the classical mode |
+//! | `archive` | the timestamped entries in the backlogs |
+//! | `chaos`, `audit` | random faults with leaders, and while the mode is switched |
+//! | `cut/` | random faults around the cutover of a warm-up in the classical mode |
 //! | `rescale/` | faults around the move of a range |
 
 mod archive;

@@ -61,7 +61,8 @@ fn a_classical_node_copies_within_seconds_while_a_rack_is_silent() {
         let (clients, first) = (world.clients_at([1]), world.operations.len());
         world.work(&clients, ms(4000), count);
         assert!(world.keeps_data(0), "seed {seed}: {}", world.report());
-        // The store of node 1 has executed each of these writes.
+        // The store of node 1 has executed each of these writes, so no reply may say that a write
+        // was refused.
         let says_refused = |it: &&Operation| matches!(&it.reply, Some(Reply::Error(it)) if it.contains("does not allow"));
         let wrong = world.operations[first..].iter().find(says_refused);
         assert!(wrong.is_none(), "seed {seed}: {wrong:?}");

@@ -196,7 +196,8 @@ fn keys_expire_on_time_with_clocks_ten_minutes_apart() {
         };
         world.settle(ms(500));
         read_all(&mut world, &[0, 1, 2], &Reply::of("v"));
-        // The next leader has another clock, and must keep the times.
+        // The next leader has a different clock, and must still expire the keys at the same real
+        // time.
         let leader = world.leader(0).unwrap();
         let others = [(leader + 1) % 3, (leader + 2) % 3];
         world.kill(leader);
@@ -243,7 +244,8 @@ fn switching_the_order_on_and_off_under_load_loses_nothing() {
             ..Plan::racks(3)
         });
         let clients = world.clients_at(world.all());
-        // Without the order, only writes to different keys, or writes that commute, leave equal stores.
+        // In the classical mode, the stores end equal only if writes go to different keys, or
+        // commute.
         let mut count = 0;
         let mut write = |_: usize, _: Option<&Operation>| {
             count += 1;

@@ -1,4 +1,4 @@
-//! A follower answers quorum reads from its own store.
+//! Follower reads: a follower answers quorum reads from its own store.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ fn without(protection: Option<Protection>) -> Plan {
     }
 }
 
-/// A change below a second does not count as a jump.
+/// Moves a node's clock. The engine does not treat a change of less than a second as a clock jump.
 fn move_clock(world: &mut Testbed, node: usize, millis: i64) {
     world.nodes[node].clock_ms += millis;
     world.run(ms(500));
@@ -81,7 +81,7 @@ fn a_key_that_a_follower_hides_early_is_read_at_the_leader() {
         [follower, leader].map(|it| world.ask(it, "GET e") == Reply::of("v"))
     };
     assert_eq!(answers(None), [true, true]);
-    // The key comes back at another rack.
+    // Without the protection, the key is missing at one rack and then reappears at another rack.
     assert_eq!(answers(Some(Protection::LeadersMisses)), [false, true]);
 }
 
@@ -102,7 +102,8 @@ fn a_read_turns_away_from_a_frozen_store() {
     assert!(is_read_in_rack(&mut world, follower, "GET k", "v"));
 }
 
-/// A writer raises `a` and `b` together. The read of `a` may stay in the rack, and that of `b` has a miss.
+/// A writer increases `a` and `b` together. The follower may answer the read of `a` itself, while
+/// the read of `b` is a miss and goes to the leader.
 #[test]
 fn a_pipeline_never_sees_a_new_value_and_then_an_old_one() {
     let goes_back = |protection| {

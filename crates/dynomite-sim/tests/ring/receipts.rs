@@ -7,7 +7,7 @@ use dynomite_sim::time::ms;
 
 use crate::testbed::{Plan, Testbed};
 
-/// Returns a follower that confirms on receipt.
+/// Returns a ring, and a follower that confirms writes on receipt, before its store executes them.
 fn after_a_run(level: Consistency) -> (Testbed, usize) {
     let mut world = Testbed::new(Plan {
         level,
@@ -80,7 +80,8 @@ fn no_leader_is_elected_without_a_write_that_a_dead_process_has_confirmed() {
         world.run(ms(8000));
         let read = world.ask(third, "GET k");
         assert_ne!(read, Reply::of("old"));
-        // An engine that lives has kept the write, so the two need not wait for their leader.
+        // If only the store was killed, its engine still has the write, so the two followers need
+        // not wait for their leader.
         assert_eq!(
             read == Reply::of("new"),
             process == ProcessName::Store,

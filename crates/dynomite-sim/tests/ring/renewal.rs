@@ -1,4 +1,4 @@
-//! Links move to new connections under load.
+//! The links between engines switch to new connections under load.
 
 use dynomite_engine::{Attempt, LinkId};
 use dynomite_protocol::consistency::Consistency::{DcOne, DcQuorum};
@@ -8,7 +8,7 @@ use crate::testbed::{Plan, Testbed};
 
 const ROUNDS: u32 = 6;
 
-/// Every client counts on a key of its own, so the counts are exact without an order too.
+/// Every client increments its own key, so the counts are exact even in the classical mode.
 fn count_while_links_move(plan: Plan) -> Testbed {
     let mut world = Testbed::new(plan);
     let clients = world.clients_at(world.all().chain(world.all()));

@@ -1,4 +1,4 @@
-//! The facts by which the status and a node's readiness follow the engines.
+//! Tests the facts that engines report, from which the status and a node's readiness are derived.
 
 use dynomite_protocol::order::BacklogSize;
 use dynomite_protocol::order::DesiredOrder;

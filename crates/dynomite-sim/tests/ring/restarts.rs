@@ -1,4 +1,5 @@
-//! Restarts of nodes with volumes: what they cost, and what a second trouble or a damaged file changes.
+//! Restarts of nodes with volumes: what they cost, and what a second fault or a corrupt file
+//! changes.
 
 use dynomite_api::contract::{REASON_COPIED, REASON_RESUMED};
 use dynomite_lifecycle::ProcessName;
@@ -27,7 +28,8 @@ impl Testbed {
         self.expect_no_errors(&clients);
     }
 
-    /// A node that has just started serves soon, and names this way with these words.
+    /// Asserts that a node that has just started serves soon, and reports a warm-up with this
+    /// reason and this text in its message.
     #[track_caller]
     fn expect_warm_up(&mut self, node: usize, reason: &str, words: &str) {
         self.expect(ms(3000), "the node serves", |it| it.keeps_data(node));
@@ -53,12 +55,13 @@ impl Testbed {
     #[track_caller]
     fn expect_whole(&mut self) {
         self.settle(ms(5000));
-        // A replica that has resumed into the lead hands over at once, because it lacks the request ids.
+        // A replica that has resumed and become the leader hands over at once, because it does not
+        // have the ids of earlier requests.
         self.run(ms(200));
         self.expect_exact_count("n");
     }
 
-    /// Restarts nodes in turn, which empties their logs in memory.
+    /// Restarts nodes one after another, which empties their logs in memory.
     fn roll(&mut self, nodes: &[usize]) {
         for &node in nodes {
             self.stop(node);
@@ -227,8 +230,8 @@ fn a_key_survives_whose_lifetime_was_extended_during_the_absence() {
     assert!(world.keys(follower).contains_key("lease"));
 }
 
-/// Only the leader and the stopped follower have the last writes, and the leader loses them. The
-/// follower has just started again, and the leader is still down.
+/// Sets up a ring in which only the leader and a stopped follower had the last writes, and the
+/// leader has lost them. The follower has just restarted, and the leader is still down.
 fn restart_with_the_last_writes() -> (Testbed, [usize; 2]) {
     let (mut world, [leader, follower, stale]) = ring(Plan::lasting(3));
     world.isolate(stale);
@@ -249,7 +252,8 @@ fn files_that_are_ahead_of_the_only_serving_replica_are_not_overwritten() {
     world.expect_whole();
 }
 
-/// The leader is back with a copy of the stale replica while the follower still loads.
+/// The former leader comes back with a copy of the stale replica, while the follower is still
+/// loading its files.
 #[test]
 fn an_election_waits_for_files_that_are_still_loading() {
     let (mut world, [leader, follower]) = restart_with_the_last_writes();
@@ -265,7 +269,7 @@ fn an_election_waits_for_files_that_are_still_loading() {
 
 #[test]
 fn leaders_leave_a_rack_and_return_without_a_failed_request() {
-    // A volume may take longer than a candidacy usually lasts.
+    // A sync of the volume may take longer than a candidacy usually lasts.
     for sync in [2, 700] {
         let (mut world, _) = ring(Plan::lasting(3));
         world.expect(ms(40_000), "the preferred rack leads", |it| {
@@ -294,7 +298,8 @@ fn a_single_rack_keeps_a_backlog_within_its_size() {
     world.expect_whole();
 }
 
-/// Each replica loses its power at each moment of a handover, and again at each moment of its return.
+/// Over all seeds, each replica loses power at each moment of a handover, and again at each moment
+/// of its restart.
 #[test]
 fn a_power_cut_at_any_step_loses_and_repeats_no_write() {
     for seed in seeds(0..120) {

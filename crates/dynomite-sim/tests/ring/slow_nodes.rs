@@ -14,7 +14,7 @@ const SLOWDOWNS: [(Slowdown, Bottleneck); 4] = [
     (Slowdown::Network, Bottleneck::Network),
 ];
 
-/// A ring that its preferred node 0 leads, and a client in the last rack.
+/// A ring whose leader is the preferred node 0, and a client in the last rack.
 fn ring(racks: usize, seed: u64) -> (Testbed, usize) {
     let mut world = Testbed::new(Plan {
         seed,
@@ -27,7 +27,7 @@ fn ring(racks: usize, seed: u64) -> (Testbed, usize) {
     (world, client)
 }
 
-/// Returns how many writes the client sends in that time.
+/// Writes for `millis` milliseconds, and returns the number of writes sent.
 fn write(world: &mut Testbed, client: usize, millis: u64) -> usize {
     let before = world.operations.len();
     world.work(&[client], ms(millis), |_, _| "INCR n".to_owned());
@@ -38,7 +38,7 @@ fn term(world: &Testbed) -> u64 {
     world.facts(1).position.unwrap().term.counter
 }
 
-/// Writes until the next election, and returns the seconds.
+/// Writes until the next election, and returns the elapsed seconds.
 #[track_caller]
 fn await_election(world: &mut Testbed, client: usize) -> u64 {
     let (start, before) = (world.now, term(world));
@@ -60,7 +60,8 @@ fn a_slow_leader_hands_over_and_leads_again_only_when_it_is_quick() {
             assert!(await_election(&mut world, client) < 10, "{slowdown:?}");
             assert!(write(&mut world, client, 400) > rate / 2, "{slowdown:?}");
 
-            // Neither the preference of racks nor a person's request brings it back after its first minute.
+            // The slow node must not regain the lead after its first minute, although it is the
+            // preferred rack and an administrator asks the others to yield.
             for node in [2, 1] {
                 world.edit(node, |document| document.log.yields = true);
                 world.run(ms(100));

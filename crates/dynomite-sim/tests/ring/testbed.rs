@@ -1,4 +1,4 @@
-//! A ring whose documents the test writes, and the conditions that tests wait for.
+//! A ring for which the test writes the desired documents, and the conditions that tests wait for.
 
 use std::ops::{Deref, DerefMut, Range};
 use std::time::Duration;
@@ -21,7 +21,7 @@ use serde_json::json;
 pub(super) const TIMEOUT: Duration = ms(2000);
 /// How often the nodes are probed, and asked whether they need a copy.
 const REVIEW: Duration = ms(200);
-/// How often in a row a replica is seen `apart` before it is given a copy.
+/// A replica gets a full copy when this many consecutive reviews find it `apart` (diverged).
 const LOOKS_APART: u32 = 10;
 
 /// The shape and the settings of a ring.
@@ -48,7 +48,7 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// One token at `DC_QUORUM`, in one order.
+    /// One token at `DC_QUORUM`, with leaders.
     pub(super) fn racks(racks: usize) -> Self {
         Self {
             seed: 1,
@@ -74,10 +74,11 @@ impl Plan {
         }
     }
 
-    /// The document of a node, before it has a pod.
+    /// The desired document of a node, before the node has a pod.
     pub(super) fn document(&self, node: usize) -> NodeDesired {
         let is_abroad = |node| self.abroad && node / self.tokens + 1 == self.racks;
-        // These fields describe a node as itself, as a peer and as a donor.
+        // The same fields describe a node in its own document, in the list of peers and in the list
+        // of donors.
         let member = |node: usize| {
             json!({
                 "name": format!("n{node}"), "host": format!("n{node}"), "port": 8101,
@@ -127,7 +128,8 @@ pub(super) fn token(index: usize, count: usize) -> u32 {
 pub(super) struct Testbed {
     pub(super) plan: Plan,
     pub(super) ring: Ring,
-    /// Whether a replica that stays `apart` is given a copy. Otherwise the ring must heal alone.
+    /// Whether a replica that stays `apart` (diverged) is told to make a full copy. Otherwise the
+    /// ring must heal without one.
     pub(super) copies_when_apart: bool,
     looks_apart: Vec<u32>,
     /// The files of each node's store at the last review.
@@ -220,7 +222,7 @@ impl Testbed {
         self.start_pod(node, uid, format!("n{node}"), 0);
     }
 
-    /// Sends a node a changed document, and has its engine read the seeds at once.
+    /// Sends a node a changed desired document, and makes its engine read the seeds at once.
     pub(super) fn edit(&mut self, node: usize, change: impl FnOnce(&mut NodeDesired)) {
         let pod = &self.nodes[node];
         let Some(mut document) = pod.disk.desired.clone().filter(|_| pod.has_pod()) else {
@@ -238,7 +240,7 @@ impl Testbed {
         self.edit(node, |document| document.order = order);
     }
 
-    /// Orders a node to give up its proof, and to copy a replica that needs no copy itself.
+    /// Orders a node to discard its proof, and to copy a replica that needs no copy itself.
     pub(super) fn distrust(&mut self, node: usize) {
         let pod = &self.nodes[node];
         let distrust = pod
@@ -262,14 +264,14 @@ impl Testbed {
         });
     }
 
-    /// The same with this donor alone.
+    /// Like [`Self::distrust`], with `donor` as the only donor.
     pub(super) fn distrust_for(&mut self, node: usize, donor: usize) {
         self.distrust(node);
         let name = self.nodes[donor].name.clone();
         self.edit(node, |it| it.donors.retain(|donor| donor.name == name));
     }
 
-    /// Whether a node has a proof, and no order to give it up.
+    /// Whether a node is serving, and has no order to discard its proof.
     pub(super) fn keeps_data(&self, node: usize) -> bool {
         let pod = &self.nodes[node];
         pod.outline()
@@ -277,7 +279,7 @@ impl Testbed {
             && !pod.is_distrusted()
     }
 
-    /// The pod ends at once, and loses all that it has not synced.
+    /// Kills the pod, which loses all data that it has not synced.
     pub(super) fn kill(&mut self, node: usize) {
         self.ring.cut_power(node, self.synced[node].clone());
     }
@@ -286,7 +288,7 @@ impl Testbed {
         self.tell(node, Event::Terminate);
     }
 
-    /// The pod ends in good order.
+    /// Shuts the pod down gracefully.
     pub(super) fn stop(&mut self, node: usize) {
         self.begin_stop(node);
         self.expect(ms(30_000), "the pod ends", |it| it.nodes[node].exited);
@@ -307,7 +309,8 @@ impl Testbed {
         self.ring.freeze(node, Freeze::Store);
     }
 
-    /// A person sets the state at the admin port. A lifecycle that notices it copies a replica.
+    /// An administrator sets the engine's state through the admin port. A lifecycle that notices
+    /// the change copies a replica.
     pub(super) fn set_state(&mut self, node: usize, state: RunState) {
         self.with_engine(node, |engine, now| engine.handle_state(now, state));
     }
@@ -326,8 +329,8 @@ impl Testbed {
         self.ring.run(end.saturating_sub(self.ring.now));
     }
 
-    /// Probes a node, and orders the copy that its engine asks for. Of two sides that stay apart, the
-    /// side with fewer committed entries is given a copy.
+    /// Probes a node, and orders a full copy if its engine asks for one. If two sides stay
+    /// diverged, the side with fewer committed entries is told to copy.
     fn review(&mut self, node: usize) {
         if self.plan.lasting {
             self.synced[node] = self.nodes[node].files(self.now);

@@ -1,4 +1,5 @@
-//! The generator's first seeds, and the shrunk schedules of the faults that it has found.
+//! Runs the generator's first seeds, and the shrunk schedules of the bugs that the generator has
+//! found.
 
 use std::fs;
 use std::path::Path;
@@ -9,10 +10,12 @@ use dynomite_sim::generator::{Schedule, run};
 use dynomite_sim::mutation::Without;
 use serde_json::{Value, json};
 
-/// A change of the code moves the timing of a schedule, so each also runs with the next seed.
+/// The number of consecutive seeds with which each saved schedule runs, because a change of the
+/// code shifts a schedule's timing.
 const TIMINGS: u64 = 2;
 
-/// A ring of this shape suffers these actions, with a pause of some seconds after each.
+/// A schedule in which a ring of this shape gets these actions, with a delay of some seconds after
+/// each.
 pub(crate) fn schedule(shape: &Value, actions: &Value, seed: u64) -> Schedule {
     let actions = actions.as_array().unwrap().iter();
     let step = |it| json!({"action": it, "pause_ms": 1000 + seed * 700 % 5000});
@@ -69,8 +72,8 @@ fn schedules_that_found_faults() {
     expect_none_fails(saved.into_iter().flat_map(timings));
 }
 
-/// Searches the generator's seeds for an outage that only the missing protection causes. Only seeds whose schedule
-/// has all these words can show it, so the others are skipped.
+/// Searches the generator's seeds for an outage that occurs only without the protection. Only a
+/// seed whose schedule contains all these `words` can show that outage, so other seeds are skipped.
 fn expect_outage(without: Protection, words: &[&str]) {
     let Some(()) = test_tier::only_long() else {
         return;
@@ -78,7 +81,7 @@ fn expect_outage(without: Protection, words: &[&str]) {
     let shows = |seed: &u64| {
         let schedule = Schedule::of_seed(*seed);
         let text = schedule.to_string();
-        // Both complaints of the liveness phase have that word.
+        // Both failure messages of the liveness check contain this word.
         let is_outage = |it: String| it.contains(" majority");
         words.iter().all(|it| text.contains(it))
             && (run(&schedule, Without::Engine(without)).failure).is_some_and(is_outage)

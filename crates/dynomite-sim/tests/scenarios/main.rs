@@ -1,6 +1,8 @@
-//! Every scenario with some seeds at each level, and in a long run with new seeds for some time.
+//! Runs every scenario with a few fixed seeds at each consistency level. A long run also tries new
+//! seeds for some time.
 //!
-//! `DYNOMITE_SIM_SEED=7` runs that seed alone. Odd seeds run in one order, and even seeds classically.
+//! `DYNOMITE_SIM_SEED=7` runs only that seed. Odd seeds run with leaders, and even seeds in the
+//! classical mode.
 
 mod generator;
 mod oracles;
@@ -9,7 +11,7 @@ mod recorded;
 use dynomite_sim::mutation::Without;
 use dynomite_sim::scenario::{Scenario, run};
 
-/// Gives each level that a scenario has its own seeds.
+/// Chooses seeds separately for each consistency level that a scenario uses.
 fn at_each_level(scenario: Scenario, usual: &[u64]) -> impl Iterator<Item = u64> {
     let levels = [true, false].into_iter();
     let used = levels.filter(move |level| (1..100).any(|it| scenario.is_quorum(it) == *level));
@@ -22,7 +24,8 @@ fn at_each_level(scenario: Scenario, usual: &[u64]) -> impl Iterator<Item = u64>
     })
 }
 
-/// Goes on after a failure, so that a long run names all seeds that fail.
+/// Runs a scenario with its seeds. Continues after a failure, so that a long run reports all seeds
+/// that fail.
 fn seeds(scenario: Scenario, usual: &[u64]) {
     let seeds = at_each_level(scenario, usual);
     let failed = seeds.filter_map(|seed| run(scenario, seed, Without::Nothing).err());
@@ -43,40 +46,46 @@ fn crash_after_every_action() {
 #[test]
 fn seeds_that_found_faults() {
     for (scenario, seed) in [
-        // A node is renewed while the pod of its replica is replaced.
+        // A node must warm up again while the pod of another replica is replaced.
         (Scenario::DroppedEvent, 12),
         // A node becomes ready with the old list of quorum racks from its volume.
         (Scenario::RackReturns, 5),
-        // The only rack that counts is behind a leaving rack, and each waits for the other.
+        // The only rack in the quorum is behind a rack that is being removed, and each waits for
+        // the other.
         (Scenario::SilentRack, 96),
         // The last replica stops before its fresh copy is in its files.
         (Scenario::AllDeleted, 44),
-        // All pods of the heir stop after the seal, and before their first election.
+        // All pods of the new home stop after the old home has stopped taking writes, and before
+        // their first election.
         (Scenario::TroubledSwitchover, 4),
-        // A new resource has another size than its volumes, and the message names the right size.
+        // A recreated resource has another size than its volumes, and the status must state the
+        // right size.
         (Scenario::Overlap, 63),
         // A leader drops a write, answers the read behind it, and hands over.
         (Scenario::Overlap, 186),
-        // The home moves while a restore holds it.
+        // The home moves while a restore holds it out of service.
         (Scenario::BackupOverlap, 15),
-        // A node that leaves gets its document again, in the pass that deletes its pod.
+        // A leaving node gets its desired document again, in the same pass that deletes its pod.
         (Scenario::BackupOverlap, 42),
-        // A durable leader resumes with the tally of the beginning of its term.
+        // A durable leader resumes with the count of writes from the beginning of its term.
         (Scenario::ForcedPromotion, 1_798_876_823),
-        // All nodes are ready, while the leader of a durable ring still takes no writes.
+        // All nodes are ready, while the leader of a durable ring does not accept writes yet.
         (Scenario::AllDeleted, 1_798_876_831),
         // No store is killed, so every held node must keep its proof.
         (Scenario::HeldRing, 1_799_039_279),
-        // The promoted ring takes writes before its first election.
+        // The promoted ring accepts writes before its first election.
         (Scenario::ForcedPromotion, 1_799_039_281),
-        // The heir copies the sealed home, and would lead without its request ids.
+        // The new home copies the old home, which has stopped taking writes, and would lead without
+        // the old home's request ids.
         (Scenario::Databases, 1_049_459_643),
-        // A classical node has lost its data, and its copy outvoted the other replica with a quorum's write.
+        // A classical node has lost its data and copied a donor. The two then outvoted the third
+        // replica, which had a quorum write.
         (Scenario::Splits, 2038),
         (Scenario::Splits, 102_014),
-        // A comparison and a later copy cost one node writes, and both records had one id.
+        // One node lost writes in a comparison and again in a later copy, and both records of loss
+        // had the same id.
         (Scenario::Splits, 1_799_150_092),
-        // A pod that leaves needs the new address of a replica that has restarted.
+        // A terminating pod needs the new address of a replica that has restarted.
         (Scenario::AllDeleted, 1_799_150_027),
     ] {
         if let Err(broken) = run(scenario, seed, Without::Nothing) {

@@ -1,4 +1,5 @@
-//! Every oracle can fail: with a protection left out of the world, some seed shows it.
+//! Mutation tests which show that every oracle can fail: when a safeguard is disabled, some seed
+//! must violate the oracle.
 
 use dynomite_engine::Protection;
 use dynomite_order::Protection as Rule;
@@ -12,22 +13,23 @@ use crate::generator::schedule;
 
 const NO_CAUSE: &str = "lost without a cause";
 
-/// Some seed fails with one of these complaints.
+/// Asserts that some seed fails with one of the `expected` messages.
 #[track_caller]
 fn expect_complaint(scenario: Scenario, without: Without, expected: &[&str]) {
-    // Clocks are judged in the classical mode, which has the even seeds.
+    // The effect of clock jumps is checked only in the classical mode, which has the even seeds.
     let step = 1 + u64::from(without == Without::SteadyClock);
     expect_among((1..60).map(|it| it * step), scenario, without, expected);
 }
 
-/// With some seed, a [`schedule`] fails with one of these complaints.
+/// Asserts that a [`schedule`] fails with one of the `expected` messages for some seed.
 #[track_caller]
 fn expect_of_schedule(shape: &Value, actions: &Value, without: Without, expected: &[&str]) {
     let failure = |seed| generator::run(&schedule(shape, actions, seed), without).failure;
     expect_one((1..40).filter_map(failure), without, expected);
 }
 
-/// A trouble shows that local writes need a rule.
+/// Asserts that local writes need `rule`: without it, the fault `trouble` causes the `expected`
+/// failure.
 #[track_caller]
 fn expect_need(rule: Rule, trouble: &str, expected: &str) {
     let (seeds, without) = (
@@ -85,7 +87,8 @@ fn a_durable_ring_needs_each_of_its_rules() {
 
 #[test]
 fn planned_steps_need_each_rule_that_keeps_writes_at_dc_one() {
-    // Only one seed in a dozen needs the planner's rule, and each change of the elections moves those seeds.
+    // Try many seeds. Only one seed in a dozen needs the planner's rule, and any change to the
+    // elections changes which seeds those are.
     for (without, seeds) in [(Without::Drain, 1..10), (Without::LoneWrites, 18..100)] {
         expect_among(seeds, Scenario::RoughRoll, without, &[NO_CAUSE]);
     }

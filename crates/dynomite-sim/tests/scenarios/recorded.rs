@@ -1,7 +1,9 @@
-//! This release reads the documents of a real ring of d68b99e.
+//! Checks that this release can read the documents that were recorded from a real ring of commit
+//! d68b99e.
 //!
 //! The ring had three racks, was backed up and restored, and then one node copied a replica.
-//! CONTRIBUTING.md has the command that records `recorded/`; names, times and digests then change.
+//! CONTRIBUTING.md has the command that records `recorded/` again. Names, times and digests change
+//! when it is run.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,7 +24,7 @@ use serde_json::Value;
 const TOKEN: Token = Token(1_383_429_731);
 const KEYS: u64 = 405;
 const BACKUP_ID: &str = "20261225T223227Z-a358246e939297eb-first";
-/// The engine that coordinated all writes, and their number.
+/// The id of the engine that coordinated all writes, and the number of those writes.
 const WRITES: (&str, u64) = ("1a342a4a9e98542f", 446);
 /// The prefix of each recorded node's files, and the proof of its data.
 const NODES: [(&str, ProofKind); 2] = [
@@ -155,7 +157,7 @@ fn reports_and_node_records_show_the_same_proof() {
     }
 }
 
-/// The sample is from a ring in one order, of the release that brought this format.
+/// The sample is from a ring with leaders, of the release that introduced this format.
 #[test]
 fn a_node_record_of_format_2_has_its_account_and_position() {
     let record: Record = read("record-format-2.json");
@@ -168,7 +170,7 @@ fn a_node_record_of_format_2_has_its_account_and_position() {
     assert_eq!(position.history, 18_017_420_600_858_482_511);
 }
 
-/// The sample is from a follower, of the release that brought this format.
+/// The sample is from a follower, of the release that introduced this format.
 #[test]
 fn only_a_node_record_of_format_3_lets_its_node_resume() {
     let formats = [

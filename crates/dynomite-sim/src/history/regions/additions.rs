@@ -1,13 +1,16 @@
-//! Each increment, element, field and member counts once, until a request removes it.
+//! Checks that each increment, list element, hash field and set member takes effect exactly once,
+//! and stays until a request removes it.
 //!
-//! Each increment of a key has a digit of its own in base 4, so the sum shows how often each has counted.
+//! The n-th increment of a key adds 4 to the power of n. So each digit of the sum in base 4 shows
+//! how often one increment was applied.
 
 use super::{Call, Sight};
 use crate::history::check;
 
 pub(super) const BASE: u64 = 4;
 
-/// How often a value has the result of a write; `None` for a write that adds nothing.
+/// How many times `write` has taken effect in the value `text`; `None` for a write that adds
+/// nothing.
 fn count(write: &Call, text: &str) -> Option<u64> {
     let digit = |amount: &str| {
         let amount: u64 = amount.trim_start_matches('-').parse().ok()?;
@@ -28,7 +31,7 @@ pub(super) fn judge(writes: &[Call], sight: &Sight) -> Result<(), String> {
             .iter()
             .filter(|it| it.word(0) == "LPOP" && sight.may_show(it))
     };
-    // Each of these pops may have taken any element.
+    // A pop with an unknown outcome may have removed any one element.
     let mut unknown_pops = pops().filter(|it| !it.is_acknowledged());
     for write in writes {
         let Some(count) = count(write, sight.text.unwrap_or_default()) else {

@@ -1,4 +1,5 @@
-//! Clients in all datacenters that write the same keys locally, and what their writes must come to.
+//! Clients in all datacenters that write the same keys as local writes, and the checks of the
+//! results.
 //!
 //! | keys | commands | judged by |
 //! |---|---|---|
@@ -25,16 +26,16 @@ use crate::ring::{Operation, Reply, Ring};
 use crate::store::execute_alone;
 use crate::time::unix_millis;
 
-/// A promise that a fault has taken from a write.
+/// A guarantee that no longer applies to a write, because a fault has hit that write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Excuse {
-    /// The write may be lost. It still counts at most once.
+    /// The write may be lost. It must still take effect at most once.
     Loss,
-    /// The write may beat a later write of another datacenter.
+    /// The write may win against a later write of another datacenter.
     UnknownRivals,
     /// The write may take effect after a later write of its own datacenter.
     Overtaking,
-    /// The key may expire although the write has extended its lifetime.
+    /// The key may expire although the write has extended its TTL.
     NoRescue,
 }
 
@@ -43,11 +44,11 @@ pub(crate) enum Excuse {
 pub(crate) struct Origin {
     pub(crate) datacenter: usize,
     pub(crate) is_quorum: bool,
-    /// Whether the datacenter answers plain writes without the home.
+    /// Whether the datacenter acknowledges simple writes itself, without waiting for the home.
     pub(crate) writes_locally: bool,
 }
 
-/// A request with its reply, and what is promised for it.
+/// A request with its reply, its origin, and the guarantees that faults have lifted for it.
 #[derive(Clone, Copy)]
 pub(crate) struct Call<'a> {
     operation: &'a Operation,
@@ -99,7 +100,8 @@ impl Call<'_> {
         self.is_acknowledged() && !self.has(Excuse::Loss)
     }
 
-    /// Whether this write must not take effect after another. A write that failed may do so at any time.
+    /// Whether this write must take effect before the write `later`. A failed write may take effect
+    /// at any time.
     fn precedes(&self, later: &Self) -> bool {
         let is_near = self.origin.datacenter == later.origin.datacenter;
         let excuse = if is_near {
@@ -111,10 +113,10 @@ impl Call<'_> {
     }
 }
 
-/// Clocks cannot tell two times apart that are closer than this.
+/// The resolution of the clocks. Two times that are closer than this have no defined order.
 const CLOCK_STEP: Duration = Duration::from_millis(1);
 
-/// A key's value, as a quorum read or the settled stores show it.
+/// An observed value of a key: either the reply to a quorum read, or the final value in the stores.
 struct Sight<'a> {
     text: Option<&'a str>,
     read: Option<Call<'a>>,
@@ -136,7 +138,7 @@ impl Sight<'_> {
 #[derive(Default)]
 pub(crate) struct Regions {
     requests: Requests,
-    /// By the place in the ring's operations.
+    /// The origin and the excuses of each request, by its index in the ring's operations.
     sent: BTreeMap<usize, (Origin, Vec<Excuse>)>,
 }
 
@@ -159,7 +161,7 @@ impl Regions {
         })
     }
 
-    /// Excuses some of the requests so far.
+    /// Lifts a guarantee for those of the requests so far for which `concerns` is true.
     pub(crate) fn excuse(&mut self, ring: &Ring, excuse: Excuse, concerns: impl Fn(&Call) -> bool) {
         let chosen: Vec<bool> = self
             .calls(ring)
@@ -170,13 +172,14 @@ impl Regions {
         }
     }
 
-    /// Judges the replies, and the data of datacenters that have settled.
+    /// Checks the replies, and the data of datacenters that have settled.
     pub(crate) fn judge(&self, ring: &Ring) -> Result<(), String> {
         let mut by_key: BTreeMap<&str, Vec<Call>> = BTreeMap::new();
         for call in self.calls(ring) {
             by_key.entry(call.operation.word(1)).or_default().push(call);
         }
-        // Each kind of key shows its first fault, so one fault does not hide another.
+        // Report the first violation for each family of keys, so that one bug does not hide
+        // another.
         let mut faults = BTreeMap::new();
         for (key, calls) in by_key {
             if let Err(what) = judge_key(ring, key, &calls) {

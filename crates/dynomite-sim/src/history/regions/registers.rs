@@ -1,4 +1,5 @@
-//! Of two writes that replace or delete a key, the later wins. A lock has one owner.
+//! Checks that the later of two writes that replace or delete a key wins, and that a lock has at
+//! most one owner.
 
 use super::{Call, Sight};
 use crate::history::check;

@@ -1,4 +1,5 @@
-//! The random requests of the datacenters. Each key gets only a few, so a run ends with many results.
+//! Generates the random requests of the datacenters. Each key gets only a few requests, so that a
+//! run ends with many final values to check.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use super::family;
 use crate::random::Random;
 use crate::ring::Ring;
 
-/// The shared keys, with the number of requests for each key.
+/// The families of shared keys, each with the number of requests that one key gets.
 const SHARED: [(&str, u32); 10] = [
     ("sum", 24),
     ("sum", 24),
@@ -20,13 +21,16 @@ const SHARED: [(&str, u32); 10] = [
     ("lock", 6),
     ("mixed", 24),
 ];
-/// The sessions that a datacenter has at once.
+/// The number of concurrent sessions in each datacenter. A session sends one request at a time to
+/// its own key.
 const SESSIONS: u64 = 3;
 const SESSION_REQUESTS: u32 = 14;
-/// Short lifetimes end during a partition, and the longest outlasts the run.
+/// The TTLs that requests set. The short TTLs expire during a partition, and the long TTLs outlast
+/// the run.
 const LIFETIMES_MS: [u64; 5] = [330, 1030, 2530, 3_600_000, 7_200_000];
 
-/// In a pattern, `k` is the key, `n` a new number, `a` a new digit of a sum, and `t` a lifetime.
+/// Patterns of requests for a key of any type. In a pattern, `k` stands for the key, `n` for a
+/// unique number, `a` for the next amount to add to a sum, and `t` for a TTL.
 const ON_ANY_TYPE: [&str; 9] = [
     "PEXPIRE k t",
     "PEXPIRE k t",
@@ -54,7 +58,7 @@ const BY_TYPE: [&[&str]; 4] = [
 ];
 
 struct Session {
-    /// The operations of its first and its last request.
+    /// The indexes of the session's first and last request in the ring's operations.
     first: usize,
     last: usize,
     requests: u32,
@@ -62,7 +66,7 @@ struct Session {
 
 #[derive(Default)]
 pub(super) struct Requests {
-    /// The requests so far for each family of shared keys.
+    /// The number of requests so far for each family of shared keys.
     counts: BTreeMap<&'static str, u32>,
     sessions: BTreeMap<(usize, u64), Session>,
     /// The last operation of each datacenter that has added a field or a member.
@@ -97,7 +101,8 @@ fn fill(ring: &mut Ring, pattern: &str, key: &str, digit: u32) -> String {
 }
 
 impl Requests {
-    /// The request for the ring's next operation; `None` if the chosen client still waits.
+    /// The request for the ring's next operation; `None` if the chosen session cannot send a
+    /// request now.
     pub(super) fn next(&mut self, ring: &mut Ring, datacenter: usize) -> Option<String> {
         if ring.random.one_in(2) {
             self.of_session(ring, datacenter)
@@ -124,7 +129,8 @@ impl Requests {
             }
         }
         let pattern = any_pattern(&mut ring.random, session.first);
-        // A failed write would end the session.
+        // These commands need the home, so they would fail during a partition, and a failed write
+        // ends the session.
         if ring.is_partitioned()
             && matches!(pattern, "LPOP k" | "GETSET k n")
             && session.requests > 0

@@ -1,7 +1,8 @@
-//! A key that gets one request after the other behaves as in a single store.
+//! Checks that a key which gets one request at a time behaves as in a single store.
 //!
-//! A request takes effect between its call and its reply. So one model store executes it at the call,
-//! and another at the reply. A key is judged until its value depends on that choice, or on a failed write.
+//! A request takes effect at some time between its call and its reply. So one model store executes
+//! it at the time of the call, and another at the time of the reply. The check of a key stops as
+//! soon as its value could depend on the exact time, or on a failed write.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use crate::ring::{Reply, Ring};
 use crate::store::{Keys, execute_alone};
 use crate::time::unix_millis;
 
-/// How long the other racks of a datacenter may lack a write that the home has executed for one rack.
+/// The home has executed a write and replied through one rack. For this long, the other racks of
+/// that datacenter may not have the write yet.
 const RACK_LAG: Duration = Duration::from_millis(50);
 
 struct Models<'a> {
@@ -32,7 +34,7 @@ impl Models<'_> {
             .is_some_and(|it| from <= *it.end() && *it.start() <= to)
     }
 
-    /// Executes a request, and fails if a single store cannot give the reply.
+    /// Executes a request in both model stores, and fails if `reply` matches neither of them.
     fn execute(
         &mut self,
         times: [i64; 2],
@@ -87,7 +89,8 @@ pub(super) fn judge(ring: &Ring, key: &str, calls: &[Call]) -> Result<(), String
         if is_unsure || !call.is_read() && (!call.is_owed() || call.has(Excuse::Overtaking)) {
             return Ok(());
         }
-        // The reply to a plain write comes from one rack, which may lack the write before it.
+        // The reply to a local write is not compared: it comes from one rack, which may not have
+        // the previous write yet.
         let is_exact = call.origin.is_quorum && (call.is_read() || call.goes_home());
         let old_end = models.expiry().map(|it| *it.end());
         models

@@ -1,4 +1,5 @@
-//! Faults that datacenters must survive without a person, and without losing a write.
+//! Faults that linked datacenters must survive without an administrator, and without losing a
+//! write. A *side* is a datacenter that follows the home.
 
 use dynomite_api::contract::OrderRole;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -53,7 +54,8 @@ fn short_outage(all: &mut Federation) -> Result<(), String> {
     all.expect_no_copy_since(copies)
 }
 
-/// Cuts a side off for so long that it begins to copy the home.
+/// Cuts a following datacenter off until the home's backlog overflows, and then waits until that
+/// datacenter begins a full copy of the home.
 pub(super) fn overflow_backlog(all: &mut Federation, side: usize) -> Result<(), String> {
     let copies = all.ring.distant_copies;
     all.cut_off(side);
@@ -80,7 +82,8 @@ fn long_outage(all: &mut Federation) -> Result<(), String> {
     if all.random.one_in(2) {
         all.pause(0, 1500)?;
         let victim = all.random.choose(&[all.home(), side]);
-        // The home's roll may not be over.
+        // Without volumes, spare the home, because its roll from `overflow_backlog` may still be
+        // running.
         let victim = if all.config(side).persistent {
             victim
         } else {
@@ -139,7 +142,8 @@ fn side_restart(all: &mut Federation) -> Result<(), String> {
     Ok(())
 }
 
-/// A home without volumes would return empty, which has a scenario of its own.
+/// Restarts all pods of the home. A home without volumes is skipped: it would come back empty, and
+/// a separate scenario covers that.
 fn home_restart(all: &mut Federation) -> Result<(), String> {
     let (copies, home) = (all.ring.distant_copies, all.home());
     if !all.config(home).persistent {
@@ -154,7 +158,7 @@ fn home_restart(all: &mut Federation) -> Result<(), String> {
     expect_no_distant_copy_since(all, copies)
 }
 
-/// The roll of a home with one rack is a restart of all its replicas.
+/// Rolls a home with a single rack, which restarts all replicas of a token at once.
 fn single_rack_home(all: &mut Federation) -> Result<(), String> {
     let copies = all.ring.copies;
     all.name_home(2, 2, 2, false);
@@ -165,7 +169,8 @@ fn single_rack_home(all: &mut Federation) -> Result<(), String> {
     all.expect_no_copy_since(copies)
 }
 
-/// Only one trouble is at the home, because the crash of its majority may lose writes.
+/// Injects two overlapping faults. At most one hits the home, because a crash of the home's
+/// majority may lose writes.
 fn two_troubles(all: &mut Federation) -> Result<(), String> {
     let (side, any) = (all.any_side(), all.random.choose(&[0, 1, 2]));
     let mut places = [side, any];
@@ -182,7 +187,8 @@ fn two_troubles(all: &mut Federation) -> Result<(), String> {
     all.settle()
 }
 
-/// A side is away, so it needs the backlog that is damaged.
+/// Corrupts files while a following datacenter is cut off, so that it later needs the corrupt
+/// backlog to catch up.
 fn damaged_files(all: &mut Federation) -> Result<(), String> {
     let side = all.any_side();
     all.cut_off(side);
@@ -205,7 +211,8 @@ impl Federation {
         }
     }
 
-    /// One fault that leaves a datacenter its majority. A partition lasts until the network is healed.
+    /// Injects one fault after which the datacenter still has its majority. A partition lasts until
+    /// the caller heals the network.
     pub(super) fn trouble(&mut self, datacenter: usize) {
         match self.random.below(5) {
             0 => self.cut_off(datacenter),
@@ -219,7 +226,8 @@ impl Federation {
         }
     }
 
-    /// All pods of a datacenter end in order, before the first pod returns.
+    /// Deletes all pods of a datacenter gracefully. No new pod starts until all old pods have
+    /// exited.
     pub(super) fn delete_all_pods(&mut self, datacenter: usize) -> Result<(), String> {
         self.at(datacenter, |world| {
             world.set_zones(false);
@@ -261,7 +269,7 @@ impl World {
         }
     }
 
-    /// A following datacenter has no leader, and loses any node.
+    /// Removes the leader's pod. A following datacenter has no leader, so it loses a random pod.
     pub(super) fn kill_leader(&mut self) {
         let any = self.any_node();
         let leader = self

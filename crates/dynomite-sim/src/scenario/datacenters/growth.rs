@@ -1,4 +1,5 @@
-//! The scenario in which linked rings grow. Its operators exchange link Secrets.
+//! The scenario in which linked rings are rescaled to more nodes, and a datacenter is added. The
+//! rings are linked through link Secrets.
 
 use dynomite_api::crd::HomeSpec;
 use dynomite_planner::{SourceName, SourceObject};
@@ -9,7 +10,8 @@ use crate::history::check;
 use crate::scenario::SETTLES_MS;
 use crate::world::DATACENTERS;
 
-/// The first home, whose spec becomes stale, its heir, and the region that is added last.
+/// `SIDE` is the first home, and its spec stays stale when `HOME` takes over. `NEW` is the
+/// datacenter that is added last.
 const SIDE: usize = 0;
 const HOME: usize = 1;
 const NEW: usize = 2;
@@ -30,7 +32,8 @@ pub(super) fn growth(all: &mut Federation, [side, home, new]: Configs) -> Result
     all.add(home);
     all.link();
     exchange_secrets(all, |_| Ok(()))?;
-    // The new groups must begin in a later epoch than the first.
+    // Move the home first, so that the tokens that the rescale adds start in an epoch after the
+    // first.
     all.name_home(HOME, HOME, 2, false);
     edit_side(all, |it| it.local_writes = true);
     all.settle()?;
@@ -79,7 +82,8 @@ pub(super) fn growth(all: &mut Federation, [side, home, new]: Configs) -> Result
     Ok(())
 }
 
-/// The ring has pending writes when it is asked to detach.
+/// Asks the following ring to detach while it has pending local writes. It must not detach until
+/// they are delivered.
 fn detach(all: &mut Federation) -> Result<(), String> {
     let is_detached = |all: &mut Federation| {
         let mut conditions = all.status(SIDE).into_iter().flat_map(|it| &it.conditions);
@@ -110,7 +114,8 @@ fn set_size(all: &mut Federation, datacenter: usize) {
     all.at(datacenter, |world| world.set_size(SIZE));
 }
 
-/// Keeps the copies of all link Secrets current until the rings are in sync. `holds` is checked at each step.
+/// Keeps copying all link Secrets between the datacenters until the rings are in sync. `holds` is
+/// checked at each step.
 fn exchange_secrets(
     all: &mut Federation,
     holds: impl Fn(&Federation) -> Result<(), String>,

@@ -7,7 +7,8 @@ use crate::federation::Federation;
 use crate::history::check;
 use crate::scenario::SETTLES_MS;
 
-/// No new node is ready without the home's data, however long the home is out of reach.
+/// New datacenters join a home that has data. No new node may become ready without the home's data,
+/// however long the home is unreachable.
 pub(super) fn join(all: &mut Federation, [home, sides @ ..]: Configs) -> Result<(), String> {
     all.add(home);
     all.settle()?;
@@ -18,7 +19,8 @@ pub(super) fn join(all: &mut Federation, [home, sides @ ..]: Configs) -> Result<
         all.add(config);
         all.link();
         all.cut_off(side);
-        // A new ring without a home would have opened within a minute.
+        // The longest outage is over a minute, because a new ring without a home would have started
+        // serving by then.
         let heals_at = since + all.random.choose(&[0, 8000, 75_000]);
         let mut lack = None;
         all.until("the new datacenter is ready", SETTLES_MS, |all| {
@@ -41,7 +43,8 @@ pub(super) fn join(all: &mut Federation, [home, sides @ ..]: Configs) -> Result<
     })
 }
 
-/// The home's data wins, and the other datacenters keep their files.
+/// Three rings with different data get a home. The home's data must win, and the other datacenters
+/// must keep their old files aside.
 pub(super) fn naming(all: &mut Federation, configs: Configs) -> Result<(), String> {
     all.application.races = None;
     for config in configs {

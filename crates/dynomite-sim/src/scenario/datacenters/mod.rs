@@ -16,13 +16,13 @@ use crate::mutation::Without;
 use crate::random::Random;
 use crate::world::WorldConfig;
 
-/// The clients of a datacenter write once in so many steps.
+/// On average, the clients of a datacenter write once in this many steps.
 const WRITE_EVERY: u64 = 6;
 
 type Configs = [WorldConfig; 3];
 type Play = fn(&mut Federation, Configs) -> Result<(), String>;
 
-/// The first seed has the usual rings, and the next three have each variation once.
+/// Seed 1 gives the default rings. Seeds 2 to 4 together cover each variation of the rings once.
 fn configs(databases: &'static [u8], seed: u64, without: Without) -> Configs {
     let usual = WorldConfig {
         nodes: if seed % 5 == 3 { 2 } else { 1 },
@@ -108,7 +108,7 @@ pub(super) fn run(
 }
 
 impl Federation {
-    /// All rings are created at once, and take writes.
+    /// Creates and links all rings at once, and runs until they accept writes.
     fn begin(&mut self, configs: Configs) -> Result<(), String> {
         for config in configs {
             self.add(config);
@@ -129,7 +129,8 @@ impl Federation {
         (self.home() + self.random.choose(&[1, 2])) % self.all().len()
     }
 
-    /// Every datacenter serves every request, and all stores end with the same, complete data.
+    /// Checks that every datacenter serves every request, and that all stores end with the same,
+    /// complete data.
     pub(crate) fn ends_equal(&mut self) -> Result<(), String> {
         self.settle()?;
         let first = self.ring.operations.len();

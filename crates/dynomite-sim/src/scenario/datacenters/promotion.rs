@@ -1,6 +1,8 @@
-//! Scenarios in which a person promotes a datacenter by force.
+//! Scenarios in which an administrator promotes a datacenter by force. The promoted datacenter is
+//! called the *heir*.
 //!
-//! The clients send no racing requests here, so each write makes one key, and keys count writes.
+//! The clients send no racing requests here. So each write creates one key, and counting keys
+//! counts writes.
 
 use std::collections::BTreeSet;
 
@@ -12,9 +14,10 @@ use crate::history::check;
 use crate::time::{ms, shown};
 use crate::world::{DATACENTERS, World};
 
-/// Older writes have reached all datacenters, milliseconds.
+/// The maximum replication lag between datacenters, in milliseconds. Older writes have reached all
+/// datacenters.
 pub(super) const LAG_MS: u64 = 500;
-/// The time within which a status or a promotion must follow, milliseconds.
+/// The time within which a status must update or a promotion must complete, in milliseconds.
 const FOLLOWS_MS: u64 = 30_000;
 
 pub(super) fn promotion(all: &mut Federation, configs: Configs) -> Result<(), String> {
@@ -25,7 +28,7 @@ pub(super) fn promotion(all: &mut Federation, configs: Configs) -> Result<(), St
     all.pause(6000, 12_000)?;
     expect_last_write(all, heir)?;
     all.config(0).write_every = 0;
-    // Files lag behind a fresh copy for this long.
+    // Wait until the data of a recent full copy is in the stores' files.
     all.steps(all.ring.pace.rewrite)?;
     let undelivered = &all.keys(0) - &all.keys(heir);
     if all.config(0).persistent {
@@ -37,13 +40,13 @@ pub(super) fn promotion(all: &mut Federation, configs: Configs) -> Result<(), St
     }
     all.at(0, |world| world.set_zones(false));
     if all.config(heir).persistent && all.random.one_in(3) {
-        // The heir has only its files.
+        // Restart the heir's pods, so that it has only the data in its files.
         all.at(heir, World::remove_all_pods);
         all.pause(0, 12_000)?;
     }
     all.promote(heir, 2)?;
     all.at(0, |world| world.set_zones(true));
-    // The old home's pods return before the network, or after it.
+    // The old home's pods come back either before the network heals, or after it.
     let alone = all.random.choose(&[0, 20_000]);
     all.steps(alone)?;
     all.ring.heal_network();
@@ -69,13 +72,15 @@ pub(super) fn promotion(all: &mut Federation, configs: Configs) -> Result<(), St
         format!("{why}\nit counts {counted:?}")
     })?;
     all.expect_kept(0, &undelivered)?;
-    // The third datacenter may have had a last write that the heir lacked.
+    // Excuse these keys too, because one of the last writes may have reached the third datacenter
+    // but not the heir.
     all.ledger
         .excuse(&undelivered.iter().map(String::as_str).collect());
     Ok(())
 }
 
-/// The status names a time at which the newest write in these stores may have been executed.
+/// Checks that `lastWriteAt` in the status matches the time of the newest write that this
+/// datacenter's stores have.
 fn expect_last_write(all: &mut Federation, side: usize) -> Result<(), String> {
     let keys = all.keys(side);
     let last = all
@@ -84,7 +89,7 @@ fn expect_last_write(all: &mut Federation, side: usize) -> Result<(), String> {
         .filter(|it| keys.contains(it.word(1)))
         .last();
     let called = last.ok_or("no write has arrived")?.called;
-    // The status has whole seconds.
+    // The status rounds times down to whole seconds.
     let [from, to] = [called, called + ms(LAG_MS)].map(|it| shown(it, 0).as_second());
     all.until(
         &format!("the status dates the last write at {called:?}"),
@@ -97,7 +102,8 @@ fn expect_last_write(all: &mut Federation, side: usize) -> Result<(), String> {
     )
 }
 
-/// Three homes take writes until they hear each other. The winner loses none of its writes.
+/// Two datacenters are promoted during a partition, so three homes accept writes until they reach
+/// each other. The home that wins must lose none of its writes.
 pub(super) fn two_homes(all: &mut Federation, configs: Configs) -> Result<(), String> {
     all.application.races = None;
     all.begin(configs)?;
@@ -120,7 +126,8 @@ pub(super) fn two_homes(all: &mut Federation, configs: Configs) -> Result<(), St
     Ok(())
 }
 
-/// The other datacenters keep their data until a person promotes one of them.
+/// The home loses all its data. The other datacenters must keep their data until an administrator
+/// promotes one of them.
 pub(super) fn emptied_home(all: &mut Federation, configs: Configs) -> Result<(), String> {
     all.application.races = None;
     all.begin(configs)?;
@@ -130,13 +137,14 @@ pub(super) fn emptied_home(all: &mut Federation, configs: Configs) -> Result<(),
     if all.random.one_in(2) {
         all.cut_off(0);
     }
-    // The other datacenters have all writes, so this loss excuses nothing.
+    // Make the oracle treat the home as a follower, so that its data loss excuses nothing: the
+    // other datacenters still have all writes.
     all.config(0).follows = true;
     all.at(0, World::lose_all_data);
     all.set_load(super::WRITE_EVERY);
     all.steps(30_000)?;
     all.ring.heal_network();
-    // A node that restarts must not take the empty home for its donor.
+    // Restart a node, which must not choose the empty home as its donor.
     all.at(1, World::kill_something);
     all.steps(60_000)?;
     check(
@@ -170,7 +178,8 @@ impl Federation {
             .collect()
     }
 
-    /// A datacenter with volumes has these keys in the files that it has kept aside.
+    /// Checks that a datacenter with volumes still has these keys in the files that it has moved
+    /// aside.
     pub(super) fn expect_kept(
         &mut self,
         datacenter: usize,
@@ -188,7 +197,8 @@ impl Federation {
         )
     }
 
-    /// Excuses the loss of what the clients of a datacenter have written since a time, in milliseconds.
+    /// Excuses the loss of the writes that the clients of a datacenter have sent since `since`, in
+    /// milliseconds.
     pub(super) fn excuse_writes(&mut self, datacenter: usize, since: u64) {
         let writes = self
             .ring

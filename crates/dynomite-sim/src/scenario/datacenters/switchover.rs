@@ -1,4 +1,5 @@
-//! Scenarios in which the home is handed over. No write is lost, and the history stays linearizable.
+//! Scenarios with a planned switchover of the home to another datacenter, the *heir*. No write may
+//! be lost, and the history must stay linearizable.
 
 use std::time::Duration;
 
@@ -11,10 +12,10 @@ use crate::time::ms;
 use crate::world::World;
 
 const LONGEST_PAUSE: Duration = ms(2000);
-/// The time from the change of a spec until all replicas have their new part, milliseconds.
+/// The time from the change of a spec until all replicas have their new role, in milliseconds.
 const SWITCHES_MS: u64 = 10_000;
 
-/// A write of a client that retries once, at once.
+/// A write of a client that retries once, without a delay.
 struct Attempt {
     operation: usize,
     began: Duration,
@@ -85,7 +86,7 @@ pub(super) fn troubled(all: &mut Federation, configs: Configs) -> Result<(), Str
         let former = all.home();
         let victim = all.random.choose(&[former, heir]);
         if all.random.one_in(3) {
-            // The third datacenter misses the move.
+            // Cut off the third datacenter, so that it misses the switchover.
             all.cut_off(3 - former - heir);
         }
         all.name_home(heir, heir, epoch, false);
@@ -115,7 +116,8 @@ pub(super) fn troubled(all: &mut Federation, configs: Configs) -> Result<(), Str
     })
 }
 
-/// The heir misses the seal and loses its data, so it must copy a home that has stopped for good.
+/// The heir loses its data, and misses the *seal*, the log entry with which the old home stops
+/// taking writes. So the heir must copy an old home that accepts no more writes.
 fn emptied_heir(all: &mut Federation) -> Result<(), String> {
     all.name_home(1, 1, 6, false);
     all.until("the home hands over", SWITCHES_MS, |all| {
@@ -125,7 +127,7 @@ fn emptied_heir(all: &mut Federation) -> Result<(), String> {
     })?;
     all.cut_off(1);
     all.at(1, World::lose_all_data);
-    // This is long enough for the oracle to judge the condition `Available`.
+    // Wait long enough for the oracle to check the condition `Available`.
     all.steps(18_000)?;
     all.ring.heal_network();
     all.settle()

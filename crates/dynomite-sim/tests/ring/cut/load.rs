@@ -1,4 +1,4 @@
-//! Writes by clients that have keys of their own, and the trouble meanwhile.
+//! Clients that write their own keys, and the faults that are injected meanwhile.
 
 use std::time::Duration;
 
@@ -9,15 +9,16 @@ use dynomite_sim::store::MEMORY_FULL;
 use super::{NODES, PER_RACK};
 use crate::testbed::{Testbed, token};
 
-/// Keys of one kind that a client writes.
+/// The number of keys of each kind that a client writes.
 const KEYS: u64 = 2;
 
-/// One writer per key: what it writes has one order, wherever it goes through.
+/// A client that is the only writer of its keys. So the writes of a key have one order, whichever
+/// nodes they pass through.
 pub(super) struct Client {
     number: usize,
 
     next: Duration,
-    /// It writes no more from then on.
+    /// The time at which the client stops writing.
     until: Duration,
     sequence: u64,
     keys: Vec<String>,
@@ -68,7 +69,7 @@ impl Client {
             0 => &["INCR", &name],
             1 => &["APPEND", &name, &item],
             2 => &["LPUSH", &name, &item],
-            // Cut in two, since the keys belong to two nodes.
+            // The engine splits this `MSET` in two, because its keys belong to two nodes.
             3 => &["MSET", &pair[0], &item, &pair[1], &item],
             4 => &["SET", &name, &item],
             _ => &["DEL", &name],
@@ -82,13 +83,13 @@ impl Client {
 pub(super) struct Troubles {
     /// Connections between nodes break, and pairs of nodes cannot connect for a while.
     pub(super) network: bool,
-    /// Links take no more for a while.
+    /// Links between nodes are congested for a while, and accept no more writes.
     pub(super) congestion: bool,
     /// Connections to stores break, and stores refuse writes.
     pub(super) stores: bool,
-    /// A coordinator's process ends, and another begins in its place.
+    /// The coordinator whose process crashes and restarts.
     pub(super) crash: Option<usize>,
-    /// A donor ends.
+    /// The donor that is killed.
     pub(super) donor: Option<usize>,
 }
 
@@ -117,7 +118,7 @@ impl Troubles {
         troubles
     }
 
-    /// Something goes wrong, or is mended. `spared` has no trouble with its store.
+    /// Injects or heals one random fault. The store of the node `spared` gets no fault.
     pub(super) fn strike(&mut self, world: &mut Testbed, spared: Option<usize>) {
         let any = |random: &mut Random| usize::try_from(random.below(NODES as u64)).unwrap();
         let (a, b) = (any(&mut world.random), any(&mut world.random));
@@ -160,7 +161,7 @@ impl Troubles {
     }
 }
 
-/// Everything works again.
+/// Heals all faults.
 pub(super) fn heal(world: &mut Testbed) {
     world.end_partitions();
     for node in 0..NODES {
@@ -178,7 +179,8 @@ fn break_between(world: &mut Testbed, a: usize, b: usize, both: bool) {
     }
 }
 
-/// A link of a node takes no more, as if the other side were too slow, or takes it again.
+/// Makes a node's link to another node congested, as if that node were too slow, or ends the
+/// congestion.
 fn set_congested(world: &mut Testbed, node: usize, to: usize, congested: bool) {
     world.with_engine(node, |engine, _| {
         for link in engine.report().links {

@@ -1,14 +1,15 @@
-//! The proof of numbered writes and of the exact cut: real engines and lifecycles under random
-//! schedules.
+//! Tests the numbered writes of the classical mode, and the *exact cut*: the cutover from a donor's
+//! copy to live writes, which must lose and repeat no write. Real engines and lifecycles run under
+//! random schedules.
 //!
-//! Judged in the end, when all is mended and at rest:
+//! These conditions are checked at the end, when all faults are healed and the ring is idle:
 //!
-//! * two nodes of one token of which neither lacks what the other has hold the same data;
-//! * where the data is the same, nothing is said to be lacking (unless a store was in doubt);
-//! * nothing was added twice to any list or text;
-//! * after a commit, nothing lies between the copy and what was held.
+//! * two replicas have the same data if, by their write numbers, neither is missing a write of the other;
+//! * replicas with the same data report no missing writes (unless a store's outcome was in doubt);
+//! * nothing was appended twice to any list or string;
+//! * after a cutover, there is no gap between the copy and the writes that were buffered meanwhile.
 //!
-//! That each protection is needed is a test of its own: it takes them out one at a time.
+//! A separate test shows that each protection is needed, by disabling them one at a time.
 
 mod load;
 
@@ -29,19 +30,20 @@ use test_tier::seeds;
 use self::load::{Client, Troubles, heal};
 use crate::testbed::{Plan, Testbed};
 
-/// Nodes of a rack; those with number 0 have the token that is looked at.
+/// The number of nodes in a rack. The test examines the token of each rack's node 0.
 const PER_RACK: usize = 2;
 const NODES: usize = 3 * PER_RACK;
 
-/// The step of clients and trouble.
+/// The interval at which clients write and faults are injected.
 const STEP: Duration = Duration::from_millis(5);
-/// How long clients write, and things may go wrong.
+/// How long clients write while faults are injected.
 const TROUBLE: Duration = Duration::from_millis(700);
-/// A write that waits for no node takes no longer where messages are quick.
+/// The longest time for a write that waits for no node, if the network is fast.
 const QUICK: Duration = Duration::from_millis(20);
-/// Until every node has noticed that another is away, and a store is reached again.
+/// The time until every node has noticed that another node is down, or has reconnected to its
+/// store.
 const NOTICED: Duration = Duration::from_millis(350);
-/// How long the end may take.
+/// The timeout for the warm-up to finish and the ring to become idle.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The parameters of a run.
@@ -53,7 +55,7 @@ struct Setup {
     again: Option<usize>,
     /// The faults to inject; `None` picks them at random.
     troubles: Option<Troubles>,
-    /// Which protection is taken out.
+    /// The protection that is disabled.
     without: Without,
     /// Whether writes need a quorum and every message takes a millisecond, so that any longer wait
     /// is a wait for a node.
@@ -70,14 +72,14 @@ struct Run {
     lacking: u64,
 }
 
-/// One life of a ring.
+/// One run of a ring, from its start to the final checks.
 struct Life {
     world: Testbed,
-    /// Nodes that were warmed up, the current one last.
+    /// The nodes that were warmed up. The last is the current newcomer.
     newcomers: Vec<usize>,
     /// When the current newcomer starts, until it has started.
     starts_at: Option<Duration>,
-    /// The requests that were sent while a node held writes.
+    /// The requests that were sent while a node was holding back writes for its cutover.
     during_holds: Vec<usize>,
     hold: Duration,
     longest_hold: Duration,
@@ -185,7 +187,7 @@ impl Life {
         engines.clone().all(|engine| {
             let report = engine.report();
             let connected = report.links.iter().filter(|link| link.connected).count();
-            // A probe may always be on its way.
+            // Allow one message in flight, because a probe may be sent at any time.
             let answered = report.links.iter().all(|link| link.in_flight <= 1);
             report.in_flight == 0 && report.held_writes == 0 && connected == alive && answered
         })
@@ -193,7 +195,8 @@ impl Life {
 
     fn run(&mut self, again: Option<usize>) {
         self.suffer();
-        // A node that served has a past: its coordinators know it, and its account is not empty.
+        // Warm up a node that has already served. Unlike a new node, it is known to the
+        // coordinators, and has a record of received writes.
         let lives = |node: &usize| self.world.nodes[*node].has_pod();
         if let Some(node) = again.filter(lives) {
             // Do not kill the newcomer as if it were a donor.
@@ -205,11 +208,11 @@ impl Life {
         self.rest();
     }
 
-    /// Clients write while things go wrong, until the newcomer serves.
+    /// Clients write while faults are injected, until the newcomer serves.
     fn suffer(&mut self) {
         let begin = self.world.now;
         while self.world.now < begin + TROUBLE {
-            // Trouble after the cut is another test's.
+            // Stop the faults after the cutover. Other tests cover later faults.
             let strikes = self.newcomers.is_empty() || !self.is_warm();
             self.step(true, strikes);
         }
@@ -229,7 +232,8 @@ impl Life {
             for _ in 0..40 {
                 self.step(false, false);
             }
-            // One open message may also be a write, so the ring must be at rest for longer than any delay.
+            // The one message in flight may also be a write, so the ring must stay idle for longer
+            // than any network delay.
             rests = if self.is_at_rest() { rests + 1 } else { 0 };
             if rests > 2 {
                 return;
@@ -287,7 +291,8 @@ impl Life {
                 difference(data(a), data(b))
             ));
         }
-        // A write that a store did not answer, or that another write hides, leaves no trace.
+        // A write may be reported as missing although the data is equal, if a store did not answer
+        // it or another write has overwritten it.
         let traces = !self.troubles.stores && !self.overwrites;
         if lacks > 0 && same && traces {
             run.wrong.push(format!(
@@ -297,7 +302,7 @@ impl Life {
     }
 }
 
-/// The keys that two nodes hold differently.
+/// The keys whose values differ between two nodes.
 fn difference<'a>(a: &'a Keys, b: &'a Keys) -> BTreeSet<&'a String> {
     a.keys()
         .chain(b.keys())
@@ -305,7 +310,7 @@ fn difference<'a>(a: &'a Keys, b: &'a Keys) -> BTreeSet<&'a String> {
         .collect()
 }
 
-/// The elements that were added twice to a list or a text.
+/// The elements that were appended twice to a list or a string.
 fn doubled(keys: &Keys) -> impl Iterator<Item = &str> {
     keys.values().flat_map(|item| {
         let elements: Vec<&str> = match &item.value {
@@ -317,7 +322,8 @@ fn doubled(keys: &Keys) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Nothing may lie between the copy and what was held.
+/// Describes any gap between the writes in the copy and the writes that were buffered during the
+/// copy.
 fn gaps(commit: &Commit) -> impl Iterator<Item = String> {
     commit.donor.sources().iter().filter_map(|(name, theirs)| {
         let (gaps, last) = (&commit.own.sources()[name].missing, theirs.last);
@@ -379,8 +385,8 @@ fn nodes_that_differ_after_a_partition_know_it() {
     assert!(lacking > count / 10, "the schedules do harm");
 }
 
-/// The longest that a client waited for a write which it sent while a newcomer
-/// held writes, and the longest that it held them; some replicas may be away.
+/// Returns the longest latency of a write that was sent while a newcomer was holding back writes,
+/// and the longest such hold. The replicas in `away` are down.
 fn longest_wait(seed: u64, away: &[usize]) -> (Duration, Duration) {
     let setup = Setup {
         newcomer: Some(NEWCOMER),
@@ -399,8 +405,9 @@ fn longest_wait(seed: u64, away: &[usize]) -> (Duration, Duration) {
         .during_holds
         .iter()
         .map(|it| &life.world.operations[*it])
-        // The first writes through a starting engine may reach only one replica. The others then
-        // disagree about those keys, so their quorum does need the newcomer.
+        // Ignore the newcomer's own client. The first writes through a starting engine may reach
+        // only one replica. The other replicas then disagree about those keys, so a quorum for them
+        // does need the newcomer.
         .filter(|it| it.client != NEWCOMER || !away.is_empty());
     let waits = sent.map(|it| it.returned.saturating_sub(it.called));
     (waits.max().unwrap_or_default(), life.longest_hold)
@@ -424,7 +431,7 @@ fn clients_wait_for_held_writes_only_where_a_quorum_needs_the_newcomer() {
     assert!(within > QUICK, "the schedules make clients wait");
 }
 
-/// The first seed at which something goes wrong.
+/// The first seed that fails, with its first violation.
 fn first_wrong(setup: &Setup) -> Option<(u64, String)> {
     (0..400).find_map(|seed| {
         let run = live(seed, setup);
@@ -449,7 +456,7 @@ fn each_protection_is_needed() {
         ..quiet
     };
     for (without, newcomer, troubles) in [
-        // Without the stop at the cut.
+        // The donor's stream does not stop at the cutover.
         (Without::Cut, newcomer, quiet),
         (Without::Engine(LateNumbers), newcomer, quiet),
         (Without::Engine(CopiedNumbers), newcomer, quiet),

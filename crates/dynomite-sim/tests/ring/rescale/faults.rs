@@ -27,9 +27,9 @@ pub(super) enum Fault {
     FrozenPod,
     FrozenStore,
     Partition,
-    /// The node reaches only its own group, so it keeps its role.
+    /// The node reaches only the replicas of its own token, so it keeps its role.
     PartitionFromOtherGroups,
-    /// The node is heard, but hears nothing.
+    /// The node's messages arrive, but it receives no messages.
     Deafness,
     BrokenConnections,
 }
@@ -48,7 +48,8 @@ pub(super) const FAULTS: [Fault; 10] = [
 ];
 
 impl Fault {
-    /// Whether the node forgets what it has confirmed. Two such faults in a group may lose writes.
+    /// Whether the node loses writes that it has confirmed. Two such faults among the replicas of a
+    /// token may lose acknowledged writes.
     pub(super) fn is_crash(self) -> bool {
         matches!(self, Self::PowerCut | Self::Kill(_))
     }

@@ -1,4 +1,4 @@
-//! Real engines move a range under load, with a fault at each moment of the handover.
+//! Real engines move a range of keys under load, with a fault at each moment of the handover.
 
 mod faults;
 mod mover;
@@ -17,7 +17,8 @@ use self::mover::{Mover, OLD_KEYS, SOURCE, TARGET};
 use crate::chaos::expect_none;
 use crate::testbed::{Plan, Testbed};
 
-/// No handover without faults holds requests for longer, if a message takes up to 2 ms.
+/// The longest time for which a handover without faults blocks requests, if a message takes up to 2
+/// ms.
 const HANDOVER_MS: usize = 40;
 const CASES: usize = ROLES.len() * FAULTS.len() * HANDOVER_MS;
 
@@ -38,7 +39,7 @@ fn at_dc_one(seed: u64) -> Plan {
     }
 }
 
-/// Plays a story, ends its faults, and lets the operator finish the move.
+/// Runs a story (a script of faults), heals its faults, and lets the operator finish the move.
 fn play(mover: &mut Mover, story: Story) -> Result<(), String> {
     story(mover)?;
     mover.heal();
@@ -72,9 +73,11 @@ fn no_fault(mover: &mut Mover) -> Result<(), String> {
     })
 }
 
-/// The seeds go through every role, fault and millisecond.
+/// Injects one fault during the handover. The seeds cover every combination of role, fault and
+/// millisecond.
 fn fault_in_the_handover(mover: &mut Mover) -> Result<(), String> {
-    // The factor is prime to the number of cases, and spreads the first seeds over all three.
+    // The factor is coprime with the number of cases. It makes even the first seeds differ in role,
+    // fault and millisecond.
     let case = usize::try_from(mover.world.plan.seed).unwrap() * 357 % CASES;
     let (role, rest) = (ROLES[case % ROLES.len()], case / ROLES.len());
     let (fault, millis) = (FAULTS[rest % FAULTS.len()], rest / FAULTS.len());
@@ -87,7 +90,8 @@ fn fault_in_the_handover(mover: &mut Mover) -> Result<(), String> {
     Ok(())
 }
 
-/// Two faults, each at any step of the move. The operator may be away, or miss the nodes that are hit.
+/// Two faults, each at a random step of the move. The operator may be down, or unable to reach the
+/// faulty nodes.
 fn two_faults(mover: &mut Mover) -> Result<(), String> {
     let moments: [fn(&Mover) -> bool; 5] = [
         Mover::copies,
@@ -178,7 +182,8 @@ fn a_handover_is_short_and_each_key_is_listed_once() {
 #[test]
 fn a_leader_hands_back_to_the_preferred_rack_only_after_a_long_copy() {
     expect_safe(seeds(0..1).map(plan), |mover| {
-        // The groups prefer the racks in turn, but any rack may have won the first election.
+        // Each group prefers another rack as its leader, but any rack may have won the first
+        // election.
         let preferred = [SOURCE, TARGET].map(|group| group * mover.world.plan.tokens + group);
         let leads = |world: &Testbed| preferred.map(|node| world.leader(node) == Some(node));
         mover.world.cut_off(&preferred);
@@ -209,7 +214,7 @@ fn a_fault_in_a_handover_at_dc_one_ends_in_equal_stores() {
     expect_safe(seeds(0..4).map(at_dc_one), fault_in_the_handover);
 }
 
-/// With every third seed, the group that holds them gives its whole range away.
+/// With every third seed, the group that holds databases 1 to 15 gives its whole range away.
 #[test]
 fn a_move_leaves_the_other_databases_on_its_source() {
     let plan = |seed| Plan {
@@ -238,7 +243,8 @@ fn a_move_has_no_stamps_and_gives_all_groups_a_new_layout() {
                     .any(|key| key.starts_with(b"old"))
             })
         };
-        // Between the move and its sweep the operator names no task, so later entries may have the new layout.
+        // Between the move and its sweep, the operator sets no task. So entries from then on may
+        // have timestamps again, with the new layout of the ring.
         let mut later = entries
             .iter()
             .skip_while(|it| it.stamp.is_some() || it.effects.is_empty())

@@ -1,4 +1,4 @@
-//! The test as the operator of one move, with clients that race all the time.
+//! Plays the operator for one move of a range, while clients send racing requests all the time.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use dynomite_sim::time::ms;
 use crate::load::Load;
 use crate::testbed::{Plan, Testbed, token};
 
-/// The groups. Each number is also the group's node in the first rack.
+/// The groups, each being the replicas of one token. Each number is also the index of the group's
+/// node in the first rack.
 pub(super) const SOURCE: usize = 0;
 pub(super) const TARGET: usize = 1;
 pub(super) const BYSTANDER: usize = 2;
@@ -22,10 +23,11 @@ const GROUPS: usize = 3;
 /// Keys that are written before the move, and never again.
 pub(super) const OLD_KEYS: usize = 60;
 const PASS: Duration = ms(40);
-/// For this long after any node has taken a step, clients hardly pause.
+/// For this long after any node has reached a new step of the move, clients send requests almost
+/// without a delay.
 const RUSH: Duration = ms(60);
 
-/// The owners whose ranges end at so many tenths of all tokens.
+/// Builds the owners from pairs of a group and the end of its range, in tenths of the token space.
 fn owners(ends: &[(usize, u32)]) -> Owners {
     let owner = |&(group, tenths): &(usize, u32)| Owner {
         token: Token(u32::MAX / 10 * tenths),
@@ -42,19 +44,21 @@ pub(super) struct Mover {
     pub(super) world: Testbed,
     pub(super) load: Load,
     pub(super) desired: DesiredRescale,
-    /// Whether the operator takes further steps. It sends its desired state in any case.
+    /// Whether the operator advances the move. It keeps sending its current desired state in any
+    /// case.
     pub(super) decides: bool,
     /// The nodes that the operator does not reach.
     pub(super) unreached: Vec<usize>,
     goal: Owners,
     pass_at: Duration,
-    /// Each engine's epoch, and whether it holds.
+    /// Each engine's epoch, and whether the engine is holding back requests for the handover.
     steps: Vec<(Option<u64>, bool)>,
     rush_until: Duration,
 }
 
 impl Mover {
-    /// By the seed, the target gets its first range, a boundary moves, or the source gives all away.
+    /// The seed selects one of three moves: the target gets its first range, a boundary between two
+    /// ranges shifts, or the source gives all its keys away.
     pub(super) fn new(plan: &Plan) -> Self {
         let three = |end| owners(&[(BYSTANDER, 3), (SOURCE, end), (TARGET, 1)]);
         let two = |group| owners(&[(BYSTANDER, 3), (group, 1)]);
@@ -183,7 +187,7 @@ impl Mover {
         latest.filter(|it| it.term.is_some() && it.map.as_ref() == Some(&self.desired.map))
     }
 
-    /// The move in the present terms.
+    /// The move, bound to the current terms of the source's and the target's leaders.
     pub(super) fn attempt(&self) -> Option<Move> {
         Some(Move {
             owners: self.goal.clone(),
@@ -257,7 +261,7 @@ impl Mover {
         self.world.plan.rescale = Some(self.desired.clone());
     }
 
-    /// Some nodes get the desired state only in a later pass.
+    /// Sends the desired state. Some nodes are skipped at random, and get it only in a later pass.
     pub(super) fn send_desired(&mut self) {
         for node in self.world.all() {
             if !self.reaches(node) || self.world.random.one_in(5) {
@@ -292,7 +296,8 @@ impl Mover {
         self.load.read_all(world)
     }
 
-    /// Judges the replies and the data. A fault may undo a recent write at `DC_ONE`.
+    /// Checks the replies and the data. At `DC_ONE` the replies are not checked, because a fault
+    /// may undo a recent write.
     pub(super) fn judge(&mut self) -> Result<(), String> {
         let world = &mut self.world;
         let is_equal = world.reaches(ms(2000), |it| it.difference().is_none());

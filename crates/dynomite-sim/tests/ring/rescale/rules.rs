@@ -1,4 +1,5 @@
-//! For each rule of a move, a story that is safe with the rule and harms clients without it.
+//! For each rule of a move, a *story* (a script of faults) that is safe with the rule and harms
+//! clients without it.
 
 use dynomite_engine::Protection;
 use dynomite_lifecycle::ProcessName;
@@ -13,7 +14,8 @@ use super::mover::{BYSTANDER, Mover, OLD_KEYS, SOURCE, TARGET};
 use super::{Story, expect_safe, plan, play};
 use crate::testbed::Plan;
 
-/// Complaints that a client would have too. A ring that stands still, or keeps a foreign key, is not enough.
+/// Pieces of the failure messages that mean harm to a client. A ring that only stalls, or keeps a
+/// key of another token, does not count.
 const HARM: [&str; 5] = [
     "lost",
     "twice",
@@ -54,7 +56,7 @@ fn expect_needed(protection: Protection, plan: fn(u64) -> Plan, story: Story) {
 }
 
 impl Mover {
-    /// Creates or deletes a few keys, of which some are in the range.
+    /// Creates or deletes a few keys, some of which are in the moving range.
     fn set_doomed_keys(&mut self, exist: bool) -> Result<(), String> {
         let node = self.node(Role::Follower(SOURCE));
         let client = self.world.client(node);
@@ -69,7 +71,7 @@ impl Mover {
         self.until("the client has its replies", |it| it.world.is_idle(client))
     }
 
-    /// Runs until the target has the copy. The operator goes no further.
+    /// Runs until the target has a copy of the range, and stops the operator there.
     pub(super) fn stop_after_the_copy(&mut self) -> Result<(), String> {
         self.until("the copy is ordered", Self::copies)?;
         self.decides = false;
@@ -84,8 +86,8 @@ impl Mover {
             .for_each(|to| self.world.block(from, to));
     }
 
-    /// The move is completed, but a majority of the source is cut off before it learns that. Returns
-    /// the other nodes.
+    /// Completes the move, but cuts off a majority of the source group before it learns the
+    /// outcome. Returns the other nodes.
     fn hide_the_outcome(&mut self) -> Result<Vec<usize>, String> {
         let (source, target) = (
             self.node(Role::Leader(SOURCE)),
@@ -111,7 +113,8 @@ impl Mover {
             .collect())
     }
 
-    /// The operator abandons a move, and clients delete keys that the target has got.
+    /// The operator abandons a move, and clients then delete keys that were already copied to the
+    /// target.
     fn abandon_a_copy(&mut self) -> Result<(), String> {
         self.set_doomed_keys(true)?;
         self.stop_after_the_copy()?;
@@ -133,7 +136,8 @@ fn the_copy_of_the_last_changes_is_needed() {
     expect_needed(Protection::LastChanges, plan, |_| Ok(()));
 }
 
-/// Writes for the range are planned, and wait in their pipelines behind reads from a busy store.
+/// Writes to the moving range are already routed to the source, and wait in their pipelines behind
+/// reads from a busy store.
 #[test]
 fn the_wait_for_open_requests_is_needed() {
     expect_needed(Protection::Drain, plan, |mover| {
@@ -161,7 +165,8 @@ fn the_question_for_the_ticket_is_needed() {
     });
 }
 
-/// Values of an abandoned move reach the target after its sweep.
+/// Values of an abandoned move reach the target after the target has deleted the leftovers of that
+/// move.
 #[test]
 fn the_fence_at_the_target_is_needed() {
     expect_needed(Protection::MoveFence, plan, |mover| {
@@ -182,7 +187,7 @@ fn the_fence_at_the_target_is_needed() {
     });
 }
 
-/// The only engine of the source restarts after the move, and nobody can tell it the outcome.
+/// The only engine of the source restarts after the move, and no peer can tell it the outcome.
 #[test]
 fn the_hold_at_the_start_is_needed() {
     expect_needed(
@@ -205,7 +210,8 @@ fn the_hold_at_the_start_is_needed() {
     );
 }
 
-/// A replaced pod misses the move, and then runs again with its clients.
+/// A frozen pod is replaced and misses the move. Then it runs again, with its clients still
+/// connected.
 #[test]
 fn hanging_up_on_stale_peers_is_needed() {
     expect_needed(Protection::StalePeers, plan, |mover| {
@@ -227,8 +233,8 @@ fn hanging_up_on_stale_peers_is_needed() {
     });
 }
 
-/// The source's next leader does not know which of the copied keys were deleted. The operator orders
-/// the handover on a report from before the election.
+/// The source's next leader does not know which of the copied keys were deleted since. The operator
+/// orders the handover because of a report from before the election.
 #[test]
 fn the_term_of_the_source_is_needed() {
     expect_needed(Protection::SourceTerm, plan, |mover| {

@@ -1,4 +1,5 @@
-//! Local writes while a person restarts rings, switches the field, or moves the home.
+//! Local writes while an administrator restarts rings, switches local writes off and on, or moves
+//! the home.
 
 use super::super::faults::roll;
 use super::super::promotion::LAG_MS;
@@ -8,7 +9,8 @@ use crate::history::regions::Excuse;
 
 pub(super) fn rolls(all: &mut Federation) -> Result<(), String> {
     let side = all.any_side_with_racks();
-    // Without volumes, a roll waits for the pending writes.
+    // Cut off only a ring with volumes. Without volumes, the roll would wait until the pending
+    // writes are delivered.
     if all.config(side).persistent && all.random.one_in(2) {
         all.cut_off(side);
         roll(all, &[side])
@@ -17,7 +19,7 @@ pub(super) fn rolls(all: &mut Federation) -> Result<(), String> {
     }
 }
 
-/// All pods of a datacenter end in order, while a side has pending writes.
+/// All pods of a datacenter shut down gracefully, while a following datacenter has pending writes.
 pub(super) fn restart(all: &mut Federation) -> Result<(), String> {
     if !all.config(0).persistent {
         return rolls(all);
@@ -57,7 +59,8 @@ pub(super) fn switchover(all: &mut Federation) -> Result<(), String> {
     all.pause(0, 6000)
 }
 
-/// Only writes that the lost home has answered may be lost. The sides still have their own.
+/// The home is lost, and another datacenter is promoted by force. Only writes that the lost home
+/// has acknowledged may be lost. The following datacenters still have their own local writes.
 pub(super) fn promotion(all: &mut Federation) -> Result<(), String> {
     let (lost, heir, since) = (all.home(), all.any_side_with_racks(), all.now - LAG_MS);
     all.cut_off(lost);
@@ -77,7 +80,8 @@ pub(super) fn promotion(all: &mut Federation) -> Result<(), String> {
 }
 
 impl Federation {
-    /// A single rack loses writes in any crash, so it is no home and is not rolled.
+    /// A random following datacenter with several racks. A single rack loses writes in any crash,
+    /// so it is never made the home or rolled.
     fn any_side_with_racks(&mut self) -> usize {
         let side = self.any_side();
         if self.config(side).racks > 1 {

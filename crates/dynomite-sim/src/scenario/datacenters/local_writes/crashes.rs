@@ -9,11 +9,13 @@ use crate::history::regions::Excuse;
 use crate::ring::Disk;
 use crate::world::World;
 
-/// An answered write is on its author's volume and at its peers after this time, milliseconds.
+/// Within this many milliseconds, an acknowledged local write is on the volume of the node that
+/// accepted it, and at that node's peers.
 const SAVED_MS: u64 = 50;
 /// Stores and journals are synced this often, milliseconds.
 const SYNC_MS: u64 = 1000;
-/// A lifetime that ends while the home has no power, and the time within which it serves again, milliseconds.
+/// `LEASE_MS` is a TTL that expires while the home has no power. The home must serve again within
+/// `RETURNS_MS`.
 const LEASE_MS: u64 = 2500;
 const RETURNS_MS: u64 = 120_000;
 
@@ -53,7 +55,7 @@ pub(super) fn side_crash(all: &mut Federation) -> Result<(), String> {
     all.pause(0, 8000)
 }
 
-/// A node that nobody hears takes writes, and is then lost for good.
+/// An isolated node accepts local writes, and is then lost for good with its volume.
 pub(super) fn lost_volume(all: &mut Federation) -> Result<(), String> {
     let (side, since) = (all.any_side(), all.now);
     let name = all.at(side, World::any_node);
@@ -70,11 +72,13 @@ pub(super) fn lost_volume(all: &mut Federation) -> Result<(), String> {
         world.node_mut(&name).disk = Disk::default();
     });
     all.excuse_dc_one(side, since);
-    // The lost node was the only endpoint, and its successor must first copy the home.
+    // In a single rack, the lost node was the only endpoint. Wait until its replacement has copied
+    // the home.
     if all.config(side).racks == 1 {
         all.recover()?;
     }
-    // A later write hides a loss from the final comparison, so only the read can show it.
+    // Read the key first. The later write would hide a loss from the final comparison, so only this
+    // read can reveal it.
     all.ask(side, &format!("GET {key}"))?;
     all.ask(side, &format!("SET {key} later")).map(drop)
 }
@@ -93,9 +97,11 @@ pub(super) fn side_power_cut(all: &mut Federation) -> Result<(), String> {
     all.pause(0, 12_000)
 }
 
-/// The home loses its own last writes, but none that a side has delivered. The sides then copy it.
+/// The home loses power. It may lose its own last writes, but no write that a following datacenter
+/// has delivered. The following datacenters then make a full copy of the home.
 pub(super) fn home_power_cut(all: &mut Federation) -> Result<(), String> {
-    // A home without volumes would return empty, and ask for a person.
+    // A home without volumes would come back empty and wait for an administrator, so kill its
+    // leaders instead.
     if !all.config(all.home()).persistent {
         return killed_leaders(all);
     }
@@ -104,7 +110,8 @@ pub(super) fn home_power_cut(all: &mut Federation) -> Result<(), String> {
     all.ask(home, &format!("SET {lease} 7 PX {}", LAG_MS + LEASE_MS))?;
     all.steps(LAG_MS)?;
     let (since, third) = (all.now, all.all().find(|it| ![home, side].contains(it)));
-    // The home confirms and loses both writes, and the old lifetime ends during the outage.
+    // The home confirms both writes and then loses them in the power cut. The key's original TTL
+    // expires during the outage.
     all.cut_power(home, |all| {
         all.ask(third.unwrap_or(side), &format!("INCR {lease}"))?;
         all.steps(SYNC_MS / 2)?;
@@ -112,7 +119,9 @@ pub(super) fn home_power_cut(all: &mut Federation) -> Result<(), String> {
     })?;
     all.excuse(Excuse::Loss, since - SAVED_MS, at_home);
     if let Some(third) = third.filter(|_| all.seed.is_multiple_of(2)) {
-        // The side's rescue brings the increment back, and another leader gets that increment again.
+        // The following datacenter *rescues* the expired key: it sends the home its own value,
+        // which includes the increment. Later, the third datacenter delivers that increment again
+        // to a new leader, which must not apply it twice.
         all.cut_off(third);
         let cut_at = all.now;
         all.until("the side has delivered", RETURNS_MS, |all| {
@@ -152,7 +161,8 @@ pub(super) fn two_troubles(all: &mut Federation) -> Result<(), String> {
 }
 
 impl Federation {
-    /// Lets a side gather pending writes. Returns the side, and a time before the first of them.
+    /// Cuts a following datacenter off, so that it accumulates pending writes. Returns that
+    /// datacenter, and a time before its first pending write.
     pub(super) fn cut_off_any_side(&mut self) -> Result<(usize, u64), String> {
         let (side, since) = (self.any_side(), self.now - LAG_MS);
         self.cut_off(side);
@@ -160,7 +170,8 @@ impl Federation {
         Ok((side, since))
     }
 
-    /// At `DC_ONE`, a node that is cut off or killed may be the only holder of a write.
+    /// Excuses the recent writes of a datacenter at `DC_ONE`, because a node that was cut off or
+    /// killed may have had the only copy of a write.
     pub(super) fn excuse_dc_one(&mut self, datacenter: usize, since: u64) {
         if self.config(datacenter).quorum {
             return;
@@ -182,7 +193,8 @@ impl Federation {
         })
     }
 
-    /// Stores and journals are synced now. After `write` and before the next sync, the datacenter loses its power.
+    /// Treats the stores and journals as synced now, runs `write`, and then cuts the datacenter's
+    /// power before the next sync.
     fn cut_power(
         &mut self,
         datacenter: usize,

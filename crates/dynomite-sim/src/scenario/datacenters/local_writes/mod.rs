@@ -1,4 +1,5 @@
-//! Scenarios in which all datacenters write the same keys locally, and must end equal without a person.
+//! Scenarios in which all datacenters write the same keys as local writes. They must end with equal
+//! data, without help from an administrator.
 
 mod changes;
 mod crashes;
@@ -17,9 +18,10 @@ use crate::random::Random;
 use crate::time::ms;
 
 const JOURNAL_BYTES: usize = 1 << 20;
-/// The time within which settled datacenters must deliver their writes or follow a spec, milliseconds.
+/// The time within which settled datacenters must deliver their writes or apply a change of the
+/// spec, in milliseconds.
 const FOLLOWS_MS: u64 = 15_000;
-/// So many seeds in a row have each trouble once.
+/// This many consecutive seeds together cover each of the [`TROUBLES`] once.
 const SEEDS_FOR_ALL: usize = 5;
 
 type Trouble = (&'static str, fn(&mut Federation) -> Result<(), String>);
@@ -42,7 +44,7 @@ const TROUBLES: [Trouble; 15] = [
     ("a forced promotion", changes::promotion),
 ];
 
-/// The seeds with which the scenario `local_trouble` plays the trouble of this name.
+/// The seeds with which the scenario `local_trouble` runs the fault of this name.
 pub fn seeds_of_local_trouble(name: &str) -> impl Iterator<Item = u64> {
     let first = TROUBLES.iter().position(|it| it.0 == name);
     (first.expect("the trouble exists") as u64..).step_by(TROUBLES.len())
@@ -107,7 +109,8 @@ impl Federation {
         })
     }
 
-    /// The network is whole again. All writes so far must be delivered, and all sides must write locally.
+    /// Heals the network. Then waits until all writes so far are delivered, and all following
+    /// datacenters accept local writes.
     fn recover(&mut self) -> Result<(), String> {
         self.ring.heal_network();
         self.settle()?;
@@ -121,7 +124,7 @@ impl Federation {
         })
     }
 
-    /// Sends a request, and waits for the reply. Returns the place of the operation.
+    /// Sends a request, and waits for the reply. Returns the index of the operation.
     fn ask(&mut self, datacenter: usize, request: &str) -> Result<usize, String> {
         let operation = self
             .at(datacenter, |world| {
@@ -142,7 +145,8 @@ impl Federation {
             .flat_map(|it| it.calls(&self.ring))
     }
 
-    /// Excuses requests that had no reply before a time, in milliseconds.
+    /// Lifts a guarantee for the matching requests whose reply came at or after `since`, in
+    /// milliseconds, or has not come yet.
     fn excuse(&mut self, excuse: Excuse, since: u64, concerns: impl Fn(&Call) -> bool) {
         if let Some(regions) = &mut self.application.regions {
             regions.excuse(&self.ring, excuse, |it| {
@@ -151,7 +155,7 @@ impl Federation {
         }
     }
 
-    /// Judges datacenters whose clients have stopped.
+    /// Checks the results of the local writes. Call it after the clients have stopped.
     pub(super) fn judge_local_writes(&mut self) -> Result<(), String> {
         if self.application.regions.is_none() {
             return Ok(());
@@ -161,7 +165,8 @@ impl Federation {
                 it.pending + it.pending_bytes + it.waiting_keys > 0 || !it.obstacle.is_empty()
             })
         };
-        // Even without clients, a side rescues its last extensions while the home changes its leader.
+        // Writes can be pending even without clients: if the home changes its leader, a following
+        // datacenter resends the keys whose TTLs it has recently extended.
         self.until("no write is pending", FOLLOWS_MS, |all| busy(all).is_none())
             .map_err(|what| format!("{what}: writes stay pending: {:?}", busy(self)))?;
         if let Some(regions) = &self.application.regions {
@@ -173,7 +178,7 @@ impl Federation {
         self.expect_equal_reads()
     }
 
-    /// The clients of every node read what the stores have.
+    /// Checks that reads through every node return what the stores have.
     fn expect_equal_reads(&mut self) -> Result<(), String> {
         let keys: BTreeSet<_> = self
             .calls()
@@ -201,7 +206,7 @@ impl Federation {
     }
 }
 
-/// Whether a datacenter has answered a request without the home.
+/// Matches the requests that this datacenter has answered itself, without the home.
 fn local_in(datacenter: usize) -> impl Fn(&Call) -> bool {
     move |call| call.is_local() && call.origin.datacenter == datacenter
 }

@@ -10,7 +10,8 @@ use crate::ring::Reply;
 use crate::time::ms;
 use crate::world::{DATACENTERS, STEP_MS};
 
-/// A plain write takes less than this, even with the slowest network inside a datacenter.
+/// A local write takes less than this many milliseconds, even with the slowest network inside a
+/// datacenter.
 const ANSWERS_MS: u64 = 250;
 
 pub(super) fn partition(all: &mut Federation) -> Result<(), String> {
@@ -28,7 +29,7 @@ pub(super) fn partition(all: &mut Federation) -> Result<(), String> {
         1 => all.cut_off(side),
         _ => all.separate([home, side]),
     }
-    // The home expires both keys before it hears of these writes.
+    // Both keys expire at the home before these writes arrive there.
     all.ask(side, &format!("PEXPIRE {lease} 3600000"))?;
     all.ask(side, &format!("INCR {counter}"))?;
     all.pause(3000, 8000)?;
@@ -57,7 +58,9 @@ pub(super) fn flapping_links(all: &mut Federation) -> Result<(), String> {
     expect_answers_since(all, since)
 }
 
-/// A rival's change arrives after the extension, and the key expires before the next tick.
+/// A following datacenter extends a key's TTL just before the key expires. Another datacenter's
+/// change of that key arrives after the extension, and the old TTL ends before the engine's next
+/// tick.
 fn extend_at_the_last_moment(all: &mut Federation) -> Result<(), String> {
     let (home, side) = (all.home(), all.any_side());
     for left in (10..STEP_MS).step_by(5) {
@@ -76,12 +79,13 @@ fn extend_at_the_last_moment(all: &mut Federation) -> Result<(), String> {
     Ok(())
 }
 
-/// The home stops at an extension that comes too late. Later deliveries must not pass the increment behind it.
+/// A TTL extension reaches the home after its key has expired, so the home stops that delivery
+/// there. The increment behind the extension must not be skipped by later deliveries.
 fn delay_a_delivery(all: &mut Federation) -> Result<(), String> {
     let (home, side, since) = (all.home(), all.any_side(), all.now);
     all.ask(home, &format!("SET solo-{since} 7 PX {}", LAG_MS + 1200))?;
     all.steps(LAG_MS)?;
-    // The silence is too short for the side to give its channel up.
+    // The partition is too short for the following datacenter to close its channel.
     all.ring.separate_datacenters([home, side], false);
     pipeline(
         all,
@@ -95,7 +99,8 @@ fn delay_a_delivery(all: &mut Federation) -> Result<(), String> {
     all.recover()
 }
 
-/// The home gets the writes of short lives after their end, and only then hears that they were extended.
+/// Keys with short TTLs reach the home only after those TTLs have expired. The extensions of the
+/// TTLs arrive even later.
 fn extend_behind_a_delayed_delivery(all: &mut Federation) -> Result<(), String> {
     const LIVES: [&[&str]; 5] = [
         &["SET # 7"],
@@ -134,7 +139,8 @@ fn pipeline(
     })
 }
 
-/// No plain write and no read has failed, or waited for another datacenter.
+/// Checks that no local write and no read since this time has failed, or waited for another
+/// datacenter.
 fn expect_answers_since(all: &Federation, since: u64) -> Result<(), String> {
     let times = ms(since)..ms(all.now - ANSWERS_MS);
     let mut plain = all
@@ -148,7 +154,9 @@ fn expect_answers_since(all: &Federation, since: u64) -> Result<(), String> {
     })
 }
 
-/// The side copies the home. It loses no write, and the home knows their rivals unless it was rolled too.
+/// A following datacenter falls so far behind that it must copy the home. It loses no local write.
+/// Conflicts are still resolved by time, unless the home was rolled too and has forgotten its
+/// recent writes.
 pub(super) fn full_backlog(all: &mut Federation) -> Result<(), String> {
     let (side, since) = (all.any_side(), all.now);
     overflow_backlog(all, side)?;

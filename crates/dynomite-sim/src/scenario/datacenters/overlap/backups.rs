@@ -1,4 +1,5 @@
-//! Backups and restores among the operations that overlap, and the crashes that meet them.
+//! The backups and restores that overlap with other operations, and the crashes that are injected
+//! meanwhile.
 
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteRestore, RestorePhase};
 use dynomite_planner::Action;
@@ -16,9 +17,11 @@ pub(super) const BACKUP: &str = "backup";
 pub(super) const RESTORE: &str = "restore";
 pub(super) const REWIND: &str = "rewind";
 
-/// The reason for a time between two windows. "Windows" in `docs/reference/archive.md` says what ends a window.
+/// The reason with which a restore fails if its time lies in a gap between two recovery windows.
+/// "Windows" in `docs/reference/archive.md` says what ends a window.
 pub(super) const ENDED_WINDOW: &str = "TimeNotArchived";
-/// A node may crash while it loads, and a new leader's data may not come from the archived log.
+/// The failures that a crash may cause. A node may crash while it loads a restore. And a new
+/// leader's data may not continue the archived log, which ends the recovery window.
 const AFTER_A_CRASH: [&str; 2] = ["NotLoaded", ENDED_WINDOW];
 
 pub(super) fn declare(world: &mut World, has_verification: bool) {
@@ -29,7 +32,8 @@ pub(super) fn declare(world: &mut World, has_verification: bool) {
     world.edit(|spec| spec.backup = serde_json::from_value(backup).expect("a field of the schema"));
 }
 
-/// Waits until the home has an open window, and a backup that is older than its data.
+/// Waits until the home archives its writes, and takes the backup [`EARLIER`], which later restores
+/// use.
 pub(super) fn prepare(all: &mut Federation) -> Result<(), String> {
     all.until("a window is open", SETTLES_MS, |all| {
         all.has_condition(0, "LogArchived")
@@ -47,7 +51,8 @@ fn manifest(kind: &str, name: &str, spec: &Value) -> Value {
 pub(super) fn back_up(world: &mut World, name: &str) {
     let backup = manifest("DynomiteBackup", name, &json!({"cluster": "ring"}));
     let backup: DynomiteBackup = serde_json::from_value(backup).expect("a resource of the schema");
-    // The person may ask twice.
+    // Ignore the error if the backup exists already, because the administrator may request it
+    // twice.
     let _ = world.call_kubernetes(|it| it.act(&Action::MakeBackup(Box::new(backup))));
 }
 
@@ -67,7 +72,8 @@ pub(super) fn restore_recent_time(world: &mut World, name: &str) {
     restore(world, name, &json!({"time": time}));
 }
 
-/// The backups and restores of all rings that have ended, each with the reason of its failure.
+/// The finished backups and restores of all rings, each with the reason of its failure if it has
+/// failed.
 fn outcomes(all: &mut Federation) -> Vec<(String, Option<String>)> {
     let mut outcomes = Vec::new();
     for ring in all.all() {
@@ -95,7 +101,8 @@ pub(super) fn has_ended(all: &mut Federation, name: &str) -> bool {
     outcomes(all).iter().any(|it| it.0 == name)
 }
 
-/// The person's backup or restore may fail only for a reason that another operation or a crash has caused.
+/// Checks that the administrator's backups and restores have failed only for reasons that another
+/// operation or a crash can cause.
 pub(super) fn check_failures(all: &mut Federation, causes: &[&str]) -> Result<(), String> {
     let has_crashed = !all.ring.evidence.failures().is_empty();
     let mut outcomes = outcomes(all);
@@ -113,7 +120,7 @@ pub(super) fn check_failures(all: &mut Federation, causes: &[&str]) -> Result<()
     })
 }
 
-/// Crashes of operators and of one node, which no write at quorum may suffer from.
+/// Crashes of operators and of a single node. They must not lose any quorum write.
 #[derive(Default)]
 pub(super) struct Crashes {
     left: u64,
@@ -150,7 +157,7 @@ impl Crashes {
             world.server.bump();
             world.say("the scratch pod is evicted");
         } else {
-            // The nodes that take snapshots and load backups are the most interesting ones.
+            // Prefer a node that is taking a snapshot or loading a backup.
             let is_working = |it: &&Node| {
                 it.disk
                     .desired

@@ -62,7 +62,7 @@ fn play(
     let causes = operations.iter().flat_map(|it| it.fails_backups_as);
     let causes: Vec<_> = causes.copied().collect();
     let mut begun = Vec::new();
-    // Operations meet in one ring, or else across a link.
+    // The operations may hit the same ring, or different linked rings.
     let (rings, mut target) = (all.all().collect::<Vec<_>>(), 0);
     for operation in operations {
         if all.random.one_in(2) {
@@ -123,12 +123,13 @@ fn draw_with_backup(all: &mut Federation) -> Vec<&'static Operation> {
             first.name != second.name && [first.needs, second.needs].contains(&Rings::WithBackups)
         })
         .collect();
-    // The step is prime, so that a few consecutive seeds already differ in both operations.
+    // The factor is prime, so it reaches every pair, and even a few consecutive seeds differ in
+    // both operations.
     let index = usize::try_from(all.seed % pairs.len() as u64).expect("few") * 23 % pairs.len();
     pairs[index].into()
 }
 
-/// Slows one machine, sets the clock of another, or does both or neither.
+/// At random, slows down one machine, and offsets the clock of one machine.
 fn hinder(all: &mut Federation) {
     let nodes = all
         .ring

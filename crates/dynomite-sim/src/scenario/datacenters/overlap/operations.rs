@@ -17,14 +17,16 @@ pub(super) enum Rings {
     WithBackups,
 }
 
-/// Both functions get the ring that the person has chosen.
+/// An operation of an administrator. `begin` and `is_done` get the index of the ring that the
+/// administrator has chosen.
 pub(super) struct Operation {
     pub name: &'static str,
-    /// The reasons for which it may make another backup or restore fail.
+    /// The reasons with which a concurrent backup or restore may fail because of this operation.
     pub fails_backups_as: &'static [&'static str],
     pub needs: Rings,
     pub begin: fn(&mut Federation, usize),
-    /// Asked when all rings are ready, and no operator acts or waits.
+    /// Whether the operation has completed. It is called when all rings are ready, and no operator
+    /// acts or waits.
     pub is_done: fn(&mut Federation, usize) -> bool,
 }
 
@@ -34,7 +36,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         fails_backups_as: &[ENDED_WINDOW],
         needs: Rings::Any,
         begin: |all, ring| all.at(ring, |it| it.set_size(other_size(it))),
-        // Linked rings may refuse it.
+        // Linked rings may refuse a rescale, so it need not complete there.
         is_done: |all, ring| {
             let size = all.status(ring).and_then(|it| it.nodes_per_rack);
             size == Some(all.at(ring, |it| other_size(it))) || all.all().len() > 1
@@ -75,7 +77,8 @@ pub(super) const OPERATIONS: &[Operation] = &[
         fails_backups_as: &[ENDED_WINDOW],
         needs: Rings::Any,
         begin: |all, ring| all.at(ring, |it| it.edit(|spec| spec.hibernated = true)),
-        // The person wakes a ring only after it has stopped.
+        // The administrator wakes a ring only after it has stopped, so a ring that is awake has
+        // completed its hibernation.
         is_done: |all, ring| all.at(ring, |it| !it.server.resource.spec.hibernated),
     },
     Operation {
@@ -164,7 +167,7 @@ fn remove_rack(world: &mut World) {
     );
 }
 
-/// The new ring gets the size and the store that the home's spec names.
+/// Adds a datacenter. The new ring gets its size and its store settings from the home's spec.
 fn join(all: &mut Federation) {
     let (home, new) = (all.home(), all.all().len());
     let spec = all.at(home, |it| it.server.resource.spec.clone());

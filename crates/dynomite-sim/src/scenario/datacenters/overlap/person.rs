@@ -1,4 +1,5 @@
-//! A person who does what a ring's status says. None of these steps may lose data.
+//! A simulated administrator who follows the advice in a ring's status. No step that this
+//! administrator takes may lose data.
 
 use dynomite_api::annotations::{ANNOTATION_LOAD_AGAIN, ANNOTATION_MAINTENANCE_UNTIL};
 
@@ -8,12 +9,12 @@ use crate::scenario::SETTLES_MS;
 use crate::time::moment;
 use crate::world::{RACKS, World};
 
-/// How often the person looks, milliseconds.
+/// How often the administrator checks the status, in milliseconds.
 const LOOKS_MS: u64 = 5000;
 
 type Remedy = fn(&mut Federation, usize);
 
-/// Words of a wait's reason or message, each with the step that the message names.
+/// Pieces of text from a wait's reason or message, each with the fix that the message recommends.
 const REMEDIES: [(&str, Remedy); 7] = [
     (ANNOTATION_LOAD_AGAIN, |all, ring| all.at(ring, load_again)),
     ("ClockDiffers", |all, ring| {
@@ -31,7 +32,8 @@ const REMEDIES: [(&str, Remedy); 7] = [
         all.at(ring, |it| it.set_racks(&RACKS));
     }),
 ];
-/// A new resource must first serve in the shape of its volumes.
+/// Pieces of the advice for a recreated resource, which must first serve with the size and the
+/// racks of its existing volumes.
 const EARLIER_SIZE: &str = "set nodesPerRack to";
 const EARLIER_RACKS: &str = "to spec.racks";
 
@@ -60,12 +62,14 @@ impl Person {
         })
     }
 
-    /// Such a change must be asked for again.
+    /// Whether the administrator had to revert a change of the size or the racks. Such a change
+    /// must be requested again.
     pub(super) fn has_undone_a_change(&self) -> bool {
         self.has_undone_a_change
     }
 
-    /// Returns whether a ring waits for the person.
+    /// Follows the advice in each status. Returns whether any ring is waiting for the
+    /// administrator.
     fn follow_advice(&mut self, all: &mut Federation) -> bool {
         let mut is_asked = false;
         for (ring, (words, remedy)) in all.all().flat_map(|ring| REMEDIES.map(|it| (ring, it))) {
@@ -107,7 +111,8 @@ fn open_window(world: &mut World) {
     world.server.bump();
 }
 
-/// The only node with the restored data has crashed. Alone, it has acknowledged no write at quorum.
+/// Follows the advice to load a restore again, after the only node with the restored data has
+/// crashed. That is safe, because a single node has acknowledged no quorum write.
 fn load_again(world: &mut World) {
     for restore in world.server.objects.restores.values_mut() {
         let message = restore.status.as_ref().map_or("", |it| &it.message);
@@ -123,7 +128,7 @@ fn load_again(world: &mut World) {
     world.server.bump();
 }
 
-/// Linked rings must have the home's size.
+/// Sets all rings back to the home's current size, because linked rings must have the same size.
 fn set_size_back(all: &mut Federation) {
     if let Some(size) = all.status(all.home()).and_then(|it| it.nodes_per_rack) {
         for ring in all.all() {
