@@ -32,7 +32,7 @@ pub fn load() -> f64 {
 /// results.
 pub fn circumstances() -> String {
     format!(
-        "{} processors for all programs; programs that ran or waited in the last minute: {}.",
+        "All programs share {} CPUs. The load average of the last minute is {}.",
         processor_count(),
         load()
     )

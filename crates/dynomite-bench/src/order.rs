@@ -153,7 +153,7 @@ pub fn run(OrderOptions { from, requests }: &OrderOptions, common: &Common) -> R
         }
     }
     let head = format!(
-        " | thousand requests per second | one order to `{from}` | µs of a processor per request"
+        " | thousand requests per second | one order to `{from}` | µs of CPU time per request"
     );
     let section = format!(
         "{}\nMedians of {rounds} rounds. Each cell is `{from}` / classical / one order.\n\n{}\n{}\n\

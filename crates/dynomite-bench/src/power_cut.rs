@@ -55,8 +55,8 @@ pub fn run(options: &PowerCutOptions, common: &Common) -> Result<()> {
         ));
     }
     println!("\n{}\nMedians of {rounds} rounds.", circumstances());
-    let head = "at the cut | the followers load their files, s | then until the first write, s | \
-                at most, s | cuts after which a follower copied";
+    let head = "load at the power cut | followers load their files, s | further wait for the first write, s | \
+                longest such wait, s | power cuts after which a follower needed a full copy";
     let is_other = options.mebibytes != 1024 || common.engine.is_some();
     common
         .page()

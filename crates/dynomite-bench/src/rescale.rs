@@ -71,9 +71,9 @@ pub fn run(options: &RescaleOptions, common: &Common) -> Result<()> {
     };
     let describe = |at| {
         format!(
-            "- {mebibytes} MiB move in {:.1} s. A bare `REPLICAOF` to three replicas takes {:.1} s.\n\
-             - The slowest write to a moving key takes {:.1} ms.\n\
-             - The p99 of other writes goes from {:.1} to {:.1} ms during the move.\n",
+            "- Moving {mebibytes} MiB takes {:.1} s. A plain `REPLICAOF` to three replicas takes {:.1} s.\n\
+             - The slowest write to a key that is being moved takes {:.1} ms.\n\
+             - The p99 latency of other writes goes from {:.1} to {:.1} ms during the move.\n",
             of(at, |it| it.moved),
             of(at, |it| it.bare),
             of(at, |it| it.slowest),
@@ -83,7 +83,7 @@ pub fn run(options: &RescaleOptions, common: &Common) -> Result<()> {
     };
     println!(
         "\n{}\nMedians of {} rounds, with values of {value_bytes} bytes and {writes} writes a second.\n\
-         The range is held for {:.1} ms, and an engine grows by {:.1} MiB.\n{collections}\n\
+         Requests for the range are blocked for {:.1} ms, and an engine grows by {:.1} MiB.\n{collections}\n\
          At {limit} MiB/s:\n{}\nWithout a limit:",
         circumstances(),
         rounds.len(),
@@ -165,7 +165,7 @@ fn move_collections(mut groups: Groups, thousands: u32) -> String {
     format!(
         "A list, a hash, a sorted set and a stream of {thousands},000 elements each move in {moved:.1} s, while a \
          client edits them without a pause (one round).\nThe slowest command of a leader's store takes \
-         {blocked} ms{command}, the range is held for {} ms, and an engine grows by {:.0} MiB.\n",
+         {blocked} ms{command}, the range is blocked for {} ms, and an engine grows by {:.0} MiB.\n",
         longest_hold(&groups),
         growth(&groups, &resident)
     )

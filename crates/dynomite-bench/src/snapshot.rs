@@ -48,7 +48,7 @@ pub fn run(options: &SnapshotOptions, common: &Common) -> Result<()> {
     let [backup, sealed] = ["/backup/seconds", "/sealed/seconds"].map(of);
     let [staged, near] = ["/staged/seconds", "/near/seconds"].map(of);
     let [loaded, direct] = ["/loaded/seconds", "/direct/seconds"].map(of);
-    let used = |path| format!("{:.1} s of a processor", of(path));
+    let used = |path| format!("{:.1} s of CPU time", of(path));
     let restore = |what: &str, seconds: f64| {
         let rate = cold / seconds;
         format!("restore{what} | {seconds:.1} s | {rate:.2} of the rate of a start from disk")
@@ -119,12 +119,12 @@ pub fn run(options: &SnapshotOptions, common: &Common) -> Result<()> {
         ("plain upload by rclone", upload),
         ("backup", backup),
         ("compressed, encrypted", sealed),
-        ("restore: ring serves", staged),
-        ("restore: ring is held", loaded),
-        ("bare start from a disk", cold),
+        ("restore: download", staged),
+        ("restore: load (downtime)", loaded),
+        ("plain start from RDB file", cold),
     ];
     let description = format!(
-        "Seconds of a backup and a restore of {} MiB",
+        "Seconds to back up and restore {} MiB",
         options.mebibytes
     );
     let page = common.page();
@@ -163,7 +163,7 @@ fn measure(options: &SnapshotOptions, common: &Common) -> Result<Vec<Value>> {
     Ok(serde_json::from_str(line)?)
 }
 
-/// Creates the bucket. SeaweedFS treats each directory below `/buckets` as a bucket.
+/// Creates the bucket. The S3 server treats each directory below `/buckets` as a bucket.
 fn make_bucket(filer: &str) -> Result<()> {
     let mut stream = TcpStream::connect(filer)?;
     write!(

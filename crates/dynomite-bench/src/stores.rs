@@ -90,9 +90,9 @@ pub fn run(options: &StoresOptions, common: &Common) -> Result<()> {
                 )
             })
     });
-    let head = "store | load | bare | nutcracker | one node | three racks | processor time of one node to nutcracker's";
+    let head = "store | load | bare | nutcracker | one node | three racks | CPU time, one node / nutcracker";
     let section = format!(
-        "{}\nMedians of {rounds} rounds. Each cell is thousand requests per second / µs of a processor per request.\n\n{}",
+        "{}\nMedians of {rounds} rounds. Each cell is thousand requests per second / µs of CPU time per request.\n\n{}",
         circumstances(),
         table(head, rows)
     );

@@ -102,7 +102,7 @@ pub fn run(options: &ArchiveOptions, common: &Common) -> Result<()> {
             samples.of_row(row).map(|it| it.gaps).sum::<usize>(),
         ));
     }
-    let head = "with / without the archive | thousand writes a second | ratio | µs of a processor per write | \
+    let head = "with / without the archive | thousand writes a second | ratio | µs of CPU time per write | \
         % of that in sidecars | extra peak MiB in a sidecar | highest lag, s | gaps";
     let section = format!(
         "{}\n{} Medians of {rounds} rounds.\n",

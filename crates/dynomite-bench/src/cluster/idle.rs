@@ -51,7 +51,7 @@ pub fn run(page: Page) -> Result<()> {
         .iter()
         .map(|(program, part)| format!("{program} {:.1} %", part * 100.0));
     let each = each.collect::<Vec<_>>().join(", ");
-    let text = format!("Six nodes and the operator use {all:.0} % of one processor: {each}.\n");
+    let text = format!("Six nodes and the operator use {all:.0} % of one CPU: {each}.\n");
     page.publish("idle-ring", &text)
 }
 

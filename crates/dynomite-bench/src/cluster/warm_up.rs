@@ -76,13 +76,13 @@ fn publish(page: Page, mebibytes: u64, rounds: &[Round]) -> Result<()> {
         "The node leaves the endpoints after {withdrawn:.1} s, and its sidecar holds {resident:.1} MiB."
     );
     let values = [
-        ("bare REPLICAOF", bare),
-        ("the node's own copy", copied),
-        ("dead to serving again", back),
+        ("plain REPLICAOF", bare),
+        ("warm-up: copy only", copied),
+        ("from crash to serving", back),
     ];
     let picture = page.bars(
         "warm-up.svg",
-        &format!("Seconds of a warm-up of {mebibytes} MiB, and of a bare copy"),
+        &format!("Seconds that a warm-up of {mebibytes} MiB takes, compared with a plain full sync"),
         "s",
         &values,
     )?;

@@ -77,7 +77,7 @@ pub fn measure(bench: &DatacentersBench, rate: u32, time: Duration) -> Tables {
                 format!("`{command}` in a partition | {}", cut.cells()),
             ]
         });
-    let head = "a write | p50, ms | ratio of the p50 | p99, ms | µs of its ring's processors | thousand writes a second in a burst";
+    let head = "a write | p50, ms | ratio of the p50 | p99, ms | µs of CPU time in its ring | thousand writes a second in a burst";
     let details = format!(
         "At {rate} writes a second, without other regions / with local writes:\n\n{}\n\
          A key that both sides write is equal {} ms after the writes stop, in the slowest round.\n",

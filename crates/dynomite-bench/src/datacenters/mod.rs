@@ -66,7 +66,7 @@ pub fn run(
     common: &Common,
 ) -> Result<()> {
     let (mut reserved, time) = (machine::processors(), Duration::from_secs(seconds));
-    ensure!(reserved.len() >= 2, "this benchmark needs two processors");
+    ensure!(reserved.len() >= 2, "this benchmark needs two CPUs");
     let others = reserved.split_off(reserved.len() / 2);
     let bench = DatacentersBench {
         engine: programs::engine(common)?,
@@ -99,7 +99,7 @@ pub fn run(
     });
     let [home, alone] = [1, 0].map(|at| of(&|it| it.writes[at].processor));
     println!(
-        "\n{}\nA write takes {home:.0} µs of the home's processors, and {alone:.0} µs without other regions.\n\n{}\n{}",
+        "\n{}\nA write takes {home:.0} µs of CPU time at the home, and {alone:.0} µs without other regions.\n\n{}\n{}",
         machine::circumstances(),
         local[0].details,
         local[1].details
@@ -107,10 +107,10 @@ pub fn run(
     let section = format!(
         "{}\n\
          - A following region is {:.0} ms behind the home at the median, and {:.0} ms at the 99th percentile.\n\
-         - After {seconds} s away, it catches up at {:.0} thousand writes a second.\n\
-         - While the home moves to the other region and back, the slowest write takes {:.0} ms.\n",
+         - After {seconds} s of network partition, it catches up at {:.0} thousand writes a second.\n\
+         - During a switchover of the home to the other region and back, the slowest write takes {:.0} ms.\n",
         table(
-            &format!("{rate} writes a second, {delay_ms} ms each way | p50, ms | p99, ms"),
+            &format!("{rate} writes a second, {delay_ms} ms between regions each way | p50, ms | p99, ms"),
             rows
         ),
         of(&|it| it.lag.p50),

@@ -20,8 +20,8 @@ pub enum Disk {
 impl Disk {
     pub fn description(&self) -> &'static str {
         match self {
-            Self::Real => "one real disk",
-            Self::Imitated(_) => "syncs of 2 ms",
+            Self::Real => "one shared real disk",
+            Self::Imitated(_) => "simulated 2 ms fsync",
         }
     }
 

@@ -80,7 +80,7 @@ pub fn run(options: &DurabilityOptions, common: &Common) -> Result<()> {
     }
     println!("\n{}\nMedians of {rounds} rounds.", circumstances());
     let head = format!(
-        "writes a second (ratio of `Disk` to it) | {DURABLE} | {}",
+        "writes a second (in brackets: ring with `Disk` / this column) | {DURABLE} | {}",
         BASELINES.join(" | ")
     );
     common.page().publish("durability", &table(&head, rows))

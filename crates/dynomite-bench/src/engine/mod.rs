@@ -71,7 +71,7 @@ pub fn run(options: &EngineOptions, common: &Common) -> Result<()> {
     let threads = if free >= f64::from(needed) {
         threads::measure(&bench)
     } else {
-        format!("Threads are not measured: that needs {needed} free processors.\n")
+        format!("Threads are not measured: that needs {needed} idle CPUs.\n")
     };
     let mut proxies = vec![NUTCRACKER, NETFLIX, ONE_NODE, THREE_RACKS];
     let mut remark = "";
@@ -101,7 +101,7 @@ pub fn run(options: &EngineOptions, common: &Common) -> Result<()> {
         ),
         comparison(
             &samples,
-            "µs of a processor per request",
+            "µs of CPU time per request",
             &proxies,
             &[NUTCRACKER],
             |it| it.proxies,
@@ -114,7 +114,7 @@ pub fn run(options: &EngineOptions, common: &Common) -> Result<()> {
         "\n{circumstances}\nMedians of {rounds} rounds.{remark}\n\n{}",
         parts.join("\n")
     );
-    let description = "Microseconds of a processor per GET, for each proxy";
+    let description = "Microseconds of CPU time per GET, for each proxy";
     page.publish(
         "engine",
         &page.bars("engine.svg", description, "µs", &bars)?,
@@ -216,15 +216,15 @@ fn summary(samples: &Samples<Cost>) -> String {
         / all_three
         / typical(samples, 16, BARE, |it| it.rate);
     let rows = [
-        row("processor time, to nutcracker's", 1, NUTCRACKER, |it| {
+        row("CPU time, relative to nutcracker", 1, NUTCRACKER, |it| {
             it.proxies
         }),
-        row("processor time, to nutcracker's", 16, NUTCRACKER, |it| {
+        row("CPU time, relative to nutcracker", 16, NUTCRACKER, |it| {
             it.proxies
         }),
-        row("throughput, to the bare store's", 16, BARE, |it| it.rate),
+        row("throughput, relative to the bare store", 16, BARE, |it| it.rate),
         format!(
-            "the same if engine, store and client ({all_three:.1} µs a request together) kept all processors busy | {most:.2}"
+            "the same if engine, store and client ({all_three:.1} µs a request together) kept all CPUs busy | {most:.2}"
         ),
     ];
     table("one node | measured", rows)

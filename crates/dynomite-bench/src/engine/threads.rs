@@ -46,7 +46,7 @@ pub fn measure(bench: &EngineBench) -> String {
     });
     machine::stay_on(&all);
     table(
-        "thousand requests per second | one processor | two | ratio",
+        "thousand requests per second | one CPU | two CPUs | ratio",
         rows,
     )
 }

@@ -91,7 +91,7 @@ pub fn measure(bench: &EngineBench) -> String {
         format!("{what} | {}", cells(figures))
     };
     let of_loads = LOADS.iter().enumerate().map(|(at, load)| {
-        row(format!("{load}: µs of a processor, clear / TLS"), &|name| {
+        row(format!("{load}: µs of CPU time, plaintext / TLS"), &|name| {
             let (clear, tls) = (
                 times.median(at, name, |it| it.0)?,
                 times.median(at, name, |it| it.1)?,

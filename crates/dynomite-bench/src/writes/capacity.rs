@@ -52,7 +52,7 @@ pub(super) fn run(bench: &WritesBench<'_>) -> Result<()> {
             ratio(primary, ring)
         )
     });
-    let head = "for each request | µs in the ring's busiest process | µs in the primary | capacity to a primary | bytes between racks";
+    let head = "load | CPU µs per request, ring's busiest process | CPU µs per request, primary | throughput ratio, ring / primary | bytes between racks per request";
     bench.page.publish("capacity", &table(head, rows))?;
     bench.compare("µs in the busiest process", &labels, &costs, |it| {
         it.busiest

@@ -96,7 +96,7 @@ pub(super) fn run(bench: &WritesBench<'_>, settings: &Settings) -> Result<()> {
     let labels: Vec<_> = loads.iter().map(|it| it.label).collect();
     let [first, peak] = [0, 1].map(|row| memory.median(row, RING, |it| *it).unwrap());
     let figures = format!(
-        "{}\nThe largest engine has {first:.0} MiB at the start, and {peak:.0} MiB at its peak.\n",
+        "{}\nThe largest engine uses {first:.0} MiB of memory at the start, and {peak:.0} MiB at its peak.\n",
         rates(&labels, &costs)
     );
     match settings {
@@ -111,7 +111,7 @@ pub(super) fn run(bench: &WritesBench<'_>, settings: &Settings) -> Result<()> {
     println!("{}", details(&labels, &costs));
     bench.compare("thousand requests a second", &labels, &costs, |it| it.rate);
     bench.compare(
-        "µs of a processor per request",
+        "µs of CPU time per request",
         &labels,
         &costs,
         Cost::of_servers,
@@ -163,7 +163,7 @@ fn rates(labels: &[&str], costs: &Samples<Cost>) -> String {
         )
     });
     let head = format!(
-        "thousand requests a second (processor time of each) | {} | ring to primary",
+        "thousand requests a second (CPU time per request) | {} | ratio, ring / primary",
         names.join(" | ")
     );
     table(&head, lines)
@@ -181,7 +181,7 @@ fn picture(page: Page, labels: &[&str], costs: &Samples<Cost>) -> Result<String>
                 .filter_map(|name| costs.median(row, name, |it| it.rate));
             ((*label).to_owned(), rates.collect())
         });
-    let description = "Thousand requests a second, for each load";
+    let description = "Throughput of each load, in thousands of requests a second";
     page.grouped_bars(
         "requests.svg",
         description,
@@ -200,7 +200,7 @@ fn details(labels: &[&str], costs: &Samples<Cost>) -> String {
         format!("{label} | {stores:.1} | {:.0}", client.fold(0.0, f64::max))
     });
     table(
-        "load | µs in the ring's stores | the client's most % of a processor",
+        "load | µs in the ring's stores | the client's highest CPU usage, %",
         rows,
     )
 }

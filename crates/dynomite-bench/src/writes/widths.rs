@@ -60,13 +60,13 @@ pub(super) fn run_writes(bench: &WritesBench<'_>) {
         format!("{label} | {}", cells(times.map(|it| format!("{it:.0}"))))
     });
     let head = format!(
-        "µs of a processor per write | {}",
+        "µs of CPU time per write | {}",
         LOADS.map(|it| it.0).join(" | ")
     );
     println!("\n{}", table(&head, rows));
     for ((load, _), costs) in LOADS.iter().zip(&costs) {
         bench.compare(
-            &format!("{load}: µs of a processor"),
+            &format!("{load}: µs of CPU time"),
             &labels,
             costs,
             Cost::of_servers,
@@ -81,7 +81,7 @@ pub(super) fn run_writes(bench: &WritesBench<'_>) {
 }
 
 const IDLE_FIGURES: [&str; 4] = [
-    "all engines and stores, % of a processor",
+    "all engines and stores, % of one CPU",
     "one engine, %",
     "one store, %",
     "the largest engine, MiB",
@@ -115,7 +115,7 @@ pub(super) fn run_idle(bench: &WritesBench<'_>) {
         format!("{label} | {ring:.1} | {engine:.2} | {store:.2} | {memory:.0} | {growth:.2}")
     });
     let head = format!(
-        "without clients | {} | an engine's time to that among {}",
+        "without clients | {} | an engine's CPU time relative to {}",
         IDLE_FIGURES.join(" | "),
         labels[0]
     );

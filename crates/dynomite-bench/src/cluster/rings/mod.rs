@@ -136,7 +136,7 @@ pub async fn run(arguments: &RingsOptions) -> Result<()> {
     );
     if !arguments.only_serving {
         rounds.push(round(arguments, &player, arguments.rings).await?);
-        head += " | pods find no room";
+        head += " | pods are unschedulable";
     }
     player.make_room();
     // Each round adds a ring.
@@ -148,7 +148,7 @@ pub async fn run(arguments: &RingsOptions) -> Result<()> {
     };
     let rows = [
         row(
-            "peak memory while all rings get there at once",
+            "peak memory while all rings are set up at once",
             "MiB",
             |it| it.rush,
         ),
@@ -160,7 +160,7 @@ pub async fn run(arguments: &RingsOptions) -> Result<()> {
         }),
         row("after a restart: peak memory", "MiB", |it| it.peak),
         row("at rest: resident memory", "MiB", |it| it.resident),
-        row("at rest: processor", "%", |it| it.processor * 100.0),
+        row("at rest: CPU", "%", |it| it.processor * 100.0),
         row("at rest: rings checked", "a second", |it| it.passes),
     ];
     println!("\n{}", table(&(head + " | rings serve"), rows));
