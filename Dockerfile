@@ -14,7 +14,7 @@ ENV CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_LINKER="x86_64-linux-gnu-gcc"
 RUN target="$(echo "$TARGETARCH" | sed 's/amd64/x86_64/; s/arm64/aarch64/')-unknown-linux-gnu" \
  && rustup target add "$target" \
  && cargo build --release --locked --target "$target" \
-      --package dynomite-operator --package dynomite-recovery --package dynomite-server
+      --package dynomite-operator --package dynomite-sidecar-bin --package dynomite-server
 RUN install -D -t /image/usr/local/bin target/*/release/dynomite \
       target/*/release/dynomite-operator target/*/release/dynomite-sidecar \
  && install -D -m 644 -t /image/etc/ssl/certs /etc/ssl/certs/ca-certificates.crt \

@@ -32,7 +32,7 @@ pub fn engine_program(common: &Common) -> Result<PathBuf> {
 
 /// The programs of a node with a real sidecar.
 pub fn of_node(common: &Common) -> Result<Programs> {
-    let built = || build(common, "dynomite-recovery", "dynomite-sidecar");
+    let built = || build(common, "dynomite-sidecar-bin", "dynomite-sidecar");
     Ok(Programs {
         sidecar: common.sidecar.clone().map_or_else(built, Ok)?,
         engine: engine_program(common)?,

@@ -149,8 +149,8 @@ fn ours(name: &str) -> Result<PathBuf> {
     let found = beside.filter(|it| is_program(it)).or_else(|| on_path(name));
     found.with_context(|| {
         format!(
-            "{name} is neither beside this program nor on the PATH: install the packages \
-             dynomite-local, dynomite-recovery and dynomite-server together"
+            "{name} is neither beside this program nor on the PATH: install the package \
+             dynomite-programs, which has all three programs"
         )
     })
 }

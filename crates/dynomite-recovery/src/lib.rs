@@ -1,5 +1,5 @@
-//! The tools that read backups and the archive. They share the program `dynomite-sidecar` with the
-//! crate of that name, and a node is healthy without them.
+//! The tools that read backups and the archive. They are commands of the program
+//! `dynomite-sidecar`, whose `main` is in `dynomite-sidecar-bin`. A node is healthy without them.
 //!
 //! | command | where it runs | module |
 //! |---|---|---|
@@ -13,7 +13,6 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `main`, `program` | The command line of the program. |
 //! | `verifier`, `export`, `key_relay` | The commands. |
 //! | `key_tools` | Lists archived writes, and brings back single keys. |
 //! | `replay` | Derives a backup for a point in time: stage, load, replay the log, upload. |
@@ -28,7 +27,6 @@ pub mod export;
 mod fixture;
 pub mod key_relay;
 pub mod key_tools;
-pub mod program;
 mod raw_snapshot;
 mod replay;
 mod scratch;

@@ -9,8 +9,8 @@
 //! ```
 //!
 //! This crate decides nothing about health or data. The driver gives each observation to the
-//! lifecycle as an event, and runs the commands that come back. `dynomite-recovery` has the
-//! program's `main`, and its commands that read backups.
+//! lifecycle as an event, and runs the commands that come back. The program's `main` is in
+//! `dynomite-sidecar-bin`, and its commands that read backups are in `dynomite-recovery`.
 //!
 //! # A warm-up
 //!

@@ -1,5 +1,5 @@
 //! The sidecar, for `cargo install`.
 
 fn main() -> std::process::ExitCode {
-    dynomite_recovery::program::main()
+    dynomite_sidecar_bin::main()
 }

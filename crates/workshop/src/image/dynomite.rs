@@ -18,7 +18,7 @@ use crate::{filesystem, process, workspace};
 /// Package and binary of each program in the image.
 pub const BINARIES: [(&str, &str); 3] = [
     ("dynomite-operator", "dynomite-operator"),
-    ("dynomite-recovery", "dynomite-sidecar"),
+    ("dynomite-sidecar-bin", "dynomite-sidecar"),
     ("dynomite-server", "dynomite"),
 ];
 

@@ -55,11 +55,8 @@ impl BuildDirectories {
             // Cargo separates encoded flags by this character, so that paths may hold spaces.
             .env("CARGO_ENCODED_RUSTFLAGS", rust_flags.join(&OsString::from("\u{1f}")))
             .env("CFLAGS", c_flags.join(&OsString::from(" ")));
-        for (package, binary) in binaries {
-            // In earlier commits, the sidecar binary is built by a package with the binary's own
-            // name.
-            let exists = self.source.join("crates").join(package).exists();
-            command.args(["--package", if exists { package } else { binary }]);
+        for (package, _) in binaries {
+            command.args(["--package", package]);
         }
         Ok(command)
     }

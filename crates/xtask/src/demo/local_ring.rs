@@ -17,7 +17,7 @@ use crate::stage::{Stage, Stages, say};
 use crate::{filesystem, process, workspace};
 
 /// The packages that build the programs of a local ring.
-const PACKAGES: [&str; 3] = ["dynomite-local", "dynomite-recovery", "dynomite-server"];
+const PACKAGES: [&str; 3] = ["dynomite-local", "dynomite-sidecar-bin", "dynomite-server"];
 const PROGRAM: &str = "dynomite-local";
 /// The racks. Their nodes listen on 127.0.0.1, 127.0.0.2 and 127.0.0.3, in this order.
 const RACKS: [&str; 3] = ["dc1-a", "dc1-b", "dc1-c"];

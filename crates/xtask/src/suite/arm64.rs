@@ -17,7 +17,7 @@ pub(super) const VARIABLE: &str = "DYNOMITE_ARM64";
 const TARGET: &str = "aarch64-unknown-linux-gnu";
 const PROGRAMS: [(&str, &str); 4] = [
     ("dynomite-operator", "dynomite-operator"),
-    ("dynomite-recovery", "dynomite-sidecar"),
+    ("dynomite-sidecar-bin", "dynomite-sidecar"),
     ("dynomite-server", "dynomite"),
     ("dynomite-local", "dynomite-local"),
 ];

@@ -131,6 +131,10 @@ const TABLE: &[Allowed] = &[
             "dynomite-snapshot",
         ],
     ),
+    with_io(
+        "dynomite-sidecar-bin",
+        &["dynomite-recovery", "dynomite-sidecar"],
+    ),
     with_io("kubectl-dynomite", &["dynomite-api", "dynomite-protocol"]),
     with_io(
         "dynomite-server",
@@ -139,7 +143,7 @@ const TABLE: &[Allowed] = &[
     with_io("dynomite-local", &["dynomite-api", "dynomite-protocol"]),
     with_io(
         "dynomite-programs",
-        &["dynomite-local", "dynomite-recovery", "dynomite-server"],
+        &["dynomite-local", "dynomite-server", "dynomite-sidecar-bin"],
     ),
     with_io(
         "dynomite-rig",

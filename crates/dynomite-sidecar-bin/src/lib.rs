@@ -1,13 +1,16 @@
-//! The program in every pod of a ring. The crate `dynomite-sidecar` has `launch` and `run`.
+//! The command line of `dynomite-sidecar`, the program in every pod of a ring.
+//!
+//! The crate `dynomite-sidecar` implements the commands `launch` and `run`, and `dynomite-recovery`
+//! implements `verify`, `export` and `keys`. The second crate depends on the first, so `main` needs
+//! a crate above both.
 
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
+use dynomite_recovery::{export, key_relay, key_tools, verifier};
 use dynomite_sidecar::{launch, run, site};
 use tracing_subscriber::EnvFilter;
-
-use crate::{export, key_relay, key_tools, verifier};
 
 #[derive(Debug, Parser)]
 #[command(name = "dynomite-sidecar", version, about)]
