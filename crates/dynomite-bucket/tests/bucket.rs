@@ -1,6 +1,5 @@
 //! Round trips and errors, with a bucket over HTTP and with a directory.
 
-mod fake;
 mod pages;
 
 use std::time::Duration;
@@ -8,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynomite_api::contract::{BackupPlace, Provider, WebIdentity};
 use dynomite_bucket::{Bucket, FailureReason, PodIdentity, RetryPolicy};
-use fake::{ACCESS_KEY, Act, Fault, S3, SECRET_KEY, credentials};
+use dynomite_rig::s3::{ACCESS_KEY, Act, Fault, S3, SECRET_KEY, credentials};
 
 /// Short timeouts, because the tests wait for failures.
 const IMPATIENT: RetryPolicy = RetryPolicy {

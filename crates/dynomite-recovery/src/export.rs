@@ -267,7 +267,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::fixture::real_store::Store;
+    use dynomite_sidecar::fixture::real_store::Store;
 
     const UID: &str = "0d3f8a6e-1f0b-4c55-9d9e-0a5a3a1c2b3d";
     const ID: &str = "20261120T000000Z-00c0ffee00c0ffee-before-upgrade";

@@ -21,10 +21,6 @@
 
 mod chain_reader;
 pub mod export;
-#[cfg(test)]
-#[path = "../../dynomite-sidecar/src/fixture/mod.rs"]
-#[expect(dead_code, reason = "the sidecar's tests use the rest")]
-mod fixture;
 pub mod key_relay;
 pub mod key_tools;
 mod raw_snapshot;

@@ -9,6 +9,7 @@
 //!   A store can load the [`TestModule`].
 //! - [`Connection`] is a client for nodes and stores. It reads an [`Answer`] with its exact types, or a plain [`Reply`].
 //! - [`Relay`] blocks, delays, records or corrupts the traffic between two programs.
+//! - [`s3`] is an S3 server inside the test's process, with injected faults.
 //! - [`Load`] writes at a fixed rate, and [`Authority`] issues certificates.
 //! - [`eventually`] waits for a condition, and [`alone`] keeps other tests from running engines meanwhile.
 //! - [`metrics_page`] compares a program's metrics with the manual.
@@ -33,6 +34,7 @@ mod patience;
 mod provider;
 mod relay;
 mod ring;
+pub mod s3;
 mod scratch;
 mod secure_port;
 mod shape;

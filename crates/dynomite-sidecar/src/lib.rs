@@ -48,9 +48,6 @@
 //! | `site` | The node's paths and ports. |
 //! | `rhythm` | Makes periodic timers expire together. |
 
-#[cfg(test)]
-extern crate self as dynomite_sidecar;
-
 pub mod certificates;
 pub mod comparison;
 mod connection_limits;
@@ -58,8 +55,8 @@ pub mod copy_stream;
 pub mod driver_channels;
 mod engine_conf;
 mod engine_rest;
-#[cfg(test)]
-mod fixture;
+#[cfg(any(test, feature = "fixture"))]
+pub mod fixture;
 mod gateway;
 mod http;
 pub mod job_failure;

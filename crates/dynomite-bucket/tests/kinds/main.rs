@@ -1,8 +1,6 @@
 //! The kinds of buckets and networks that users have. Every address here is a listener that the
 //! test starts.
 
-#[path = "../fake/mod.rs"]
-mod fake;
 mod network;
 mod service;
 
@@ -11,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynomite_api::contract::{BackupPlace, Provider, StoreCredentials};
 use dynomite_bucket::{Bucket, BucketError, FailureReason, PodIdentity, RetryPolicy};
-use fake::{Act, BUCKET, Fault, S3};
+use dynomite_rig::s3::{self, Act, BUCKET, Fault, S3};
 use service::{DENIED, Habit, start};
 
 const QUICK: RetryPolicy = RetryPolicy {
@@ -55,7 +53,7 @@ impl Store {
                 endpoint,
             },
         };
-        let secret = fake::credentials();
+        let secret = s3::credentials();
         let place = BackupPlace {
             store: "main".to_owned(),
             provider,

@@ -11,6 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dynomite_api::contract::StoreCredentials;
 use dynomite_bucket::{Bucket, ENTRY_CA, FailureReason, PodIdentity, RetryPolicy};
+use dynomite_rig::s3::{Act, Fault, S3};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
@@ -18,7 +19,6 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
-use crate::fake::{Act, Fault, S3};
 use crate::service::{Habit, start};
 use crate::{CLOUDS, Cloud, Store, assert_fails};
 

@@ -7,11 +7,10 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use dynomite_rig::s3::{ACCESS_KEY, S3};
 use md5::{Digest as _, Md5};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-
-use crate::fake::{ACCESS_KEY, S3};
 
 /// The status, code and message of a refusal.
 pub(crate) type Refusal = (u16, &'static str, &'static str);

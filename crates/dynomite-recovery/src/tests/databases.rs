@@ -3,9 +3,7 @@
 use std::path::Path;
 
 use dynomite_api::contract::RestoredDatabases::{All, Others, Zero};
-use dynomite_api::contract::{
-    BucketAnswer, RestoreOrder, RestorePart, RestoreState, SnapshotOrder,
-};
+use dynomite_api::contract::{BucketAnswer, RestoreOrder, RestorePart, RestoreState};
 use dynomite_protocol::order::POSITION_KEY;
 use dynomite_rig::{Dir, Store, stores};
 use dynomite_snapshot::manifest::Snapshot;
@@ -24,20 +22,6 @@ const LIVE: [Key; 4] = [
     (16, POSITION_KEY, "client"),
     (17, "page", "two"),
 ];
-
-impl Bench {
-    /// Orders a snapshot in a ring that has databases 1 to 15.
-    pub(super) fn order_with_databases(&self, attempt: u32, is_first_group: bool) {
-        self.desire(|desired| {
-            let first = desired.node.token.0 ^ u32::from(!is_first_group);
-            desired.log.first_group = Some(dynomite_protocol::token::Token(first));
-            desired.snapshot = Some(SnapshotOrder {
-                attempt,
-                ..bench::order(&self.server)
-            });
-        });
-    }
-}
 
 async fn snapshot(bench: &Bench, keys: &[Key], is_first_group: bool) -> Snapshot {
     bench.ask("FLUSHALL");

@@ -9,7 +9,9 @@ use dynomite_api::contract::{
 use dynomite_protocol::archive::{ArchivedEntry, Stamp};
 use dynomite_protocol::resp::write::strings_reply;
 use dynomite_protocol::token::Token;
+use dynomite_rig::s3::Act;
 use dynomite_rig::stores;
+use dynomite_sidecar::fixture::{self, real_store, real_store::Store};
 use dynomite_snapshot::layout::Place;
 use dynomite_snapshot::log::{Chain, ChainName, Head, sample};
 use jiff::Timestamp;
@@ -18,9 +20,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 
-use super::bench::fake::Act;
 use super::bench::{BACKUP, Bench, key_of};
-use crate::fixture::{self, real_store, real_store::Store};
 
 const GROUPS: [Token; 2] = [Token(1_383_429_731), Token(3_530_913_378)];
 

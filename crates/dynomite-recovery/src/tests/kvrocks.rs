@@ -37,7 +37,16 @@ fn fixture_file(name: &str) -> Vec<u8> {
     std::fs::read(Path::new(FIXTURES).join(name)).unwrap()
 }
 
-impl Bench {
+/// The steps that the tests of Kvrocks add to the sidecar's test bench.
+trait KvrocksBench {
+    fn fill_every_type(&self);
+    fn values(&self) -> [String; 13];
+    fn checkpoint_bytes(&self) -> u64;
+    fn put(&self, entry: &Snapshot, object: Vec<u8>);
+    async fn stage(&self, order: RestoreOrder);
+}
+
+impl KvrocksBench for Bench {
     fn fill_every_type(&self) {
         for line in String::from_utf8(fixture_file("every-type.kvrocks"))
             .unwrap()

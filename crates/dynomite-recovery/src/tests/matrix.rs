@@ -7,6 +7,8 @@ use std::sync::atomic::AtomicU64;
 use dynomite_api::contract::{BucketAnswer, RestoreState, TokenRange};
 use dynomite_protocol::store::{Info, Release};
 use dynomite_rig::stores;
+use dynomite_sidecar::fixture;
+use dynomite_sidecar::fixture::real_store::{Store, connect};
 use dynomite_snapshot::manifest::Snapshot;
 use redis::{Connection, Value};
 use tokio::net::{TcpListener, UnixStream};
@@ -14,8 +16,6 @@ use tokio::net::{TcpListener, UnixStream};
 use super::bench::{self, Bench};
 use super::entry;
 use super::scratch_load::ScratchPod;
-use crate::fixture;
-use crate::fixture::real_store::{Store, connect};
 use dynomite_sidecar::copy_stream::{FileSource, Gate};
 use dynomite_sidecar::store::redis::relay;
 

@@ -9,6 +9,7 @@ use dynomite_protocol::order::LEDGER_KEY;
 use dynomite_protocol::resp::write;
 use dynomite_protocol::store::{Info, Release, Vendor};
 use dynomite_rig::{Dir, Store, stores};
+use dynomite_sidecar::fixture::{self, real_store};
 use dynomite_snapshot::envelope::{EncryptionKey, SALT};
 use dynomite_snapshot::layout::Place;
 use dynomite_snapshot::log::{Chain, ChainName, Head, SegmentEncoder, sample};
@@ -21,7 +22,6 @@ use super::bench::{self, BACKUP, Bench};
 use super::scratch_load::{ScratchPod, refusal};
 use super::{PATIENCE, entry};
 use crate::chain_reader::{ChainReader, Start};
-use crate::fixture::{self, real_store};
 
 /// Entry `n` has the timestamp `PAST + n`. The base snapshot includes entry 1.
 const PAST: u64 = 1_700_000_000_000;

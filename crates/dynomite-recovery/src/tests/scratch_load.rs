@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use dynomite_api::contract::{BucketAction, BucketAnswer, BucketRequest, RestorePart};
 use dynomite_rig::stores;
+use dynomite_sidecar::fixture;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
 use super::bench::{self, Bench, KEYS};
 use super::{PATIENCE, entry};
-use crate::fixture;
 use dynomite_sidecar::certificates::Certificates;
 use dynomite_sidecar::copy_stream::Gate;
 use dynomite_sidecar::driver_channels::{INPUT_QUEUE, ProcessName};
@@ -114,7 +114,7 @@ impl ScratchPod {
         let client = PeerClient::new(Certificates::default());
         let traffic = Arc::default();
         let tunnel = Tunnel::new(
-            Arc::new(crate::fixture::site()),
+            Arc::new(dynomite_sidecar::fixture::site()),
             client,
             inputs,
             view.subscribe(),

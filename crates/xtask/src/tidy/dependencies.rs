@@ -1,6 +1,6 @@
 //! The crate table: which crate may depend on which, so that the crates without IO stay free of IO.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::Result;
@@ -263,6 +263,17 @@ struct Metadata {
 struct Package {
     name: String,
     dependencies: Vec<Dependency>,
+    #[serde(default)]
+    features: BTreeMap<String, Vec<String>>,
+}
+
+impl Package {
+    /// Whether only tests use `dependency`: those of this crate, or those that enable its feature `fixture`.
+    fn is_for_tests(&self, dependency: &Dependency) -> bool {
+        let fixture = self.features.get("fixture");
+        dependency.kind.as_deref() == Some("dev")
+            || fixture.is_some_and(|it| it.contains(&format!("dep:{}", dependency.name)))
+    }
 }
 
 #[derive(Deserialize)]
@@ -313,7 +324,7 @@ fn direct(package: &Package) -> Findings {
     package
         .dependencies
         .iter()
-        .filter(|dependency| dependency.kind.as_deref() != Some("dev"))
+        .filter(|dependency| !package.is_for_tests(dependency))
         .filter_map(|dependency| refuse(allowed, dependency))
         .map(|why| format!("{name}: {why}"))
         .collect()
@@ -396,6 +407,7 @@ mod tests {
         Package {
             name: name.to_owned(),
             dependencies,
+            features: BTreeMap::new(),
         }
     }
 

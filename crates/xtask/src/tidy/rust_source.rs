@@ -12,6 +12,9 @@ use syn::{Attribute, Block, Ident, Meta, Signature, UseTree, Visibility};
 
 use crate::filesystem;
 
+/// The `cfg` conditions of items that no shipped program contains, as `syn` prints them.
+const TEST_ONLY: [&str; 2] = ["test", "any (test , feature = \"fixture\")"];
+
 #[derive(Default)]
 pub(crate) struct Source {
     /// Path relative to the root of the repository.
@@ -150,7 +153,7 @@ impl Source {
     /// Records the item's lines if it has `#[cfg(test)]`, and returns whether it has.
     fn note_test_item(&mut self, attributes: &[Attribute], item: &impl Spanned) -> bool {
         let is_test = attributes.iter().any(|it| {
-            matches!(&it.meta, Meta::List(it) if it.path.is_ident("cfg") && it.tokens.to_string() == "test")
+            matches!(&it.meta, Meta::List(it) if it.path.is_ident("cfg") && TEST_ONLY.contains(&&*it.tokens.to_string()))
         });
         if is_test {
             let span = item.span();

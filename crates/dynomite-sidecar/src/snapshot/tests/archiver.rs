@@ -14,11 +14,11 @@ use dynomite_protocol::archive::{ArchivedEntry, Stamp};
 use dynomite_protocol::order::{
     LogIndex, OrderFacts, OrderPosition, OrderRole, POSITION_KEY, Term,
 };
+use dynomite_rig::s3::{Act, Fault, S3};
 use dynomite_snapshot::envelope::EncryptionKey;
 use dynomite_snapshot::log::{Chain, Head, SegmentDecoder, SegmentName};
 use tokio::sync::watch;
 
-use super::bench::fake::{Act, Fault, S3};
 use super::bench::{self, Bench};
 use super::{PATIENCE, entry, failure};
 use crate::driver_channels::SidecarView;

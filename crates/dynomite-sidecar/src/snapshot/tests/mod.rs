@@ -12,10 +12,10 @@ mod stream;
 use std::collections::BTreeMap;
 
 use dynomite_api::contract::SnapshotSource;
+use dynomite_rig::s3::{Act, Fault, SECRET_KEY};
 use dynomite_snapshot::rdb::Checksum;
 
-use crate::fixture::bench::{self, Bench, KEYS, PATIENCE, entry, failure, fake};
-use fake::{Act, Fault, SECRET_KEY};
+use crate::fixture::bench::{self, Bench, KEYS, PATIENCE, entry, failure};
 
 #[tokio::test]
 async fn a_snapshot_goes_up_whole_and_is_described_as_it_is() {

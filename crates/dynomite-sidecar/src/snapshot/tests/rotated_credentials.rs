@@ -8,10 +8,11 @@ use dynomite_api::Token;
 use dynomite_api::contract::{
     Credentials, RestoreGoal, RestoreOrder, RestorePart, RestoreReport, RestoreState, TokenRange,
 };
+use dynomite_rig::s3;
 use tokio::sync::watch;
 
 use super::PATIENCE;
-use super::bench::{self, fake};
+use super::bench;
 use crate::driver_channels::SidecarView;
 use crate::fixture;
 use crate::snapshot::{SnapshotService, attend};
@@ -22,7 +23,7 @@ const PIECES: usize = 6;
 
 /// A sidecar, and a slow bucket with two RDB files.
 struct Downloader {
-    server: fake::S3,
+    server: s3::S3,
     snapshots: Arc<SnapshotService>,
     view: watch::Sender<SidecarView>,
     _directory: tempfile::TempDir,
@@ -30,7 +31,7 @@ struct Downloader {
 
 impl Downloader {
     async fn start() -> Self {
-        let server = fake::S3::start().await;
+        let server = s3::S3::start().await;
         for name in ["a", "b"] {
             let mut inside = server.inside();
             inside.lag = Duration::from_millis(50);
@@ -126,7 +127,7 @@ impl Downloader {
 
     fn downloads(&self) -> usize {
         let inside = self.server.inside();
-        let gets = inside.acts.iter().filter(|act| **act == fake::Act::Get);
+        let gets = inside.acts.iter().filter(|act| **act == s3::Act::Get);
         gets.count()
     }
 }
@@ -149,10 +150,10 @@ fn rdb(key: &str) -> Bytes {
 #[tokio::test]
 async fn an_updated_secret_does_not_restart_a_download() {
     let node = Downloader::start().await;
-    node.hand_over("1", fake::ACCESS_KEY);
+    node.hand_over("1", s3::ACCESS_KEY);
     node.order(&["a"], "1");
     node.comes().await;
-    node.hand_over("2", fake::ACCESS_KEY);
+    node.hand_over("2", s3::ACCESS_KEY);
     node.order(&["a"], "2");
     let staged = RestoreState::Staged {
         keys: 1,
@@ -167,7 +168,7 @@ async fn an_updated_secret_does_not_restart_a_download() {
 #[tokio::test]
 async fn each_file_is_asked_for_with_the_keys_that_were_handed_over_last() {
     let node = Downloader::start().await;
-    node.hand_over("1", fake::ACCESS_KEY);
+    node.hand_over("1", s3::ACCESS_KEY);
     node.order(&["a", "b"], "1");
     node.comes().await;
     node.hand_over("2", "nobody");
@@ -185,7 +186,7 @@ async fn keys_that_are_replaced_before_anything_came_are_not_waited_for() {
         matches!(&report.state, RestoreState::Waiting { reason, .. } if reason == "CredentialsMissing")
     })
     .await;
-    node.hand_over("2", fake::ACCESS_KEY);
+    node.hand_over("2", s3::ACCESS_KEY);
     node.order(&["a"], "2");
     let state = node.ended().await;
     assert!(

@@ -8,16 +8,16 @@ use dynomite_api::contract::{
 };
 use dynomite_bucket::FailureReason;
 use dynomite_lifecycle::DataObservation;
+use dynomite_rig::s3::{Act, Fault};
 use dynomite_rig::stores;
 use dynomite_snapshot::manifest::Snapshot;
 use dynomite_snapshot::rdb::{Summary, Verifier};
 use jiff::Timestamp;
 
-use super::bench::{self, Bench, KEYS, fake, range};
+use super::bench::{self, Bench, KEYS, range};
 use super::entry;
 use crate::copy_stream::Ended;
 use crate::fixture::real_store::Store;
-use fake::{Act, Fault};
 
 /// Takes a backup of the store. Returns its manifest entry, and the order that stages it.
 async fn backup(bench: &mut Bench) -> (Snapshot, RestoreOrder) {

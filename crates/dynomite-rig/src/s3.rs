@@ -3,8 +3,6 @@
 //!
 //! It keeps objects in memory or, for large ones, only their lengths.
 
-#![allow(dead_code, reason = "each test takes what it needs")]
-
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
