@@ -24,10 +24,12 @@ const MANY_KEYS: &str =
 const DEBUGGING: &str = "CLIENT_ERROR Dynomite: me is not supported: use mg\r\n";
 const ADMINISTRATION: &str = "CLIENT_ERROR Dynomite: this command would reach only one store \
                               of the ring: change the settings of all stores instead\r\n";
+/// Executed: no. Send `stats` without an argument, or with one of those.
 const OTHER_STATS: &str =
     "CLIENT_ERROR Dynomite: stats takes only settings, items, slabs, sizes and cachedump\r\n";
 const DELAYED_FLUSH: &str = "CLIENT_ERROR Dynomite: a node that restarts would miss a delayed \
                              flush_all: send it without a delay\r\n";
+/// Executed: no. Point the HTTP client or health check at the sidecar's port.
 const HTTP: &str = "CLIENT_ERROR Dynomite: HTTP is not spoken here\r\n";
 
 /// One complete request of a client.

@@ -9,6 +9,8 @@ use crate::limits::MAX_LINE;
 pub const END: &[u8] = b"END\r\n";
 
 /// Replaces a reply that is too large.
+///
+/// Executed: yes.
 pub const TOO_LARGE: &[u8] = b"SERVER_ERROR Dynomite: the answer is too large to be passed on: ask for fewer keys at once\r\n";
 
 /// A line after which replies can no longer be matched with their requests.

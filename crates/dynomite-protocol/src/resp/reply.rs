@@ -8,6 +8,8 @@ use crate::limits::MAX_LENGTH_LINE;
 
 /// Replaces a reply that is too large. It must not look like an error that is worth retrying on
 /// another node: the request was executed, and another store would give the same reply.
+///
+/// Executed: yes. Do not repeat a write. Read large values in smaller pieces.
 pub const TOO_LARGE: &[u8] = b"-ERR Dynomite: The request was executed, but its answer is too \
     large to be passed on: ask for less at once\r\n";
 

@@ -33,13 +33,17 @@ struct ClientErrors {
 }
 
 const REDIS_ERRORS: ClientErrors = ClientErrors {
+    // Executed: no. Connect to the same port with TLS.
     needs_tls: b"-ERR this ring requires TLS: connect to the same port with TLS, \
         for example by a rediss:// address or with redis-cli --tls\r\n",
+    // Executed: no. Close idle connections, or make the clients' connection pools smaller.
     is_full: b"-ERR max number of clients reached\r\n",
 };
 
 const MEMCACHED_ERRORS: ClientErrors = ClientErrors {
+    // Executed: no. Connect to the same port with TLS.
     needs_tls: b"SERVER_ERROR this ring requires TLS: connect to the same port with TLS\r\n",
+    // Executed: no. Close idle connections, or make the clients' connection pools smaller.
     is_full: b"SERVER_ERROR max number of clients reached\r\n",
 };
 

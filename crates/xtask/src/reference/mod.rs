@@ -2,6 +2,8 @@
 //!
 //! The page of metrics needs running programs, so tests write it: `dynomite_rig::metrics_page`.
 
+mod error_texts;
+mod errors;
 mod fields;
 mod reasons;
 
@@ -14,10 +16,11 @@ use crate::workspace;
 const GENERATED: &str = "<!-- `cargo xtask crds` writes this page from comments in the code. -->";
 
 /// Each page with its text. `definitions` is the list of custom resource definitions, in JSON.
-pub(crate) fn pages(definitions: &str) -> Result<[(PathBuf, String); 2]> {
+pub(crate) fn pages(definitions: &str) -> Result<[(PathBuf, String); 3]> {
     let root = workspace::root();
     let definitions: Vec<_> = serde_json::from_str(definitions)?;
     Ok([
+        (root.join("docs/reference/errors.md"), errors::page(&root)?),
         (
             root.join("docs/reference/fields.md"),
             fields::page(&definitions)?,
