@@ -59,7 +59,10 @@ pub const ENGINE_OWNED: &[(&str, &str)] = &[
     ("rack", "spec.racks decides it"),
     ("read_consistency", "spec.consistency.read decides it"),
     ("redis", "spec.store.kind decides it"),
-    ("servers", "the store's socket opens when its data is complete"),
+    (
+        "servers",
+        "the store's socket opens when its data is complete",
+    ),
     ("start_state", "the sidecar controls the engine's state"),
     (
         "stats_listen",

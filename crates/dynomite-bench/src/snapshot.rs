@@ -123,10 +123,7 @@ pub fn run(options: &SnapshotOptions, common: &Common) -> Result<()> {
         ("restore: load (downtime)", loaded),
         ("plain start from RDB file", cold),
     ];
-    let description = format!(
-        "Seconds to back up and restore {} MiB",
-        options.mebibytes
-    );
+    let description = format!("Seconds to back up and restore {} MiB", options.mebibytes);
     let page = common.page();
     page.publish(
         "snapshot",

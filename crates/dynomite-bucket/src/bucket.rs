@@ -95,7 +95,10 @@ impl Bucket {
             _ if place.credentials.is_empty() => &none,
             Some(held) if held.id == place.credentials => &held.entries,
             _ => {
-                let what = format!("the credentials of store `{}` are not available", place.store);
+                let what = format!(
+                    "the credentials of store `{}` are not available",
+                    place.store
+                );
                 return Err(BucketError::new(FailureReason::CredentialsMissing, what));
             }
         };

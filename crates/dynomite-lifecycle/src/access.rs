@@ -34,7 +34,8 @@ pub(crate) fn refuse_open_engine(
     let is_closed = access.is_some_and(NodeAccess::refuses_any);
     match observation {
         EngineObservation::Facts(info) if is_closed && info.facts.access.is_none() => {
-            let why = "supports no passwords and no TLS: remove spec.dynomite.image or set a newer image";
+            let why =
+                "supports no passwords and no TLS: remove spec.dynomite.image or set a newer image";
             EngineObservation::Unreachable { why: why.into() }
         }
         observation => observation,

@@ -109,6 +109,7 @@ pub enum VolumeEvent {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct VolumeCondition {
     /// Less than the [reserve](dynomite_protocol::store::volume::reserve) is free.
+    /// Leads to `VolumeFull`, not `VolumeNearlyFull`: see `dynomite-lifecycle/src/health/volume.rs`.
     pub is_nearly_full: bool,
     /// The error of a write that has failed although there was free space. It stays set until the
     /// volume accepts writes again.

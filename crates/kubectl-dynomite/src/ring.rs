@@ -20,8 +20,7 @@ pub(crate) struct Ring {
 }
 
 pub(crate) async fn all(api: &Kubernetes) -> Result<Vec<DynomiteCluster>> {
-    let sentence =
-        "this Kubernetes cluster does not have the DynomiteCluster CRD: install the operator, or check --context";
+    let sentence = "this Kubernetes cluster does not have the DynomiteCluster CRD: install the operator, or check --context";
     api.list(OURS, "dynomiteclusters")
         .await
         .map_err(|error| if_missing(error, sentence.to_owned()))

@@ -116,10 +116,7 @@ impl Stages {
             seconds(ended.took)
         );
         if ended.processor.as_secs() > 0 {
-            line = format!(
-                "{line}, with {} of CPU time",
-                seconds(ended.processor)
-            );
+            line = format!("{line}, with {} of CPU time", seconds(ended.processor));
         }
         say(&line);
         self.ended.push(ended);

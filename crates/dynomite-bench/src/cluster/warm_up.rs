@@ -82,7 +82,9 @@ fn publish(page: Page, mebibytes: u64, rounds: &[Round]) -> Result<()> {
     ];
     let picture = page.bars(
         "warm-up.svg",
-        &format!("Seconds that a warm-up of {mebibytes} MiB takes, compared with a plain full sync"),
+        &format!(
+            "Seconds that a warm-up of {mebibytes} MiB takes, compared with a plain full sync"
+        ),
         "s",
         &values,
     )?;

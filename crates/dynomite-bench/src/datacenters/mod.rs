@@ -110,7 +110,9 @@ pub fn run(
          - After {seconds} s of network partition, it catches up at {:.0} thousand writes a second.\n\
          - During a switchover of the home to the other region and back, the slowest write takes {:.0} ms.\n",
         table(
-            &format!("{rate} writes a second, {delay_ms} ms between regions each way | p50, ms | p99, ms"),
+            &format!(
+                "{rate} writes a second, {delay_ms} ms between regions each way | p50, ms | p99, ms"
+            ),
             rows
         ),
         of(&|it| it.lag.p50),

@@ -222,7 +222,9 @@ fn summary(samples: &Samples<Cost>) -> String {
         row("CPU time, relative to nutcracker", 16, NUTCRACKER, |it| {
             it.proxies
         }),
-        row("throughput, relative to the bare store", 16, BARE, |it| it.rate),
+        row("throughput, relative to the bare store", 16, BARE, |it| {
+            it.rate
+        }),
         format!(
             "the same if engine, store and client ({all_three:.1} µs a request together) kept all CPUs busy | {most:.2}"
         ),

@@ -91,13 +91,16 @@ pub fn measure(bench: &EngineBench) -> String {
         format!("{what} | {}", cells(figures))
     };
     let of_loads = LOADS.iter().enumerate().map(|(at, load)| {
-        row(format!("{load}: µs of CPU time, plaintext / TLS"), &|name| {
-            let (clear, tls) = (
-                times.median(at, name, |it| it.0)?,
-                times.median(at, name, |it| it.1)?,
-            );
-            Some(format!("{clear:.2} / {tls:.2}: {:.2}x", tls / clear))
-        })
+        row(
+            format!("{load}: µs of CPU time, plaintext / TLS"),
+            &|name| {
+                let (clear, tls) = (
+                    times.median(at, name, |it| it.0)?,
+                    times.median(at, name, |it| it.1)?,
+                );
+                Some(format!("{clear:.2} / {tls:.2}: {:.2}x", tls / clear))
+            },
+        )
     });
     let of_idle = row("KiB for an idle client".to_owned(), &|name| {
         Some(format!("{:.1}", idle.median(0, name, |it| *it)?))

@@ -71,7 +71,10 @@ pub(super) fn run(bench: &WritesBench<'_>) -> Result<()> {
     });
     bench.page.publish(
         "failover",
-        &table("failure of the leader's engine | latency of the next write, ms", rows),
+        &table(
+            "failure of the leader's engine | latency of the next write, ms",
+            rows,
+        ),
     )?;
     bench.compare("ms of the next write", &labels, &pauses, |it| *it);
     Ok(())

@@ -283,7 +283,11 @@ async fn every_refusal_names_its_cause_and_whether_it_is_tried_again() {
             FailureReason::Unavailable,
             "clock",
         ),
-        ((403, "QuotaExceeded", ""), FailureReason::Full, "free up space"),
+        (
+            (403, "QuotaExceeded", ""),
+            FailureReason::Full,
+            "free up space",
+        ),
         (
             (403, "InvalidObjectState", ""),
             FailureReason::ObjectArchived,

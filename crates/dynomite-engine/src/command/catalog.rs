@@ -189,7 +189,9 @@ impl Catalog {
         let lacks = |name| !commands.iter().filter_map(name_of).any(|it| it == name);
         self.has_touch = !lacks("touch");
         if lacks("getex") {
-            tracing::warn!("the store is older than Redis 6.2: expiry times are sent to it as relative TTLs");
+            tracing::warn!(
+                "the store is older than Redis 6.2: expiry times are sent to it as relative TTLs"
+            );
             self.lacks.push(StoreAbility::AbsoluteExpiry);
         }
         if lacks("lmpop") {

@@ -130,7 +130,7 @@ impl Refusal {
         let why = match self {
             Self::Dangerous => {
                 // Executed: no. The end of the error names an alternative.
-                "ERR Dynomite: COMMAND is refused: it would change one store behind the back of its replicas"
+                "ERR Dynomite: COMMAND is refused: it would change one store without its replicas"
             }
             Self::Blocking => {
                 // Executed: no. Send blocking commands to the port for clients.

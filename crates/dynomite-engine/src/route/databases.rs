@@ -58,7 +58,7 @@ impl Router<'_> {
         } else if self.ring.topology().datacenters().len() > 1 {
             "it has several datacenters and no home: set spec.home"
         } else if self.replication.order().has_leaders() {
-            "not all nodes are known to take more: finish the upgrade in all datacenters"
+            "some nodes may not support more: finish the upgrade in all datacenters"
         } else {
             "the others need one order of writes: set spec.consistency.order to One"
         };

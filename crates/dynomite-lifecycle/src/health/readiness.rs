@@ -119,12 +119,12 @@ impl View<'_> {
         }
         self.check_healthy(now)?;
         if !cx.desired.get().is_some_and(|desired| desired.serve) {
-            let message = "the data is proven; waiting for the operator's order to serve".to_owned();
+            let message =
+                "the data is proven; waiting for the operator's order to serve".to_owned();
             return Err((reason::AWAITING_SERVE, message));
         }
         if self.settings.has_other_hash_tag(cx) {
-            let message =
-                "the engine has an outdated hash tag, and would look for keys on the wrong nodes until its pod is replaced";
+            let message = "the engine has an outdated hash tag, and would look for keys on the wrong nodes until its pod is replaced";
             return Err((reason::OTHER_HASH_TAG, message.to_owned()));
         }
         if spent_bootstrap(cx).is_some() {
@@ -137,7 +137,8 @@ impl View<'_> {
             return Err((reason::LEFT_OUT, why.to_owned()));
         }
         if self.readiness.is_awaited(now) {
-            let message = "waiting for a readiness probe to see that the node was not ready".to_owned();
+            let message =
+                "waiting for a readiness probe to see that the node was not ready".to_owned();
             return Err((reason::WITHDRAWAL_UNSEEN, message));
         }
         Ok(())

@@ -34,10 +34,7 @@ pub(super) fn complaint(facts: &StoreFacts, percent: Option<u64>) -> Option<Symp
     }
     let text = facts.complaint.as_deref().filter(|text| !text.is_empty())?;
     let (reason, remedy) = if text.starts_with("OOM No space left") {
-        (
-            reason::STORE_FULL,
-            "raise spec.storage.size, or delete keys",
-        )
+        (reason::STORE_FULL, "raise spec.storage.size")
     } else if text.starts_with("OOM") {
         (reason::STORE_FULL, MORE_MEMORY)
     } else if text.starts_with("MISCONF") {

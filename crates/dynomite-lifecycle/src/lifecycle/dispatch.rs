@@ -296,7 +296,8 @@ impl Lifecycle {
             }
             _ => {
                 let how = cx.store_process.last_exit();
-                let message = format!("the store exited ({how}); the restarted store has missed writes");
+                let message =
+                    format!("the store exited ({how}); the restarted store has missed writes");
                 Some(Next::Unproven(reason::STORE_ENDED, message))
             }
         }

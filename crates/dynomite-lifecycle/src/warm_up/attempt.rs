@@ -216,7 +216,8 @@ impl WarmUp {
         }
         match &self.trouble {
             Some((reason, why)) => {
-                let message = format!("copying {donor}; the switch to live writes is retried: {why}");
+                let message =
+                    format!("copying {donor}; the switch to live writes is retried: {why}");
                 (reason, message)
             }
             None => (reason::COPYING, format!("copying {donor}")),

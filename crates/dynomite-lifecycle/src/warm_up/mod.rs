@@ -192,8 +192,7 @@ impl WarmUps {
             Outcome::FollowersElect => {
                 let since = *self.awaits_election_since.get_or_insert(cx.now);
                 if elapsed(cx.now, since) < ELECTION_LIMIT {
-                    let message =
-                        "the node was the leader, so it copies once its followers have elected a new leader";
+                    let message = "the node was the leader, so it copies once its followers have elected a new leader";
                     return Some(Next::Backoff(
                         LAG_PAUSE,
                         reason::COPYING,

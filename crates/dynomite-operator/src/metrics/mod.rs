@@ -93,7 +93,11 @@ impl Default for Metrics {
             ),
             writes: add(own, "actions", "Actions carried out, by step of the plan"),
             leader: add(own, "leader", "1 while this operator leads"),
-            waiting: add(own, "queue", "Clusters that are due for a reconcile and wait in the queue"),
+            waiting: add(
+                own,
+                "queue",
+                "Clusters that are due for a reconcile and wait in the queue",
+            ),
             clusters: Mutex::new(Some(BTreeMap::new())),
             registry,
         }

@@ -116,7 +116,9 @@ impl<S: Store> Driver<S> {
     /// impossible.
     pub(crate) fn note_rejection(&mut self, now: Now, log: &Log) -> Result<(), &'static str> {
         match self.damage().map(Damage::stage) {
-            Some(Stage::Undoing | Stage::Repairing) => return Err("also the repaired values of its keys"),
+            Some(Stage::Undoing | Stage::Repairing) => {
+                return Err("also the repaired values of its keys");
+            }
             Some(_) => return Ok(()),
             None => {}
         }

@@ -455,7 +455,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 }
             }
             Verdict::Elect if !leader.is_resigning() => {
-                tracing::info!("this leader resigns, to hold an election without a replica that has been missing for too long");
+                tracing::info!(
+                    "this leader resigns, to hold an election without a replica that has been missing for too long"
+                );
                 leader.resign();
             }
             _ => leader.set_application(peer.id(), Application::Awaits(number)),

@@ -10,6 +10,7 @@
 //! | `following`, `reading` | from which replica it gets entries, in the home and outside |
 //! | `merging` | what becomes of writes at `DC_ONE` that no other replica has |
 //! | `receipts` | when a follower confirms entries before its store has executed them |
+//! | `rack_reads` | when a follower may answer a quorum read itself |
 //! | `handover` | when a leader transfers its leadership |
 //! | `slowness` | when a replica is much slower than its peers |
 //! | `epoch` | which datacenter may elect a leader |

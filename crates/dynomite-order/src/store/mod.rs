@@ -210,6 +210,7 @@ pub struct StoreHealth {
     /// The store refuses writes because it cannot save to disk.
     pub cannot_save: bool,
     /// The store itself reports that its volume is nearly full.
+    /// Leads to `VolumeFull`, not `VolumeNearlyFull`: see `dynomite-lifecycle/src/health/volume.rs`.
     pub is_nearly_full: bool,
     /// The store deliberately leaves operations unanswered, so that they go to the next leader.
     pub declines: bool,

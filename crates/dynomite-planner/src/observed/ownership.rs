@@ -79,8 +79,9 @@ pub(crate) fn name_taken(
             format!("{name} of an earlier owner is still being removed; if it stays, delete it");
         return Notice::waits(reason::PREVIOUS_OWNER, message);
     }
-    let message =
-        format!("{name} is not written, because it does not belong to this ring: remove or rename it");
+    let message = format!(
+        "{name} is not written, because it does not belong to this ring: remove or rename it"
+    );
     Notice::new(weight, reason::NAME_TAKEN, message)
 }
 

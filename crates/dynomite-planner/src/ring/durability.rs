@@ -35,8 +35,7 @@ pub(crate) fn condition(
         return Some((Some(false), reason::ENGINE_UNAWARE, message));
     }
     if ring.home.is_followed() {
-        let message =
-            "this ring follows a home, so see the home's condition Durable for how durable a write is";
+        let message = "this ring follows a home, so see the home's condition Durable for how durable a write is";
         return Some((None, reason::FOLLOWS_HOME, message.to_owned()));
     }
     // A restarted engine also reports `Beginning` for a moment, which must not make the condition

@@ -132,7 +132,7 @@ pub(crate) fn check_refresh(
         push(
             found,
             "spec.refresh",
-            "needs the store that the backups lie in: add it to spec.backup.stores",
+            "needs the store that holds the backups: add it to spec.backup.stores",
         );
     }
     if backup.is_some_and(|backup| !backup.schedules.is_empty()) {

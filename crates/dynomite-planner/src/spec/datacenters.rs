@@ -78,7 +78,10 @@ pub(crate) fn host_and_port(
     }
     let port = port.map_or(Ok(default_port), str::parse);
     let port = port.ok().filter(|port| *port > 0);
-    Ok((host, port.ok_or("its port is not a number from 1 to 65535")?))
+    Ok((
+        host,
+        port.ok_or("its port is not a number from 1 to 65535")?,
+    ))
 }
 
 /// The datacenters of a spec that have a `describe` URL. Calls `wrong` with the index and the error

@@ -175,7 +175,8 @@ pub fn invalid_status(
     set(ConditionType::Reconciling, Some(false), &message);
     set(ConditionType::Stalled, Some(true), &message);
     if status.served_since.is_some() {
-        let unwatched = "the operator neither changes nor checks the nodes until the spec is corrected";
+        let unwatched =
+            "the operator neither changes nor checks the nodes until the spec is corrected";
         set(ConditionType::Available, None, unwatched);
     }
     if status.access.is_some() {

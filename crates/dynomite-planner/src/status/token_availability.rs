@@ -11,7 +11,8 @@ use crate::ring::quorum_racks::Headroom;
 use crate::ring::{Node, write_order};
 
 /// The common ending of the two messages about stores that refuse writes.
-const FINDINGS: &str = "memory or free space on its volume, is shown in status.racks[].nodes[].findings";
+const FINDINGS: &str =
+    "memory or free space on its volume, is shown in status.racks[].nodes[].findings";
 
 /// Why the replicas of a token accept no writes, if their stores are the cause.
 pub(super) fn why(replicas: &[&Node<'_>], required: usize) -> Option<String> {

@@ -244,7 +244,9 @@ impl Wait {
                 format!("StatefulSet {name} has not processed its latest spec yet")
             }
             Self::SettingRefused { message } | Self::Resizing { message, .. } => message.clone(),
-            Self::PodsLeaving { pods } => format!("pods are still terminating: {}", pods.join(", ")),
+            Self::PodsLeaving { pods } => {
+                format!("pods are still terminating: {}", pods.join(", "))
+            }
         }
     }
 

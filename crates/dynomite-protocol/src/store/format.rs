@@ -117,9 +117,8 @@ impl Serialize for Format {
 impl<'de> Deserialize<'de> for Format {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        Self::parse(text.as_bytes()).ok_or_else(|| {
-            de::Error::custom(format!("`{text}` is not a known RDB version"))
-        })
+        Self::parse(text.as_bytes())
+            .ok_or_else(|| de::Error::custom(format!("`{text}` is not a known RDB version")))
     }
 }
 

@@ -12,6 +12,7 @@ pub fn reserve(capacity: u64) -> u64 {
     (capacity / 10).min(4 << 30)
 }
 
+/// Leads to `VolumeFull`, not `VolumeNearlyFull`: see `dynomite-lifecycle/src/health/volume.rs`.
 pub fn is_nearly_full(info: &Info<'_>) -> bool {
     let capacity = info.number("disk_capacity");
     capacity.saturating_sub(info.number("used_disk_size")) < reserve(capacity)

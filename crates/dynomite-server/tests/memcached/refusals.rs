@@ -103,7 +103,10 @@ fn a_closed_ring_takes_only_clients_with_a_certificate() {
     );
     assert_eq!(get_as("app"), "END");
     for name in ["anyone", "reader"] {
-        assert!(get_as(name).contains("a user who has all rights"), "{name}");
+        assert!(
+            get_as(name).contains("a user who has all permissions"),
+            "{name}"
+        );
     }
 }
 

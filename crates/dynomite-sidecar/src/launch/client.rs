@@ -145,7 +145,11 @@ impl Reconnector {
             Message::Exited { how } => vec![ProcessEvent::Exited { how }],
             Message::Terminating => vec![ProcessEvent::Terminating],
             Message::Refused { why } => {
-                tracing::warn!(process = self.process.name(), why, "the launcher refused a command");
+                tracing::warn!(
+                    process = self.process.name(),
+                    why,
+                    "the launcher refused a command"
+                );
                 Vec::new()
             }
         };

@@ -62,9 +62,8 @@ impl RunningFill<'_> {
 
     async fn own_writes(&self) -> io::Result<Received> {
         match engine_rest::read_received(self.site.admin()).await {
-            Ok(received) => {
-                received.ok_or_else(|| io::Error::other("this node's engine does not number its writes"))
-            }
+            Ok(received) => received
+                .ok_or_else(|| io::Error::other("this node's engine does not number its writes")),
             Err(error) => Err(of_engine(&error)),
         }
     }

@@ -309,7 +309,10 @@ async fn a_node_without_an_operator_follows_its_file() {
     .await;
     // A node's identity cannot change, and a partial file is refused.
     for (wrong, expected) in [
-        (document.replace("rack: one", "rack: two"), "for life"),
+        (
+            document.replace("rack: one", "rack: two"),
+            "and cannot change",
+        ),
         (
             document
                 .replace("kind: redis", "kind: kvrocks")

@@ -81,7 +81,8 @@ async fn act(
         }
         BucketAction::Get { key } => match bucket()?.get(&key, MAX_SMALL_OBJECT).await? {
             Some(content) => {
-                let no_text = |_| JobFailure::permanent("NotText", format!("{key} is not UTF-8 text"));
+                let no_text =
+                    |_| JobFailure::permanent("NotText", format!("{key} is not UTF-8 text"));
                 let text = String::from_utf8(content.into()).map_err(no_text)?;
                 BucketAnswer::Text { text }
             }

@@ -99,7 +99,8 @@ fn follow_snapshot(
         return;
     }
     *taking = None;
-    let state = JobFailure::retryable("Beginning", "the node has accepted the order").into_waiting();
+    let state =
+        JobFailure::retryable("Beginning", "the node has accepted the order").into_waiting();
     snapshots.results().snapshot = Some(report(&order, state));
     let work = SnapshotJob {
         snapshots: Arc::clone(snapshots),

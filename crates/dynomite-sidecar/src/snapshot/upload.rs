@@ -224,6 +224,8 @@ pub fn directory(
 pub(super) fn random<const N: usize>() -> Result<[u8; N], JobFailure> {
     let mut bytes = [0; N];
     let filled = dynomite_tls::provider().secure_random.fill(&mut bytes);
-    filled.map_err(|_| JobFailure::permanent("Internal", "cannot get random numbers from the system"))?;
+    filled.map_err(|_| {
+        JobFailure::permanent("Internal", "cannot get random numbers from the system")
+    })?;
     Ok(bytes)
 }

@@ -118,7 +118,9 @@ impl fmt::Display for Misfit {
                 "snapshots in {newest} and in {other} cannot be put together: restore onto the \
                  same tokens, back up again there, and re-shard that backup"
             ),
-            Self::Token(token) => write!(f, "the ring has no token {token}: choose one of its tokens"),
+            Self::Token(token) => {
+                write!(f, "the ring has no token {token}: choose one of its tokens")
+            }
             Self::Empty(what) => write!(f, "there is no {what}"),
             Self::Ambiguous(why) => f.write_str(why),
             Self::Key(id) => write!(

@@ -137,6 +137,7 @@ async fn verdict(ring: &Ring, nodes: u32) -> Result<()> {
             Some(("SizeFits", _)) => return Ok(()),
             Some(("CheckingSize", message)) => message,
             Some(("KeysWouldSeparate", message)) => {
+                // The advice is cut off, because the plugin has its own flag for it.
                 let why = message.split(". To go on").next().unwrap_or(message);
                 bail!(
                     "no ring was detached, because in datacenter {name} {why}. `kubectl dynomite obstacles` shows an example. Check the clients of datacenter {name}, and then run this command again with --allow-separate-keys"

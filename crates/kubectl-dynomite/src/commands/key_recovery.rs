@@ -127,7 +127,8 @@ async fn write(
         )?;
         session.send(KeyRequest::CONSENT).await;
         let written = count(session, "Writing the keys.").await;
-        tally = written.context("only some keys may have been restored, so run the command again")?;
+        tally =
+            written.context("only some keys may have been restored, so run the command again")?;
         let removed = match tally.removed {
             0 => String::new(),
             count => format!(", and removed {}", counted(count, "key")),

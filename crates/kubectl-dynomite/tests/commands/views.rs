@@ -240,7 +240,11 @@ fn an_outdated_status_is_not_called_healthy() {
             &json!("dynomite_operator_silence_seconds 500"),
         );
     }
-    server.expect("status", 3, "no node has heard the operator for 500 s");
+    server.expect(
+        "status",
+        3,
+        "the operator has not reached any node for 500 s",
+    );
     server.put(
         &metrics_path("ring-dc1-a-0"),
         &json!("dynomite_operator_silence_seconds 50"),
@@ -517,7 +521,11 @@ fn a_gap_names_the_right_that_would_close_it() {
         (403, "get pods/proxy"),
     ] {
         server.put(&metrics_path("ring-dc1-b-0"), &json!(code));
-        server.expect("status", 0, &format!("you do not have permission to {right}"));
+        server.expect(
+            "status",
+            0,
+            &format!("you do not have permission to {right}"),
+        );
     }
 }
 

@@ -29,7 +29,11 @@ pub(super) fn install_operator(
     stages: &mut Stages,
 ) -> Result<()> {
     let helm = cluster::helm(stages)
-        .inspect_err(|error| println!("    Helm is unavailable ({error:#}), so the demo installs the plain manifests"))
+        .inspect_err(|error| {
+            println!(
+                "    Helm is unavailable ({error:#}), so the demo installs the plain manifests"
+            )
+        })
         .ok();
     stages.run("operator", |stage| {
         for namespace in [OPERATOR_NAMESPACE, NAMESPACE] {

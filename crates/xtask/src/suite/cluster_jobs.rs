@@ -85,7 +85,7 @@ impl Run<'_> {
                 .audit_log()
                 .filter(|_| is_whole && self.failures.is_empty())
             {
-                self.stage("rights granted are used", |_| {
+                self.stage("granted permissions are used", |_| {
                     rights::check(&rights::used(&log)?, &arguments.jobs)
                 });
             }

@@ -18,7 +18,7 @@ pub(super) type Rights = BTreeSet<String>;
 const OPERATOR: &str = "system:serviceaccount:dynomite-system:";
 const PAGE: &str = "docs/reference/security.md";
 /// The header of the table that lists the permissions that an ordinary run may leave unused.
-const EXCUSED: &str = "| right | used only |";
+const EXCUSED: &str = "| permission | used only |";
 
 pub(super) fn used(audit_log: &Path) -> Result<Rights> {
     let log = File::open(audit_log).with_context(|| audit_log.display().to_string())?;
@@ -100,12 +100,12 @@ pub(super) fn check(used: &Rights, ran: &[Job]) -> Result<()> {
     let unused = &expected - used;
     ensure!(
         unused.is_empty(),
-        "the operator never used {unused:?}: remove these rights, name their job in {TABLE}, or explain them in {PAGE}"
+        "the operator never used {unused:?}: remove these permissions, name their job in {TABLE}, or explain them in {PAGE}"
     );
     let stale: Vec<_> = excused.difference(&granted).collect();
     ensure!(
         stale.is_empty(),
-        "{PAGE} explains rights that are not granted: {stale:?}"
+        "{PAGE} explains permissions that are not granted: {stale:?}"
     );
     Ok(())
 }

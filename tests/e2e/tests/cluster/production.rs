@@ -117,10 +117,7 @@ fn a_ring_with_a_shipper_rolls_backs_up_restores_and_outlasts_its_crashes() -> R
             .into_iter()
             .flatten()
             .map(|it| &it["nodes"][0]["message"]);
-        let is_named = nodes.all(|it| {
-            it.to_string()
-                .contains("container shipper ends again and again")
-        });
+        let is_named = nodes.all(|it| it.to_string().contains("container shipper keeps crashing"));
         Ok(holds(is_named, racks))
     })?;
     ensure!(

@@ -25,8 +25,9 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
     review: Some(review),
 };
 
-const RAW: &str = "it reads or writes one store's files behind the back of its replicas; use backups and restores";
-const UPKEEP: &str = "it concerns one store only; the ring runs compactions itself, and INFO has the store's figures";
+const RAW: &str =
+    "it reads or writes one store's files, and bypasses replication; use backups and restores";
+const UPKEEP: &str = "it concerns one store only; the ring runs compactions itself, and INFO has the store's statistics";
 const NAMESPACES: &str =
     "a ring has one namespace and no cluster mode; separate keys by a prefix, and clients by users";
 const SEARCH: &str = "followers would not know an index, and each node has only some keys; keep an index in sorted sets";
@@ -35,7 +36,7 @@ const FIELD_EXPIRY: &str =
     "Kvrocks lacks the newer commands for fields; use HGET, HSET, HDEL and EXPIRE";
 const MISSING: &str = "Kvrocks lacks Redis' command of this name";
 const MESSAGES: &str = "it would reach the subscribers of one store only; use PUBLISH";
-const CRASH: &str = "a value that is not JSON would end the store's process; use JSON.SET";
+const CRASH: &str = "a value that is not JSON would crash the store; use JSON.SET";
 
 const REFUSED_SUBCOMMANDS: &[(&str, &str, &str)] = &[
     (

@@ -72,6 +72,7 @@ pub(in crate::store) trait Backend: Debug + Send {
         None
     }
     /// Whether the store reports that its volume is nearly full.
+    /// Leads to `VolumeFull`, not `VolumeNearlyFull`: see `dynomite-lifecycle/src/health/volume.rs`.
     fn is_nearly_full(&self) -> bool {
         false
     }

@@ -109,7 +109,9 @@ pub(crate) fn condition(
         let late: Vec<String> = late.map(|node| node.name.clone()).collect();
         if !late.is_empty() {
             let late = some_of(&late);
-            open.push(format!("these nodes have not applied the access settings yet: {late}"));
+            open.push(format!(
+                "these nodes have not applied the access settings yet: {late}"
+            ));
             kept_users = record
                 .and_then(|it| it.unconfirmed.clone())
                 .unwrap_or_default();

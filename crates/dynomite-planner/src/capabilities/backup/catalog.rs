@@ -106,7 +106,9 @@ fn read_into_status(
     let manifest = Manifest::read(text.as_bytes()).map_err(|why| unreadable(why.to_string()))?;
     if manifest.backup.id != directory.id.to_string() || manifest.ring.uid != directory.place.uid()
     {
-        return Err(unreadable("the manifest belongs to another backup".to_owned()));
+        return Err(unreadable(
+            "the manifest belongs to another backup".to_owned(),
+        ));
     }
     status.store.clone_from(&place.store);
     fill(status, &place, &directory, &manifest);
@@ -160,7 +162,9 @@ pub(crate) fn rebuild(view: &BackupView<'_>, step: &mut Step) {
         }
         Ok((found, _)) => Action::normal(
             reason::CATALOG_REBUILT,
-            format!("{found} backups were found in the backup stores, and each has a DynomiteBackup"),
+            format!(
+                "{found} backups were found in the backup stores, and each has a DynomiteBackup"
+            ),
         ),
         Err(Some(why)) => Action::warning(
             reason::CATALOG_REFUSED,

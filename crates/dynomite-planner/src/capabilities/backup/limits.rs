@@ -141,7 +141,8 @@ pub(super) fn yields_to(
         return None;
     }
     if view.moving {
-        let message = "a node of the ring is being taken out of service: the snapshot begins afterwards";
+        let message =
+            "a node of the ring is being taken out of service: the snapshot begins afterwards";
         return Some((reason::RING_MOVING, message.to_owned()));
     }
     let name = &view.ring.replicas(token).find(|it| it.warming_up())?.name;

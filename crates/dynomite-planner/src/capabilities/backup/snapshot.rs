@@ -80,7 +80,10 @@ pub(super) fn follow(
     }
     let node = view.ring.node(&token.node);
     let Some(node) = node.filter(|n| n.pod_uid() == token.pod_uid && !n.terminating()) else {
-        let message = format!("the pod of node {} was deleted while it took the snapshot", token.node);
+        let message = format!(
+            "the pod of node {} was deleted while it took the snapshot",
+            token.node
+        );
         return again(
             token,
             reason::NODE_LOST,

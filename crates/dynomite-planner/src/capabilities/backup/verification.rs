@@ -173,7 +173,11 @@ fn write(backup: &DynomiteBackup, status: DynomiteBackupStatus, step: &mut Step)
     if step.writes_backup(name) {
         return false;
     }
-    step.write_backup(backup, status, "the verification of the backup has progressed");
+    step.write_backup(
+        backup,
+        status,
+        "the verification of the backup has progressed",
+    );
     true
 }
 

@@ -63,7 +63,9 @@ fn issue(pass: &Pass<'_>, known: [Option<&SecretFacts>; 3], step: &mut Step) {
     let ca_lacks = match ca.map(|ca| ca.ca_renewal) {
         None => Some("the cluster has no certificate authority"),
         Some(None) => return step.wait(unreadable_ca(pass)),
-        Some(Some(at)) => (at <= pass.now).then_some("the certificate authority is due for renewal"),
+        Some(Some(at)) => {
+            (at <= pass.now).then_some("the certificate authority is due for renewal")
+        }
     };
     let operator_lacks = ca.and_then(|ca| stale(ca, pass.now));
     let of_another = |leaf: &SecretFacts| ca.is_some_and(|ca| ca.ca_digest != leaf.ca_digest);
@@ -75,9 +77,7 @@ fn issue(pass: &Pass<'_>, known: [Option<&SecretFacts>; 3], step: &mut Step) {
     });
     let admin_lacks = ca_lacks.or(match admin {
         None => Some("there is no admin certificate yet"),
-        Some(admin) if of_another(admin) => {
-            Some("the admin certificate was issued by another CA")
-        }
+        Some(admin) if of_another(admin) => Some("the admin certificate was issued by another CA"),
         Some(admin) => stale(admin, pass.now),
     });
     if let Some(why) = node_lacks.or(admin_lacks).or(operator_lacks) {

@@ -105,7 +105,8 @@ fn same_map(cluster: &Cluster) -> Obstacle {
 fn unsupported(pass: &Pass<'_>) -> Option<Obstacle> {
     let spec = &pass.cluster.spec;
     if let Err(missing) = spec.store.kind.require(Ability::Resharding) {
-        let remedy = "Set nodesPerRack back. Give the nodes more memory or storage, or create a second ring";
+        let remedy =
+            "Set nodesPerRack back. Give the nodes more memory or storage, or create a second ring";
         return Some(Obstacle::new(missing.to_string(), remedy));
     }
     let mut modules = pass.ring.all().filter_map(Node::modules);
@@ -199,8 +200,9 @@ fn request_for_consent(pass: &Pass<'_>, present: usize, nodes: usize) -> Option<
             hint_at_keys(pass.cluster)
         )
     });
+    // Released versions of the kubectl plugin split the message at "To go on".
     let remedy = format!(
-        r#"To continue, run `kubectl patch dyn {} --namespace {} --type merge -p '{{"spec":{{"rescale":{{"allowSeparateKeys":true}}}}}}'`.{}"#,
+        r#"To go on, run `kubectl patch dyn {} --namespace {} --type merge -p '{{"spec":{{"rescale":{{"allowSeparateKeys":true}}}}}}'`.{}"#,
         id.name,
         id.namespace,
         example.unwrap_or_default()

@@ -57,7 +57,10 @@ pub(super) fn take_hash_tag(
     }
     if ring.tokens.hash_tag.as_deref() != tag {
         let record = objects::token_record(cluster, view.observed, ring, None, tag);
-        step.apply(Object::ConfigMap(record), "the ring adopts the backup's hash tag");
+        step.apply(
+            Object::ConfigMap(record),
+            "the ring adopts the backup's hash tag",
+        );
         let message = "the ring adopts the hash tag of the backup";
         return Err(NoSource::TakesHashTag(message.to_owned()));
     }

@@ -80,7 +80,10 @@ pub(super) fn synchronize(
         );
         return status.complete(reason::COMPLETED, &message, view.now);
     }
-    let mut message = format!("these nodes have yet to copy the restored data: {}", behind.join("; "));
+    let mut message = format!(
+        "these nodes have yet to copy the restored data: {}",
+        behind.join("; ")
+    );
     if late && !all_are(status, TokenState::Loaded) {
         message.push_str(". The backup could not be loaded again: see status.tokens, or end the restore with spec.abort");
     } else if late {

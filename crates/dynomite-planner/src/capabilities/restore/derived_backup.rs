@@ -65,7 +65,10 @@ pub(super) fn completed(
             .spec
             .source_cluster
             .clone_from(&restore.spec.source_cluster);
-        let why = format!("restore {} needs the data of a point in time", restore.name_any());
+        let why = format!(
+            "restore {} needs the data of a point in time",
+            restore.name_any()
+        );
         step.act(Action::MakeBackup(Box::new(backup)), why);
         return Err(NoSource::Pending(format!(
             "DynomiteBackup {name} is not created yet"

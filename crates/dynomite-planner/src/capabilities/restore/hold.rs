@@ -57,7 +57,10 @@ pub(super) fn hold(
         return status.set_phase(RestorePhase::Loading, "", "", view.now);
     }
     let since = wait_start(&mut status.held_at, view.now);
-    let message = format!("waits until these nodes are idle: {}", in_words(&active_nodes));
+    let message = format!(
+        "waits until these nodes are idle: {}",
+        in_words(&active_nodes)
+    );
     if view.now.duration_since(since) > HOLD_PATIENCE {
         let message = format!(
             "these nodes did not become idle: {}; the ring continues with its old data. Bring them back, and \

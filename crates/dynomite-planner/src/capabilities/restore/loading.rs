@@ -107,7 +107,10 @@ pub(super) fn follow(
     failures: u32,
 ) -> Result<(), String> {
     let Some(node) = view.chosen_node(token).filter(|node| !node.terminating()) else {
-        return Err(format!("the pod of node {} was deleted while it loaded", token.node));
+        return Err(format!(
+            "the pod of node {} was deleted while it loaded",
+            token.node
+        ));
     };
     let report = match &node.report {
         Ok(report) => report,
@@ -232,7 +235,8 @@ fn roll_back_or_wait(
     if lost.is_empty()
         || active_nodes.is_empty() && limits::has_passed(&mut status.loaded_at, limit, view.now)
     {
-        let why = format!("all tokens were loaded, but the restore timed out waiting for {missing}");
+        let why =
+            format!("all tokens were loaded, but the restore timed out waiting for {missing}");
         return begin_roll_back(status, reason, &why, view.now);
     }
     let message = format!("waits for {missing}");

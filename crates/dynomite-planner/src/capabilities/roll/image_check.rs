@@ -78,9 +78,10 @@ pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
                 Err(why) => (reason::STORE_IMAGE_REFUSED, why),
             }
         }
-        CheckResult::Pending if is_first => {
-            (reason::CHECKING_IMAGES, "the images are being checked".to_owned())
-        }
+        CheckResult::Pending if is_first => (
+            reason::CHECKING_IMAGES,
+            "the images are being checked".to_owned(),
+        ),
         CheckResult::Store(store)
             if !nodes().any(is_unheard) && nodes().any(|node| release(node).is_some()) =>
         {

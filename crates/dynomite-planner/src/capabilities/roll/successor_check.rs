@@ -136,9 +136,7 @@ fn passes_trial(pass: &Pass<'_>, node: &Node<'_>, pod: Pod, advice: &str, step: 
             stays(node, why, &format!("{remedy}{advice}"), step);
         }
         Some(TrialVerdict::NotPossible(why)) if last.is_some_and(|last| fresh(last, pass.now)) => {
-            let message = format!(
-                "pods are replaced without a dry run of the new pod: {why}"
-            );
+            let message = format!("pods are replaced without a dry run of the new pod: {why}");
             warn_once(pass, step, reason::SUCCESSOR_NOT_TRIED, message);
             return true;
         }

@@ -104,11 +104,7 @@ const FIGURES: [Figure; 23] = [
         "processor_seconds_total{mode=\"user\"}",
         "",
     ),
-    (
-        "db.expires",
-        "keys_expiring",
-        "Keys that have a TTL",
-    ),
+    ("db.expires", "keys_expiring", "Keys that have a TTL"),
     (
         "db.avg_ttl",
         "keys_time_to_live_seconds",

@@ -373,7 +373,7 @@ impl Scene<'_> {
         wait_login("-WRONGPASS")?;
         let said = [
             "RightsOutdated",
-            "still log in with their earlier rights: shop",
+            "still log in with their earlier permissions: shop",
         ];
         self.ring.wait_status(&said, CHANGED_WITHIN)?;
         self.put_users("first")?;

@@ -25,7 +25,7 @@ pub(super) fn slips() -> Vec<(Value, &'static [&'static str])> {
         ),
         (
             json!({"pod": {"sidecarResources": {"requests": {"cpu": "5000"}}}}),
-            &["requests.cpu is 5000 processors", "did you mean 5000m?"],
+            &["requests.cpu is 5000 CPUs", "did you mean 5000m?"],
         ),
         (
             json!({"storage": {"size": "10m"}}),

@@ -154,7 +154,7 @@ fn a_reader_of_rings_gets_a_view_with_gaps_and_changes_nothing() -> Result<()> {
     grant("reader", "--verb=get", "dynomiteclusters")?;
     let view = PLUGIN.wait_first_line("status ring --as reader", ":")?;
     ensure!(
-        view.contains("you lack the right to get pods/proxy"),
+        view.contains("you do not have permission to get pods/proxy"),
         "{view}"
     );
     for command in ["pause", "logs", "backups", "cli"] {
@@ -167,7 +167,7 @@ fn a_reader_of_rings_gets_a_view_with_gaps_and_changes_nothing() -> Result<()> {
     grant("forwarder", "--verb=get,create", "pods/portforward")?;
     wait_for("the figures to come through port forwards", LIMIT, || {
         let view = PLUGIN.wait_first_line("status ring --as reader", ":")?;
-        Ok(holds(!view.contains("you lack the right"), view))
+        Ok(holds(!view.contains("you do not have permission"), view))
     })
 }
 

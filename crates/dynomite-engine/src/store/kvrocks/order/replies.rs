@@ -197,7 +197,10 @@ impl Kvrocks {
                     .is_some_and(|(at, _)| self.last_compaction.may_have_dropped(at))
                 {
                     links.report(StoreEvent::Rejected);
-                    return Err("a compaction may have dropped a key whose TTL the leader had extended".to_owned());
+                    return Err(
+                        "a compaction may have dropped a key whose TTL the leader had extended"
+                            .to_owned(),
+                    );
                 }
             }
         }

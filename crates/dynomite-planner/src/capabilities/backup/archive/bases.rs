@@ -76,7 +76,9 @@ fn need(view: &BackupView<'_>) -> Option<&'static str> {
     }
     let encryption = view.cluster.spec.backup.as_ref()?.encryption.as_ref();
     if base.key_id.as_ref() != encryption.map(|it| &it.key_id) {
-        return Some("the encryption key has changed, and restores to later times should not need the old key");
+        return Some(
+            "the encryption key has changed, and restores to later times should not need the old key",
+        );
     }
     if base.log_bytes > base.stored_bytes.max(LOG_BYTES_MIN) {
         return Some("the archived log has outgrown the data");

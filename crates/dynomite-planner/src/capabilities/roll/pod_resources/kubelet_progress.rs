@@ -55,21 +55,14 @@ fn by_condition(name: &str, condition: &PodCondition, now: Timestamp) -> Fit {
         } else {
             reason
         };
-        (
-            PATIENCE,
-            state,
-            "the kubelet did not resize it in time",
-        )
+        (PATIENCE, state, "the kubelet did not resize it in time")
     };
     let since = condition.last_transition_time.as_ref();
     let until = since.and_then(|since| since.0.checked_add(patience).ok());
     if until.is_some_and(|until| until <= now) {
         return Fit::Replace(why.to_owned());
     }
-    Fit::Underway(
-        until,
-        format!("the kubelet is resizing {name} ({state})"),
-    )
+    Fit::Underway(until, format!("the kubelet is resizing {name} ({state})"))
 }
 
 /// Whether the kubelet reports other CPU or memory for a container than the pod's spec has.

@@ -247,15 +247,14 @@ pub(crate) fn fit(pass: &Pass<'_>, node: &Node<'_>) -> Fit {
         Successor::Untried | Successor::Refused => return Fit::Resize(wanted, digest),
     };
     if !names_all(&goal, &has) {
-        return Fit::Replace("it has requests or limits that cannot be removed in place".to_owned());
+        return Fit::Replace(
+            "it has requests or limits that cannot be removed in place".to_owned(),
+        );
     }
     let refused = pass.observed.resizes_refused.get(&node.name);
     let same = refused.filter(|r| r.pod_uid == node.pod_uid() && r.resources == goal.digest());
     match same {
-        Some(refused) => Fit::Replace(format!(
-            "it cannot be resized in place: {}",
-            refused.why
-        )),
+        Some(refused) => Fit::Replace(format!("it cannot be resized in place: {}", refused.why)),
         None => Fit::Resize(goal, digest),
     }
 }

@@ -509,7 +509,9 @@ impl<'r, 'a> Candidates<'r, 'a> {
         let whole = self.in_order && basis == Basis::AllWrites && self.missing.is_empty();
         let what = match basis {
             Basis::AllWrites if whole => {
-                format!("{name} shut down cleanly with every write of the token, the last at {until}")
+                format!(
+                    "{name} shut down cleanly with every write of the token, the last at {until}"
+                )
             }
             Basis::AllWrites => format!(
                 "{name} has every write that the other nodes noted; its data reaches until {until}"

@@ -208,7 +208,7 @@ fn a_home_grows_alone_and_links_only_afterwards_and_by_its_new_map() {
     world.pass();
     world.edit(|spec| spec.remote_datacenters = remotes);
     world.pass();
-    assert!(says(&world, "opens when the change of size has ended"));
+    assert!(says(&world, "opens when the rescale has ended"));
     assert_eq!(published(&world), "moving");
     for _ in 0..3 {
         assert!(run(&mut world).iter().all(|it| it.links.is_empty()));

@@ -58,7 +58,8 @@ impl StoreBackups for Kvrocks {
         let text = info(&mut connect_own(site).await?).await?;
         let info = Info::parse(&text);
         if info.flag("loading") || info.flag("bgsave_in_progress") {
-            let message = "the store is loading or saving; the snapshot waits until that has finished";
+            let message =
+                "the store is loading or saving; the snapshot waits until that has finished";
             return Err(JobFailure::retryable("StoreBusy", message));
         }
         // A checkpoint needs new space only for the memtables, which are not in a table file yet.

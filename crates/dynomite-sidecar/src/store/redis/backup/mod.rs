@@ -59,8 +59,7 @@ impl StoreBackups for Redis {
                 .map_err(|why| JobFailure::retryable("NoMemory", why.to_string()))?;
         }
         if source == SnapshotSource::File {
-            let advice =
-                "make it larger, or take backups with source: Replication, which need no disk space";
+            let advice = "make it larger, or take backups with source: Replication, which need no disk space";
             volume::check_room_to_save(site, memory, advice)?;
         }
         Ok(state_before(&info))

@@ -154,6 +154,9 @@ fn lost(error: &io::Error) -> JobFailure {
 }
 
 fn refused(raw: &[u8]) -> JobFailure {
-    let message = format!("the store refused to send a snapshot: {}", Gist::of_answer(raw));
+    let message = format!(
+        "the store refused to send a snapshot: {}",
+        Gist::of_answer(raw)
+    );
     JobFailure::retryable("SaveFailed", message)
 }

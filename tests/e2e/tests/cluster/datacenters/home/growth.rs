@@ -55,7 +55,7 @@ fn rebuild_home(regions: &mut Regions<'_>, spec: &Value) -> Result<()> {
     near.namespace
         .kubectl(&["delete", "pvc,configmap,secret", own])?;
     far.ring
-        .wait_status(&["HomeUnreachable", "dc1 is not heard: see"], LIMIT)?;
+        .wait_status(&["HomeUnreachable", "dc1 is unreachable: see"], LIMIT)?;
     let refusal = far.cli(&["SET", "refused", "1"])?;
     ensure!(refusal.ends_with("was not executed"), "{refusal}");
     far.plugin("promote --force --yes --timeout 2m")?;

@@ -151,7 +151,7 @@ impl Regions<'_> {
         self.far.ring.wait_status(
             &[
                 "LocalWritesPending",
-                "local writes go on",
+                "local writes still work",
                 "EveryTokenServed",
             ],
             LIMIT,
