@@ -22,7 +22,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use dynomite_protocol::received::SOURCE_COMPARED;
+use dynomite_protocol::received::SOURCE_COMPARISON_WINDOW;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::contract::{
@@ -30,17 +30,17 @@ use crate::contract::{
 };
 
 /// How far the synchronised clocks of two machines may differ.
-const CLOCKS: SignedDuration = SignedDuration::from_secs(1);
+const CLOCK_SKEW_MARGIN: SignedDuration = SignedDuration::from_secs(1);
 /// Older sidecars record times only to the minute. Replicas whose times are this close count as
 /// having stopped together.
-const MINUTES: SignedDuration = SignedDuration::from_mins(2);
+const COARSE_TIMESTAMP_MARGIN: SignedDuration = SignedDuration::from_mins(2);
 /// A crashed follower may miss writes that it confirmed on receipt, while its leader's files have
 /// them. So the follower's timestamps count as this much earlier, which is more than the age of the
 /// leader's last saved account. A follower that really outlived its leader by more than half a
 /// second usually still wins, because it has a later term.
-const FOLLOWER_HANDICAP: SignedDuration = SignedDuration::from_secs(2);
+const CRASHED_FOLLOWER_MARGIN: SignedDuration = SignedDuration::from_secs(2);
 /// Clock differences are corrected in steps of this many seconds.
-const CLOCK_STEP: i64 = 10;
+const CLOCK_SKEW_ROUNDING_SECONDS: i64 = 10;
 
 /// The state of the data on a replica's volume. All times are converted to the clock of the process
 /// that reads the reports.
@@ -138,11 +138,11 @@ impl<'a> Volume<'a> {
             .filter(|it| it.bound() == Bound::Exact)
     }
 
-    /// Adjusts one of this volume's times by [`FOLLOWER_HANDICAP`], for the comparison with files
+    /// Adjusts one of this volume's times by [`CRASHED_FOLLOWER_MARGIN`], for the comparison with files
     /// that have no log position, such as a leader's.
     fn with_handicap(&self, time: Timestamp) -> Timestamp {
         let is_crashed_follower = self.exact_position().is_some() && !self.complete;
-        time.checked_sub(FOLLOWER_HANDICAP)
+        time.checked_sub(CRASHED_FOLLOWER_MARGIN)
             .ok()
             .filter(|_| is_crashed_follower)
             .unwrap_or(time)
@@ -207,7 +207,7 @@ pub fn was_emptied<'a>(
 /// result is rounded, so that messages which show it do not change every second.
 pub fn clock_lag(report: &NodeReport, now: Timestamp) -> SignedDuration {
     let lag = now.duration_since(report.at).as_secs();
-    SignedDuration::from_secs(lag / CLOCK_STEP * CLOCK_STEP)
+    SignedDuration::from_secs(lag / CLOCK_SKEW_ROUNDING_SECONDS * CLOCK_SKEW_ROUNDING_SECONDS)
 }
 
 /// The replica that the others should copy.
@@ -242,7 +242,7 @@ pub fn freshest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
     // while the flawed replica still accepted writes.
     let is_majority = 2 * sound.len() > volumes.len();
     let has_as_much = |own: &Volume<'_>| {
-        is_majority && flawed.until.duration_since(own.until) <= FOLLOWER_HANDICAP
+        is_majority && flawed.until.duration_since(own.until) <= CRASHED_FOLLOWER_MARGIN
             || has_all_writes_of(own, flawed)
     };
     let other = furthest(&sound).filter(|it| named(it).is_some_and(has_as_much));
@@ -303,7 +303,8 @@ fn furthest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
     // Among replicas that stopped together, the replica with the most keys has lost least.
     let together = |own: &&&Volume<'a>| {
         let both_exact = own.exact && last.exact;
-        own.node == last.node || (!both_exact && last.until.duration_since(own.until) <= MINUTES)
+        own.node == last.node
+            || (!both_exact && last.until.duration_since(own.until) <= COARSE_TIMESTAMP_MARGIN)
     };
     let candidates = current.iter().filter(together);
     let best = candidates.max_by_key(|own| (own.keys, own.until, by_name(own)))?;
@@ -433,7 +434,11 @@ pub fn missing_from<'a>(own: &Volume<'a>, volumes: &[Volume<'a>]) -> Vec<(&'a st
 /// serving replica or explicitly accepted, so any writes that only `own` has were already accepted
 /// as lost.
 fn replaces(other: &Volume<'_>, own: &Volume<'_>) -> bool {
-    let unsure = if own.exact { CLOCKS } else { MINUTES };
+    let unsure = if own.exact {
+        CLOCK_SKEW_MARGIN
+    } else {
+        COARSE_TIMESTAMP_MARGIN
+    };
     let after = |since: Timestamp| since.duration_since(own.until) > unsure;
     // Log positions of the same history are compared directly, so timestamps do not decide.
     let has_position = own.applied_position.is_some()
@@ -477,7 +482,7 @@ fn went_on(own: &Volume<'_>, held: &Source, other: &Volume<'_>) -> bool {
 fn may_be_forgotten(own: &Volume<'_>, other: &Volume<'_>, source: &Source) -> bool {
     let closed = i64::try_from(source.closed_seconds.unwrap_or(0)).unwrap_or(i64::MAX);
     let later = own.until.duration_since(other.noted).as_secs();
-    let kept = i64::try_from(SOURCE_COMPARED.as_secs()).unwrap_or(i64::MAX);
+    let kept = i64::try_from(SOURCE_COMPARISON_WINDOW.as_secs()).unwrap_or(i64::MAX);
     closed.saturating_add(later) >= kept
 }
 

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use dynomite_rig::{Connection, PATIENCE, Reply};
+use dynomite_rig::{Connection, Reply, WAIT_TIMEOUT};
 
 /// The poll interval. That of `eventually` is too long: it would add much to a short measurement.
-const PAUSE: Duration = Duration::from_micros(200);
+const POLL_INTERVAL: Duration = Duration::from_micros(200);
 
 /// A group of stores that replicate the same keys.
 pub struct Replicas {
@@ -33,8 +33,11 @@ pub fn wait_until_applied(client: &mut Connection, all: &mut [Replicas]) {
         assert_eq!(client.answer(), "+OK");
         for store in stores {
             while store.ask(&["GET", marker]) != Reply::of(&value) {
-                assert!(began.elapsed() < PATIENCE, "a store lacks the key {marker}");
-                thread::sleep(PAUSE);
+                assert!(
+                    began.elapsed() < WAIT_TIMEOUT,
+                    "a store lacks the key {marker}"
+                );
+                thread::sleep(POLL_INTERVAL);
             }
         }
     }

@@ -33,7 +33,7 @@ pub const PRIMARY: &str = "primary";
 const MARKER: &str = "applied";
 
 /// The one-way network latency between distant racks.
-pub const BETWEEN_RACKS: Duration = Duration::from_millis(1);
+pub const RACK_LATENCY: Duration = Duration::from_millis(1);
 
 #[derive(Clone)]
 pub struct Candidate {

@@ -7,7 +7,7 @@ use anyhow::Result;
 use dynomite_rig::{Ring, Shape};
 use rustix::process::Signal;
 
-use crate::candidate::{BETWEEN_RACKS, Candidate, Cost};
+use crate::candidate::{Candidate, Cost, RACK_LATENCY};
 use crate::machine::circumstances;
 use crate::page::table;
 use crate::redis_benchmark::RedisBenchmark;
@@ -85,7 +85,7 @@ pub fn run(OrderOptions { from, requests }: &OrderOptions, common: &Common) -> R
                 let shape = Shape::THREE_AT_QUORUM.on_volumes();
                 let shape = if has_order { shape } else { shape.classical() };
                 let shape = if is_far {
-                    shape.delayed(BETWEEN_RACKS)
+                    shape.delayed(RACK_LATENCY)
                 } else {
                     shape
                 };
@@ -118,7 +118,7 @@ pub fn run(OrderOptions { from, requests }: &OrderOptions, common: &Common) -> R
         let ring = Ring::start(&engine, &store, Shape::THREE_AT_QUORUM);
         let mut follower = ring.client(ring.racks_without(ring.leader())[0]);
         follower.expect("SET before 1", "+OK");
-        failovers.push(failover::pause(&ring, follower, Signal::KILL));
+        failovers.push(failover::measure_failover(&ring, follower, Signal::KILL));
     }
 
     let (mut rates, mut latencies) = (Vec::new(), Vec::new());

@@ -20,7 +20,7 @@ const BATCH: u64 = 512;
 const WRITERS: usize = 12;
 /// How many polls of `wait_until`, a tenth of a second each, pass before the power cut. An idle
 /// store has recorded its last applied log position by then.
-const SETTLING: u32 = 25;
+const SETTLE_DELAY_POLLS: u32 = 25;
 
 #[derive(clap::Args)]
 pub struct PowerCutOptions {
@@ -126,7 +126,7 @@ fn cut(ring: &mut SidecarRing, writers: usize) -> Outage {
                 },
             );
         }
-        let mut rounds = 0..SETTLING;
+        let mut rounds = 0..SETTLE_DELAY_POLLS;
         ring.wait_until("the ring has settled", |_| rounds.next().is_none());
         followers.extend(ALL.into_iter().filter(|it| !ring.leads(*it)));
         ring.switch(&ALL, false);

@@ -18,7 +18,7 @@ use crate::{Common, programs};
 
 const RACKS: usize = 3;
 /// The length of the load before a move.
-const BEFORE_MOVE: Duration = Duration::from_secs(5);
+const MOVE_DELAY: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args)]
 pub struct RescaleOptions {
@@ -109,7 +109,7 @@ fn move_range(
 
     fill_range(groups.client(OLD), keys, bytes);
     let loads = start_loads();
-    thread::sleep(BEFORE_MOVE);
+    thread::sleep(MOVE_DELAY);
     let [before, _] = finish(loads);
     let resident = engine_mebibytes(&groups, "VmRSS");
 

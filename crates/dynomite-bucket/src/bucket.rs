@@ -42,7 +42,7 @@ const DELETIONS: usize = 16;
 #[derive(Clone)]
 pub struct Bucket {
     pub(crate) store: Arc<dyn ObjectStore>,
-    pub(crate) patience: RetryPolicy,
+    pub(crate) retry_policy: RetryPolicy,
     pub(crate) uploads: UploadListing,
     /// Whether listings are sorted by key.
     pub(crate) sorted: bool,
@@ -77,9 +77,14 @@ impl Bucket {
     pub fn open_with(
         place: &BackupPlace,
         credentials: Option<&StoreCredentials>,
-        patience: RetryPolicy,
+        retry_policy: RetryPolicy,
     ) -> Result<Self, BucketError> {
-        Self::open_as(place, credentials, patience, &PodIdentity::of_environment())
+        Self::open_as(
+            place,
+            credentials,
+            retry_policy,
+            &PodIdentity::of_environment(),
+        )
     }
 
     /// Like [`open_with`](Self::open_with), with an explicit identity, which is used if the
@@ -87,7 +92,7 @@ impl Bucket {
     pub fn open_as(
         place: &BackupPlace,
         credentials: Option<&StoreCredentials>,
-        patience: RetryPolicy,
+        retry_policy: RetryPolicy,
         identity: &PodIdentity,
     ) -> Result<Self, BucketError> {
         let none = BTreeMap::new();
@@ -106,7 +111,7 @@ impl Bucket {
         let _ = dynomite_tls::provider().install_default();
         let provider = place.provider.with_urls(ServiceUrl::for_requests);
         let client = client(&provider)?;
-        let connector = Connector::new(place, entries, identity, patience.silence)?;
+        let connector = Connector::new(place, entries, identity, retry_policy.read_timeout)?;
         let name = match &place.proxy {
             Some(proxy) => format!("{} (through proxy {proxy})", name_of(&place.provider)),
             None => name_of(&place.provider),
@@ -128,11 +133,11 @@ impl Bucket {
                 identity: &identity.unless_role(role.as_ref()),
                 client,
                 connector,
-                patience,
+                retry_policy,
             }),
             Provider::Google { bucket, endpoint } => {
                 let endpoint = endpoint.as_ref().map(ServiceUrl::reveal);
-                google(bucket, endpoint, entries, client, connector, patience).map(hidden)
+                google(bucket, endpoint, entries, client, connector, retry_policy).map(hidden)
             }
             Provider::Azure {
                 account,
@@ -144,7 +149,7 @@ impl Bucket {
                     .with_container_name(container)
                     .with_client_options(client)
                     .with_http_connector(connector)
-                    .with_retry(patience.retry());
+                    .with_retry(retry_policy.retry());
                 if let Some(endpoint) = endpoint {
                     builder = builder.with_endpoint(endpoint.reveal().to_owned());
                 }
@@ -171,7 +176,7 @@ impl Bucket {
         })?;
         Ok(Self {
             store,
-            patience,
+            retry_policy,
             uploads,
             sorted: !matches!(place.provider, Provider::Local { .. }),
             name,
@@ -439,7 +444,7 @@ struct S3<'a> {
     identity: &'a PodIdentity,
     client: ClientOptions,
     connector: Connector,
-    patience: RetryPolicy,
+    retry_policy: RetryPolicy,
 }
 
 fn s3(place: &S3<'_>) -> object_store::Result<(Arc<dyn ObjectStore>, UploadListing)> {
@@ -455,7 +460,7 @@ fn s3(place: &S3<'_>) -> object_store::Result<(Arc<dyn ObjectStore>, UploadListi
         // Not every S3-compatible service supports bulk deletion.
         .with_disable_bulk_delete(true)
         .with_client_options(place.client.clone())
-        .with_retry(place.patience.retry());
+        .with_retry(place.retry_policy.retry());
     let endpoint = place
         .endpoint
         .and_then(|endpoint| Url::parse(endpoint).ok());
@@ -499,7 +504,7 @@ fn google(
     entries: &BTreeMap<String, String>,
     client: ClientOptions,
     connector: Connector,
-    patience: RetryPolicy,
+    retry_policy: RetryPolicy,
 ) -> object_store::Result<GoogleCloudStorage> {
     let mut builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(bucket)
@@ -507,7 +512,7 @@ fn google(
         .with_disable_bulk_delete(true)
         .with_client_options(client)
         .with_http_connector(connector)
-        .with_retry(patience.retry());
+        .with_retry(retry_policy.retry());
     if let Some(endpoint) = endpoint {
         builder = builder.with_base_url(endpoint);
     }

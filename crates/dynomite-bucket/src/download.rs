@@ -31,7 +31,7 @@ use crate::error::{BucketError, FailureReason};
 const TRIAL: u64 = 8 << 20;
 
 /// The connection is slow if [`TRIAL`] bytes take longer than this, which is less than 160 MB/s.
-const SLOW: Duration = Duration::from_millis(50);
+const SLOW_CONNECTION_THRESHOLD: Duration = Duration::from_millis(50);
 
 /// The size of a range request: large enough that the time to its first byte matters little.
 const RANGE: u64 = 4 << 20;
@@ -186,7 +186,7 @@ impl Download {
         if self.trial.0 < TRIAL {
             return;
         }
-        if self.trial.1 > SLOW {
+        if self.trial.1 > SLOW_CONNECTION_THRESHOLD {
             self.asked = self.first.at;
             self.first.end = Some(self.first.at);
         }
@@ -268,13 +268,17 @@ impl Range {
     async fn cut(&mut self, error: BucketError) -> Result<(), BucketError> {
         self.stream = None;
         self.cuts += 1;
-        let patience = self.bucket.patience;
-        if self.cuts > patience.retries || error.reason != FailureReason::Unavailable {
+        let retry_policy = self.bucket.retry_policy;
+        if self.cuts > retry_policy.retries || error.reason != FailureReason::Unavailable {
             return Err(error);
         }
         tracing::debug!(key = self.key, at = self.at, %error, "resuming a broken download");
         let times = u32::try_from(self.cuts - 1).unwrap_or(u32::MAX);
-        let pause = doubled(patience.first_pause(), times, patience.pause);
+        let pause = doubled(
+            retry_policy.first_backoff(),
+            times,
+            retry_policy.max_backoff,
+        );
         tokio::time::sleep(pause).await;
         Ok(())
     }

@@ -20,7 +20,7 @@ use crate::s3::S3State;
 /// Uploads examined per call; the rest wait for the next call.
 const AT_ONCE: usize = 1000;
 /// How long the signed URL of the listing is valid.
-const SIGNED_FOR: Duration = Duration::from_mins(5);
+const SIGNED_URL_TTL: Duration = Duration::from_mins(5);
 /// Maximum depth of the search in a local directory.
 const DEEPEST: usize = 8;
 
@@ -104,7 +104,7 @@ async fn list_incomplete(
     let signed = SignedUrlOptions::new().with_query(query);
     let root = Path::default();
     let url = store
-        .signed_url_opts(Method::GET, &root, SIGNED_FOR, &signed)
+        .signed_url_opts(Method::GET, &root, SIGNED_URL_TTL, &signed)
         .await?;
     let request =
         http::Request::get(url.as_str()).body(object_store::client::HttpRequestBody::empty());

@@ -20,21 +20,21 @@ impl FailureReason {
 pub struct RetryPolicy {
     pub retries: usize,
     /// The maximum backoff before a retry.
-    pub pause: Duration,
+    pub max_backoff: Duration,
     /// The total time for retries. It is limited because a request's credentials expire within
     /// minutes.
-    pub whole: Duration,
+    pub retry_timeout: Duration,
     /// The read timeout: how long the storage may send nothing during a request or a download.
-    pub silence: Duration,
+    pub read_timeout: Duration,
 }
 
 impl Default for RetryPolicy {
     fn default() -> Self {
         Self {
             retries: 8,
-            pause: Duration::from_secs(10),
-            whole: Duration::from_mins(2),
-            silence: Duration::from_mins(1),
+            max_backoff: Duration::from_secs(10),
+            retry_timeout: Duration::from_mins(2),
+            read_timeout: Duration::from_mins(1),
         }
     }
 }
@@ -44,29 +44,29 @@ impl RetryPolicy {
     /// caller's timeout `limit` expires.
     #[must_use]
     pub fn within(self, limit: Duration) -> Self {
-        // The last attempt may start one backoff after `whole` has elapsed, and may then run for
-        // `silence`. The three fractions add up to less than `limit`.
+        // The last attempt may start one backoff after `retry_timeout` has elapsed, and may then run for
+        // `read_timeout`. The three fractions add up to less than `limit`.
         Self {
             retries: self.retries,
-            pause: self.pause.min(limit / 10),
-            whole: self.whole.min(limit / 4),
-            silence: self.silence.min(limit * 3 / 5),
+            max_backoff: self.max_backoff.min(limit / 10),
+            retry_timeout: self.retry_timeout.min(limit / 4),
+            read_timeout: self.read_timeout.min(limit * 3 / 5),
         }
     }
 
-    pub(crate) fn first_pause(&self) -> Duration {
-        Duration::from_millis(100).min(self.pause)
+    pub(crate) fn first_backoff(&self) -> Duration {
+        Duration::from_millis(100).min(self.max_backoff)
     }
 
     pub(crate) fn retry(&self) -> RetryConfig {
         RetryConfig {
             backoff: BackoffConfig {
-                init_backoff: self.first_pause(),
-                max_backoff: self.pause,
+                init_backoff: self.first_backoff(),
+                max_backoff: self.max_backoff,
                 base: 2.0,
             },
             max_retries: self.retries,
-            retry_timeout: self.whole,
+            retry_timeout: self.retry_timeout,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How much unused budget may be spent later. It is small, so that no burst follows an idle period.
-const SAVED: Duration = Duration::from_millis(200);
+const BURST_WINDOW: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
 pub struct Throttle {
@@ -29,7 +29,7 @@ impl Throttle {
             return;
         };
         let now = Instant::now();
-        let earliest = now.checked_sub(SAVED).unwrap_or(now);
+        let earliest = now.checked_sub(BURST_WINDOW).unwrap_or(now);
         let micros = u128::from(bytes as u64) * 1_000_000 / u128::from(per_second);
         let takes = Duration::from_micros(u64::try_from(micros).unwrap_or(u64::MAX));
         self.due = self.due.max(earliest) + takes;

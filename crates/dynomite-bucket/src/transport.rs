@@ -24,11 +24,11 @@ use crate::diagnosis::{causes, chain};
 use crate::error::{BucketError, FailureReason};
 use crate::trust_roots;
 
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The connect timeout of a metadata service, which is on the same machine if it exists.
-const METADATA_CONNECT: Duration = Duration::from_secs(1);
+const METADATA_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout of a whole request to a metadata service.
-const METADATA_ANSWER: Duration = Duration::from_secs(5);
+const METADATA_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The headers that mark requests to the metadata services of Amazon, Google and Azure.
 const METADATA_HEADERS: [&str; 4] = [
     "x-aws-ec2-metadata-token-ttl-seconds",
@@ -41,7 +41,7 @@ const METADATA_HEADERS: [&str; 4] = [
 pub(crate) struct Connector {
     tls: rustls::ClientConfig,
     proxy: Option<reqwest::Proxy>,
-    silence: Duration,
+    read_timeout: Duration,
     /// The name of the environment variable that disables the metadata service, if it is set.
     metadata_off: Option<&'static str>,
     /// The URL of the credentials agent on the Kubernetes node. No proxy can reach that agent.
@@ -60,13 +60,13 @@ impl Connector {
         place: &BackupPlace,
         entries: &BTreeMap<String, String>,
         identity: &PodIdentity,
-        silence: Duration,
+        read_timeout: Duration,
     ) -> Result<Self, BucketError> {
         let proxy = place.proxy.as_deref().map(|url| proxy(url, entries));
         Ok(Self {
             tls: trust_roots::config(entries.get(ENTRY_CA).map_or("", String::as_str))?,
             proxy: proxy.transpose()?,
-            silence,
+            read_timeout,
             metadata_off: identity.metadata_off(&place.provider),
             agent: identity.get(CONTAINER_URI).and_then(|uri| uri.parse().ok()),
         })
@@ -79,10 +79,10 @@ impl Connector {
                 .tls_backend_preconfigured(self.tls.clone())
                 .https_only(!allow_http)
                 .http1_only()
-                .connect_timeout(CONNECT)
+                .connect_timeout(CONNECT_TIMEOUT)
                 // A large transfer has no overall deadline. The read timeout detects a dead
                 // connection.
-                .read_timeout(self.silence)
+                .read_timeout(self.read_timeout)
         };
         let remote = match &self.proxy {
             Some(proxy) => builder().proxy(proxy.clone()),
@@ -90,8 +90,8 @@ impl Connector {
         };
         let local = builder()
             .no_proxy()
-            .connect_timeout(METADATA_CONNECT)
-            .timeout(METADATA_ANSWER);
+            .connect_timeout(METADATA_CONNECT_TIMEOUT)
+            .timeout(METADATA_REQUEST_TIMEOUT);
         Ok(Transport {
             remote: HttpClient::new(remote.build()?),
             local: HttpClient::new(local.build()?),

@@ -12,9 +12,9 @@ use dynomite_rig::s3::{ACCESS_KEY, Act, Fault, S3, SECRET_KEY, credentials};
 /// Short timeouts, because the tests wait for failures.
 const IMPATIENT: RetryPolicy = RetryPolicy {
     retries: 3,
-    pause: Duration::from_millis(5),
-    whole: Duration::from_secs(20),
-    silence: Duration::from_secs(2),
+    max_backoff: Duration::from_millis(5),
+    retry_timeout: Duration::from_secs(20),
+    read_timeout: Duration::from_secs(2),
 };
 
 const MIB: usize = 1 << 20;

@@ -43,7 +43,7 @@ pub const BUSY_REQUESTS: usize = 50_000;
 
 /// How long a link, or a client that is sending a large request, may make no progress before other
 /// clients stop waiting for it.
-pub const STUCK_AFTER: Duration = Duration::from_secs(1);
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Bytes of incomplete requests at which only one client at a time may continue to send.
 pub const PARTIAL_BYTES_OF_ALL: usize = 64 * 1024 * 1024;
@@ -64,23 +64,23 @@ pub const MAX_HELD_BYTES: usize = 256 * 1024 * 1024;
 /// Further writes count as missed by those datacenters.
 pub const MAX_UNCOMMITTED_COPY_BYTES: usize = 64 * 1024 * 1024;
 
-pub const PEER_RETRY_MIN: Duration = Duration::from_millis(100);
+pub const MIN_PEER_BACKOFF: Duration = Duration::from_millis(100);
 
-pub const PEER_RETRY_MAX: Duration = Duration::from_secs(2);
+pub const MAX_PEER_BACKOFF: Duration = Duration::from_secs(2);
 
 /// The delay before reconnecting to the store. It is short, because the store's socket disappears
 /// and reappears in normal operation.
-pub const STORE_RETRY: Duration = Duration::from_millis(50);
+pub const STORE_RECONNECT_DELAY: Duration = Duration::from_millis(50);
 
 /// After a store has missed a write, reads go to other racks for this long.
-pub const BEHIND_MAX: Duration = Duration::from_secs(30);
+pub const STALE_READ_BYPASS_DURATION: Duration = Duration::from_secs(30);
 
 /// How often a node compares its number of clients with the other nodes of its rack.
 pub const SHARE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// For this long after nodes were added to its rack, a node closes client connections to balance
 /// the load.
-pub const SHARE_PERIOD: Duration = Duration::from_mins(30);
+pub const CLIENT_BALANCING_WINDOW: Duration = Duration::from_mins(30);
 
 /// A node closes client connections only if it has more than this many clients in excess of another
 /// node.
@@ -89,34 +89,34 @@ pub const SHARE_MIN: u64 = 4;
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a node must have had no work to count as idle. It spans two rounds of probes.
-pub const IDLE_AFTER: Duration = Duration::from_secs(2);
+pub const IDLE_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// A node sends an alarm to the idle nodes if a peer that it watches has left requests unanswered
 /// for this long.
-pub const ALARM_AFTER: Duration = Duration::from_millis(100);
+pub const ALARM_DELAY: Duration = Duration::from_millis(100);
 
 /// How often an idle node adds a timestamp to its heartbeats. Peers need that timestamp only for
 /// requests.
-pub const IDLE_TIME_STEP: Duration = Duration::from_secs(10);
+pub const IDLE_TIMESTAMP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The upper bound of the time for which a link may leave requests unanswered before reads go to
 /// other replicas.
-pub const SUSPECT_AFTER_MAX: Duration = Duration::from_secs(1);
+pub const MAX_SUSPECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The lower bound of the time for which a link may leave requests unanswered before reads go to
 /// other replicas.
-pub const SUSPECT_AFTER_MIN: Duration = Duration::from_millis(50);
+pub const MIN_SUSPECT_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The lower bound of the time for which a link with unanswered requests may receive nothing before
 /// it is reconnected.
-pub const SILENCE_MIN: Duration = Duration::from_secs(2);
+pub const MIN_RECONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often to call [`crate::Engine::handle_tick`].
 pub const TICK: Duration = dynomite_order::limits::TICK;
 
 /// A postponed tick is dropped if it is this late. The process was probably suspended, and must
 /// read its input before it checks any timeouts.
-pub const POSTPONED_TICK_KEPT: Duration = Duration::from_millis(150);
+pub const MAX_POSTPONED_TICK_AGE: Duration = Duration::from_millis(150);
 
 pub const MAX_CLIENT_NAME: usize = 256;
 
@@ -153,33 +153,33 @@ pub const MAX_WAITING_SIDE_READS: usize = 4096;
 
 /// How long a query waits for an index that is being built. The resulting error must arrive before
 /// the usual request timeout.
-pub const INDEX_WAIT_TICKS: u32 = 2 * dynomite_order::limits::SECOND;
+pub const INDEX_BUILD_TIMEOUT_TICKS: u32 = 2 * dynomite_order::limits::SECOND;
 
 /// How long a planned step, such as a shutdown or a handover, waits for open transactions.
-pub const SHORT_TRANSACTION: Duration = Duration::from_secs(1);
+pub const TRANSACTION_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Connections to the store that stay open for later watches.
 pub const IDLE_WATCH_CONNECTIONS: usize = 32;
 
 /// How often a blocked client's command is retried even if nothing has woken the client.
-pub const BLOCKED_RETRY: Duration = Duration::from_secs(5);
+pub const BLOCKED_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a replica keeps reporting which writes it has, after a coordinator has asked on behalf
 /// of a client in `WAIT`.
-pub const HOLDING_REPORTED: Duration = Duration::from_millis(250);
+pub const HOLDING_REPORT_WINDOW: Duration = Duration::from_millis(250);
 
 /// How long a replica's report for `WAIT` stays valid if no newer report arrives.
-pub const HOLDING_KEPT: Duration = Duration::from_secs(1);
+pub const HOLDING_REPORT_TTL: Duration = Duration::from_secs(1);
 
 /// For this long, a client in `WAIT` is checked again at each report of a replica. After that it is
 /// checked only at ticks, so that long waits stay cheap.
-pub const PROMPT_WAIT: Duration = Duration::from_millis(250);
+pub const PROMPT_WAIT_WINDOW: Duration = Duration::from_millis(250);
 
 /// How long a `WAIT` may take on a connection that is about to close.
-pub const LEAVING_WAIT: Duration = Duration::from_secs(1);
+pub const CLOSING_WAIT_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// How long a client's write must be missing from the leader's log before `WAIT` fails.
-pub const WRITE_MISSING: Duration = Duration::from_secs(2);
+pub const MISSING_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The most writes of one connection and token that are tracked separately, because they are not
 /// known to be in the same log history. Above this limit, `WAIT` fails.
@@ -195,13 +195,13 @@ pub const TRACKED_KEYS: usize = MAX_LINES_BYTES / BOOKKEEPING_BYTES + 10_000;
 
 /// If a coordinator has been unresponsive for this long, its blocked clients are skipped when
 /// clients are woken.
-pub const SILENT_COORDINATOR: Duration = Duration::from_secs(2);
+pub const UNRESPONSIVE_COORDINATOR_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The most bytes of the subscriptions of one node's clients. Further subscriptions are refused.
 pub const MAX_TOPIC_BYTES: usize = 32 * 1024 * 1024;
 
 /// How often the engine checks for clients that are idle, or above a soft limit of unread output.
-pub const CLIENT_CHECK: Duration = Duration::from_millis(250);
+pub const CLIENT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A peer with this many unread bytes gets no more pub/sub messages, and then disconnects the
 /// subscribers of those messages.
@@ -213,7 +213,7 @@ pub const MAX_PEER_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
 pub const MAX_MONITOR_BYTES: usize = 8 * 1024 * 1024;
 
 /// How long a subscription waits for unresponsive nodes before it is confirmed anyway.
-pub const SUBSCRIBE_PATIENCE: Duration = Duration::from_secs(1);
+pub const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The most bytes of the keys that one node remembers for tracking clients. Above this limit, keys
 /// are invalidated.
@@ -227,17 +227,17 @@ pub const MAX_REPORT_BYTES: usize = 1024 * 1024;
 
 /// How often tracking clients must drop their caches while a node answers reads but does not report
 /// its changes.
-pub const UNREPORTED_CACHE: Duration = Duration::from_secs(1);
+pub const UNREPORTED_CACHE_TTL: Duration = Duration::from_secs(1);
 
 pub const MAX_LEARNED_COMMANDS: usize = 2048;
 
 /// If the store has not answered for this long, the engine checks whether it is running a long
 /// script.
-pub const ASK_IF_BUSY_AFTER: Duration = Duration::from_millis(100);
+pub const BUSY_PROBE_DELAY: Duration = Duration::from_millis(100);
 
 /// If a store works on one request for this long, the timeouts of the requests behind it are
 /// suspended.
-pub const SLOW_REQUEST: Duration = Duration::from_millis(250);
+pub const SLOW_REQUEST_THRESHOLD: Duration = Duration::from_millis(250);
 
 /// The size limit of one message between replicas. A log entry is as large as the effects of its
 /// requests.
@@ -256,13 +256,13 @@ pub const BEFORE_LOGIN: Limits = Limits {
 pub const PAUSE_BEFORE_LOGIN_BYTES: usize = 16 * 1024;
 
 /// How long a client that must authenticate may stay connected without doing so.
-pub const LOGIN_PATIENCE: Duration = Duration::from_mins(1);
+pub const LOGIN_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The shorter login timeout that applies while the node is at its client limit.
-pub const LOGIN_PATIENCE_WHEN_FULL: Duration = Duration::from_secs(2);
+pub const FULL_NODE_LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often the engine checks for clients that have not authenticated in time.
-pub const LOGIN_CHECK: Duration = Duration::from_secs(1);
+pub const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A memcached replica remembers the timestamp of the last write for at least this many keys. Twice
 /// as many keys take 4.3 MiB.

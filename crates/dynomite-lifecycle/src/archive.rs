@@ -20,13 +20,13 @@ use dynomite_api::contract::{EngineState, NodePhase, NodeReport};
 use dynomite_protocol::order::OrderRole;
 
 /// The backoff after a round that could not extend the archive.
-const RETRY: Duration = Duration::from_secs(2);
+const RETRY_BACKOFF: Duration = Duration::from_secs(2);
 /// How long the leader allows a follower for one upload.
-const UPLOAD: Duration = Duration::from_secs(20);
+const FOLLOWER_UPLOAD_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long an engine may need to write its last entries to the backlog.
-const FLUSH: Duration = Duration::from_millis(500);
+const FLUSH_DELAY: Duration = Duration::from_millis(500);
 /// The longest time between two writes of a head in an idle ring.
-const REST: Duration = Duration::from_mins(5);
+const IDLE_HEAD_INTERVAL: Duration = Duration::from_mins(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ArchiveRole {
@@ -104,8 +104,8 @@ impl ArchiveDuty {
     }
 
     /// How often a follower polls the head. A working leader updates the head within this interval.
-    pub fn watch(&self) -> Duration {
-        self.interval * 3 / 2 + RETRY
+    pub fn follower_poll_interval(&self) -> Duration {
+        self.interval * 3 / 2 + RETRY_BACKOFF
     }
 
     /// Another replica has written the head.
@@ -114,13 +114,13 @@ impl ArchiveDuty {
     }
 
     pub fn uploads(&self, now: Duration) -> bool {
-        self.role != ArchiveRole::Follower || now >= self.moved_at + self.watch()
+        self.role != ArchiveRole::Follower || now >= self.moved_at + self.follower_poll_interval()
     }
 
     /// How often an idle leader polls its backlog and the heads of the other tokens. All leaders
     /// learn of a write within three polls, which take only a little longer than one archive
     /// interval.
-    pub fn idle_look(&self) -> Duration {
+    pub fn idle_poll_interval(&self) -> Duration {
         self.interval * 2 / 5
     }
 
@@ -133,7 +133,7 @@ impl ArchiveDuty {
 
     /// Whether an idle leader may stay idle, given the time since its last round.
     pub fn may_idle(&self, since_round: Duration) -> bool {
-        since_round + self.idle_look() < REST
+        since_round + self.idle_poll_interval() < IDLE_HEAD_INTERVAL
     }
 
     /// The next step after a round that ran from `began` until `now`.
@@ -143,16 +143,19 @@ impl ArchiveDuty {
         let stuck_since = self.stuck_since.take().unwrap_or(now);
         ArchiveStep::Wait(match (self.role, outcome) {
             (_, More) => Duration::ZERO,
-            (_, Failed) | (Resting, Gap | Broken) => RETRY,
-            (Follower, _) | (_, Watched) => self.watch(),
-            (Resting, Complete | Behind) if began < FLUSH => FLUSH,
+            (_, Failed) | (Resting, Gap | Broken) => RETRY_BACKOFF,
+            (Follower, _) | (_, Watched) => self.follower_poll_interval(),
+            (Resting, Complete | Behind) if began < FLUSH_DELAY => FLUSH_DELAY,
             (Resting, Complete | Behind) => return ArchiveStep::Drained(self.interval),
             (Leader, Complete) => (began + self.interval).saturating_sub(now),
             // A follower may have the missing entries. Wait for it: it needs two polls to see that
             // the head is stuck, and then time to upload.
-            (Leader, Gap | Behind) if now < stuck_since + 2 * self.watch() + UPLOAD => {
+            (Leader, Gap | Behind)
+                if now
+                    < stuck_since + 2 * self.follower_poll_interval() + FOLLOWER_UPLOAD_TIMEOUT =>
+            {
                 self.stuck_since = Some(stuck_since);
-                RETRY
+                RETRY_BACKOFF
             }
             (Leader, Gap | Behind | Broken) => {
                 // A new chain cannot begin until the log has a timestamp. Keep `stuck_since`, so
@@ -181,18 +184,26 @@ mod tests {
             (Leader, &[(0, Complete)][..], Wait(at(9))),
             (Leader, &[(0, More)], Wait(at(0))),
             (Leader, &[(0, Broken)], BeginChain),
-            (Leader, &[(0, Gap), (53, Gap)], Wait(RETRY)),
+            (Leader, &[(0, Gap), (53, Gap)], Wait(RETRY_BACKOFF)),
             (Leader, &[(0, Gap), (54, Gap)], BeginChain),
             (Leader, &[(0, Behind), (54, Behind), (55, Gap)], BeginChain),
-            (Leader, &[(0, Gap), (50, Failed), (99, Gap)], Wait(RETRY)),
-            (Leader, &[(0, Gap), (50, Complete), (99, Gap)], Wait(RETRY)),
+            (
+                Leader,
+                &[(0, Gap), (50, Failed), (99, Gap)],
+                Wait(RETRY_BACKOFF),
+            ),
+            (
+                Leader,
+                &[(0, Gap), (50, Complete), (99, Gap)],
+                Wait(RETRY_BACKOFF),
+            ),
             (Follower, &[(0, Watched)], Wait(at(17))),
             (Follower, &[(0, Gap), (99, Broken)], Wait(at(17))),
-            (Resting, &[(0, Complete)], Wait(FLUSH)),
+            (Resting, &[(0, Complete)], Wait(FLUSH_DELAY)),
             (Resting, &[(1, Complete)], Drained(at(10))),
             (Resting, &[(1, Behind)], Drained(at(10))),
-            (Resting, &[(0, Gap), (99, Gap)], Wait(RETRY)),
-            (Resting, &[(9, Broken)], Wait(RETRY)),
+            (Resting, &[(0, Gap), (99, Gap)], Wait(RETRY_BACKOFF)),
+            (Resting, &[(9, Broken)], Wait(RETRY_BACKOFF)),
         ] {
             let (mut duty, mut last) = (ArchiveDuty::new(role, at(10)), None);
             for &(began, outcome) in rounds {

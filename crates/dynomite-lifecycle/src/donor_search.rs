@@ -16,12 +16,12 @@ use jiff::Timestamp;
 use crate::context::Context;
 use crate::effect::Command;
 use crate::event::{CommandId, DonorObservation};
-use crate::outbox::COMMAND_LIMIT;
+use crate::outbox::COMMAND_TIMEOUT;
 use crate::time::{after, elapsed};
 
 /// The backoff after all donors have failed once. It doubles with each round.
-const ROUND_PAUSE: Duration = Duration::from_secs(1);
-const ROUND_PAUSE_LIMIT: Duration = Duration::from_secs(10);
+const ROUND_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_ROUND_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The state of the search, while the node waits for a donor.
 #[derive(Clone, Debug, Default)]
@@ -50,7 +50,7 @@ impl DonorSearch {
             return Some(self.refusals);
         }
         match self.asked {
-            Some((_, since)) if elapsed(cx.now, since) < COMMAND_LIMIT => {}
+            Some((_, since)) if elapsed(cx.now, since) < COMMAND_TIMEOUT => {}
             Some(_) => self.skip_donor(cx, "it gave no answer in time"),
             None if at > cx.now => {}
             None if self.donor(cx).is_none() => {
@@ -100,7 +100,7 @@ impl DonorSearch {
         self.grants = self.grants.saturating_add(1);
         // Until all donors have agreed, the next donor is asked at once.
         if self.all_agreed(cx) {
-            self.at = Some(after(cx.now, round_pause(1)));
+            self.at = Some(after(cx.now, round_backoff(1)));
         }
     }
 
@@ -121,7 +121,7 @@ impl DonorSearch {
         self.grants = 0;
         self.refusal = name.map_or_else(|| why.to_owned(), |name| format!("{name}: {why}"));
         if self.refusals.is_multiple_of(donors) {
-            self.at = Some(after(cx.now, round_pause(self.refusals / donors)));
+            self.at = Some(after(cx.now, round_backoff(self.refusals / donors)));
         }
     }
 
@@ -135,6 +135,6 @@ impl DonorSearch {
 }
 
 /// The backoff after every donor has failed `rounds` times.
-pub(crate) fn round_pause(rounds: u32) -> Duration {
-    doubled(ROUND_PAUSE, rounds.saturating_sub(1), ROUND_PAUSE_LIMIT)
+pub(crate) fn round_backoff(rounds: u32) -> Duration {
+    doubled(ROUND_BACKOFF, rounds.saturating_sub(1), MAX_ROUND_BACKOFF)
 }

@@ -20,31 +20,31 @@ use crate::record::ProofRecord;
 use crate::time::elapsed;
 
 /// The clients count as drained after this long without a new or open request.
-const QUIET: Duration = Duration::from_secs(1);
+const QUIET_WINDOW: Duration = Duration::from_secs(1);
 /// The longest wait for clients to drain. Remaining clients keep their connections until the engine
 /// exits.
-const QUIET_LIMIT: Duration = Duration::from_secs(6);
+const CLIENT_DRAIN_TIMEOUT: Duration = Duration::from_secs(6);
 /// The longest wait for a leader to hand over leadership while it still serves. Its engine learns
 /// of the shutdown within a second, and gives open `WATCH` transactions another second.
-const YIELD_LIMIT: Duration = Duration::from_secs(3);
+const YIELD_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest wait for the store to write freshly copied data to its files. Until then the volume
 /// has no account of its writes, so a recovery would ignore them.
-const REWRITE_LIMIT: Duration = Duration::from_secs(15);
+const REWRITE_TIMEOUT: Duration = Duration::from_secs(15);
 /// After this long, an engine that does not go to standby is stopped anyway.
-const STANDBY_LIMIT: Duration = Duration::from_secs(1);
+const STANDBY_TIMEOUT: Duration = Duration::from_secs(1);
 /// This long after the shutdown begins, the node stops trying to pass on its unreplicated `DC_ONE`
 /// writes. The store needs the rest of the pod's grace period.
-const MERGE_LIMIT: Duration = Duration::from_secs(30);
+const MERGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// After this long on standby, a leader has handed over leadership, and has learnt which entries
 /// its successor has.
-const HANDOVER: Duration = Duration::from_secs(2);
+const HANDOVER_DURATION: Duration = Duration::from_secs(2);
 /// The operator reads the report of a terminating pod within this time.
 const REPORT_DELAY: Duration = Duration::from_secs(3);
 /// How long the engine gets to exit. It has nothing to save.
-pub(crate) const ENGINE_GRACE: Duration = Duration::from_secs(3);
+pub(crate) const ENGINE_GRACE_PERIOD: Duration = Duration::from_secs(3);
 /// How long the store gets to save its data. Its launcher caps this at the rest of the pod's grace
 /// period.
-const STORE_GRACE: Duration = Duration::from_mins(2);
+const STORE_GRACE_PERIOD: Duration = Duration::from_mins(2);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Drain {
@@ -141,7 +141,7 @@ impl Drain {
     }
 
     pub(crate) fn advance(&mut self, cx: &mut Context) -> Option<Next> {
-        let may_merge = cx.engine_process.is_up() && elapsed(cx.now, self.begun) < MERGE_LIMIT;
+        let may_merge = cx.engine_process.is_up() && elapsed(cx.now, self.begun) < MERGE_TIMEOUT;
         let lone = lone_writes(cx).filter(|_| may_merge);
         self.step = match &mut self.step {
             DrainStep::Quiet(_, proof) if breach(cx, proof).is_some() => {
@@ -149,9 +149,9 @@ impl Drain {
                 DrainStep::Standby { since: cx.now }
             }
             DrainStep::Quiet(clients, _) => {
-                let may_wait = elapsed(cx.now, clients.since) < REWRITE_LIMIT;
+                let may_wait = elapsed(cx.now, clients.since) < REWRITE_TIMEOUT;
                 let awaits_merge = may_merge && awaits_merge(cx);
-                let yields = may_yield(cx) && elapsed(cx.now, clients.since) < YIELD_LIMIT;
+                let yields = may_yield(cx) && elapsed(cx.now, clients.since) < YIELD_TIMEOUT;
                 if !clients.poll(cx)
                     || (cx.record.awaits_rewrite() && may_wait)
                     || awaits_merge
@@ -166,7 +166,7 @@ impl Drain {
                 let is_unknown = cx.engine.last().is_none() || !cx.engine_process.is_known();
                 let facts = cx.engine.last().map(|it| &it.facts);
                 let serves = facts.is_some_and(|it| it.state == EngineState::Normal);
-                if may_run && is_unknown && elapsed(cx.now, self.begun) < QUIET_LIMIT
+                if may_run && is_unknown && elapsed(cx.now, self.begun) < CLIENT_DRAIN_TIMEOUT
                     || serves && may_merge && awaits_merge(cx)
                 {
                     return None;
@@ -179,7 +179,7 @@ impl Drain {
                 }
             }
             DrainStep::Standby { since } if lone.is_some() && cx.stands_by() => {
-                if elapsed(cx.now, *since) < HANDOVER || !lone?.hears_taker {
+                if elapsed(cx.now, *since) < HANDOVER_DURATION || !lone?.hears_taker {
                     return None;
                 }
                 DrainStep::Merge { since: cx.now }
@@ -188,7 +188,7 @@ impl Drain {
                 // A leader with clients always has some unreplicated writes. So the wait also ends
                 // once the node is in sync with its replicas.
                 let is_in_step = cx.order_facts().is_some_and(OrderFacts::is_in_step);
-                if lone.is_some() && (!is_in_step || elapsed(cx.now, *since) < HANDOVER) {
+                if lone.is_some() && (!is_in_step || elapsed(cx.now, *since) < HANDOVER_DURATION) {
                     if cx.engine_state() == Some(EngineState::Standby) {
                         cx.command(Command::EngineState(EngineState::Normal));
                     }
@@ -197,7 +197,8 @@ impl Drain {
                 DrainStep::Standby { since: cx.now }
             }
             DrainStep::Standby { since } => {
-                if !cx.stands_by() && (lone.is_some() || elapsed(cx.now, *since) < STANDBY_LIMIT) {
+                if !cx.stands_by() && (lone.is_some() || elapsed(cx.now, *since) < STANDBY_TIMEOUT)
+                {
                     cx.command_standby();
                     return None;
                 }
@@ -208,10 +209,12 @@ impl Drain {
                 self.account = self.proven_since.and_then(|since| last_account(cx, since));
                 DrainStep::Engine
             }
-            DrainStep::Engine if cx.stop(ProcessName::Engine, ENGINE_GRACE) => DrainStep::Store,
+            DrainStep::Engine if cx.stop(ProcessName::Engine, ENGINE_GRACE_PERIOD) => {
+                DrainStep::Store
+            }
             DrainStep::Store => {
                 cx.outbox.withdraw();
-                if !cx.stop(ProcessName::Store, STORE_GRACE) {
+                if !cx.stop(ProcessName::Store, STORE_GRACE_PERIOD) {
                     return None;
                 }
                 cx.outbox.abandon();
@@ -285,9 +288,9 @@ impl ClientDrain {
     }
 
     /// Whether clients have stopped sending requests. The request count must be unchanged for
-    /// [`QUIET`]. If the engine counts open requests, there must also be none.
+    /// [`QUIET_WINDOW`]. If the engine counts open requests, there must also be none.
     pub(crate) fn poll(&mut self, cx: &Context) -> bool {
-        if elapsed(cx.now, self.since) >= QUIET_LIMIT || !cx.engine_process.is_up() {
+        if elapsed(cx.now, self.since) >= CLIENT_DRAIN_TIMEOUT || !cx.engine_process.is_up() {
             return true;
         }
         let Some(info) = cx.engine.last() else {
@@ -298,7 +301,7 @@ impl ClientDrain {
             Some((count, at)) if count == info.client_requests => Some((count, at)),
             _ => Some((info.client_requests, cx.now)),
         };
-        matches!(self.still, Some((_, at)) if elapsed(cx.now, at) >= QUIET)
+        matches!(self.still, Some((_, at)) if elapsed(cx.now, at) >= QUIET_WINDOW)
     }
 }
 

@@ -16,7 +16,7 @@ use crate::event::DonorObservation;
 
 /// A replica counts as down after it has been unreachable for this long. Engines that have just
 /// started need a moment to connect to each other.
-const AWAY_SECONDS: u64 = 5;
+const UNREACHABLE_THRESHOLD_SECONDS: u64 = 5;
 
 /// The log position in the store's files, if the node can take part with it in an election of a
 /// durable ring.
@@ -84,7 +84,7 @@ pub(crate) fn followers_elect(
         && donor.accepted.is_some_and(was_unproven_before)
         && donor.order.as_ref().is_some_and(|it| {
             it.unheard_seconds
-                .is_none_or(|seconds| seconds < AWAY_SECONDS)
+                .is_none_or(|seconds| seconds < UNREACHABLE_THRESHOLD_SECONDS)
         })
 }
 

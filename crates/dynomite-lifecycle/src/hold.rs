@@ -22,7 +22,7 @@
 use std::time::Duration;
 
 use crate::context::Context;
-use crate::drain::{ClientDrain, ENGINE_GRACE};
+use crate::drain::{ClientDrain, ENGINE_GRACE_PERIOD};
 use crate::event::{ProcessCall, ProcessName};
 use crate::proof::{Next, OpeningCause, breach};
 use crate::reason;
@@ -30,7 +30,7 @@ use crate::record::{ProofRecord, Stopped};
 use crate::warm_up::give_up_proof;
 
 /// How long the store gets to save its data.
-const STORE_GRACE: Duration = Duration::from_secs(20);
+const STORE_GRACE_PERIOD: Duration = Duration::from_secs(20);
 
 /// The steps of a hold, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -144,8 +144,8 @@ pub(crate) fn handle_rest_call(cx: &mut Context, call: ProcessCall, by: String) 
 
 pub(crate) fn keep_down(cx: &mut Context, name: ProcessName) {
     let grace = match name {
-        ProcessName::Store => STORE_GRACE,
-        ProcessName::Engine => ENGINE_GRACE,
+        ProcessName::Store => STORE_GRACE_PERIOD,
+        ProcessName::Engine => ENGINE_GRACE_PERIOD,
     };
     cx.stop(name, grace);
 }

@@ -141,7 +141,7 @@ mod warm_up;
 pub use access::{gets_peer_certificate, keep_access};
 pub use archive::{ArchiveDuty, ArchiveOutcome, ArchiveRole, ArchiveStep};
 pub use comparison::{
-    Comparison, Difference, SETTLE, Verdict, has_majority, leader_has_written, merge_source,
+    Comparison, Difference, SETTLE_DELAY, Verdict, has_majority, leader_has_written, merge_source,
     repairable, same, settle_time, unchanged, verdict, verdict_with_leader, vote_without_key,
 };
 pub use copy_memory::{NoRoomForCopy, buffer_limit, room_for_copy};

@@ -13,7 +13,7 @@ use crate::event::CommandId;
 use crate::time::elapsed;
 
 /// A command without an answer after this time has failed. The sidecar's own timeouts are shorter.
-pub(crate) const COMMAND_LIMIT: Duration = Duration::from_secs(10);
+pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 const REMEDIES_REPORTED: usize = 4;
 
@@ -90,7 +90,7 @@ impl Outbox {
 
     pub(crate) fn timed_out(&self, now: Timestamp) -> Option<CommandId> {
         let in_flight = self.in_flight.as_ref()?;
-        (elapsed(now, in_flight.since) >= COMMAND_LIMIT).then_some(in_flight.id)
+        (elapsed(now, in_flight.since) >= COMMAND_TIMEOUT).then_some(in_flight.id)
     }
 
     pub(crate) fn is_busy(&self) -> bool {

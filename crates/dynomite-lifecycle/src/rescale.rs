@@ -12,17 +12,17 @@ use jiff::Timestamp;
 use crate::context::Context;
 use crate::effect::{Addressee, Command};
 use crate::event::{CommandId, EngineObservation};
-use crate::outbox::COMMAND_LIMIT;
+use crate::outbox::COMMAND_TIMEOUT;
 use crate::process::complains;
 use crate::reason;
 use crate::record::ProofRecord;
 use crate::time::{after, elapsed};
 
 /// The backoff before a failed write of the ring map is retried.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// How long until moved keys are in the append-only file. A replica that keeps up lags by a second
 /// at most, and syncs that file every second.
-const SYNC_TIME: Duration = Duration::from_secs(2);
+const SYNC_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rescale {
@@ -116,13 +116,13 @@ impl Rescale {
         if is_due && let Some(map) = held.clone() {
             let id = cx.outbox.issue(cx.record.sync());
             self.writing = Some((id, map));
-            self.write_at = after(cx.now, COMMAND_LIMIT);
+            self.write_at = after(cx.now, COMMAND_TIMEOUT);
         }
     }
 
     pub(crate) fn handle_not_saved(&mut self, cx: &mut Context, why: &str) {
         self.writing = None;
-        self.write_at = after(cx.now, RETRY_PAUSE);
+        self.write_at = after(cx.now, RETRY_BACKOFF);
         let message = format!(
             "the ring map could not be written to disk ({why}); check that the data volume has space"
         );
@@ -163,7 +163,7 @@ fn next_save_step(cx: &mut Context, step: Option<SaveStep>) -> Option<SaveStep> 
     }
     match (step, cx.record.persistence()) {
         (Some(SaveStep::Saved), _) | (_, Persistence::None) => Some(SaveStep::Saved),
-        (Some(SaveStep::Syncing { since }), _) if elapsed(cx.now, since) < SYNC_TIME => None,
+        (Some(SaveStep::Syncing { since }), _) if elapsed(cx.now, since) < SYNC_DELAY => None,
         // After a warm-up, the file has the data only once it is rewritten.
         (Some(SaveStep::Syncing { .. }), Persistence::Aof) => {
             cx.record.before.then_some(SaveStep::Saved)

@@ -52,7 +52,7 @@ pub(crate) struct Settings {
 }
 
 /// The backoff before an unconfirmed setting is sent again.
-const SETTING_RETRY: Duration = Duration::from_secs(2);
+const SETTING_RETRY_BACKOFF: Duration = Duration::from_secs(2);
 
 /// The store's name for its memory limit.
 const MAX_MEMORY: &str = "maxmemory";
@@ -225,7 +225,7 @@ impl Settings {
             .into_iter()
             .filter(|(name, value)| {
                 let is_due = match self.unanswered.get(*name) {
-                    Some(since) => elapsed(cx.now, *since) >= SETTING_RETRY,
+                    Some(since) => elapsed(cx.now, *since) >= SETTING_RETRY_BACKOFF,
                     None => in_force(cx, name).as_ref() != Some(value),
                 };
                 // The engine assumes that a store which syncs every write has intact files. So

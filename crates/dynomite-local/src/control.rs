@@ -11,13 +11,13 @@ use dynomite_api::contract::{Grant, NodeReport};
 
 use crate::foreground::say;
 
-const PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long to wait for a supervisor to carry out a request, or for nodes to respond after they
 /// start.
-const PATIENCE: Duration = Duration::from_secs(15);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long to wait for a supervisor that was launched a moment ago to start running.
-const STARTS_WITHIN: Duration = Duration::from_secs(3);
+const SUPERVISOR_START_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Polls the condition until it is true or `limit` has passed. Returns whether it became true.
 fn holds_within(limit: Duration, mut holds: impl FnMut() -> bool) -> bool {
@@ -26,7 +26,7 @@ fn holds_within(limit: Duration, mut holds: impl FnMut() -> bool) -> bool {
         if begun.elapsed() >= limit {
             return false;
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
     true
 }
@@ -126,7 +126,7 @@ fn ask(
         node.set_asked(request, is_asked)?;
     }
     ensure!(
-        holds_within(PATIENCE, || nodes.iter().all(&is_done)),
+        holds_within(REQUEST_TIMEOUT, || nodes.iter().all(&is_done)),
         "the ring has not carried out the request: see the output of `dynomite-local start`"
     );
     Ok(())
@@ -171,15 +171,18 @@ pub(crate) fn may_stop(node: &NodeDir, wait_seconds: u32) -> Result<()> {
 pub(crate) fn serve(node: &NodeDir, accepts_loss: bool) -> Result<()> {
     let name = node.name();
     ensure!(
-        holds_within(STARTS_WITHIN, || node.is_running()),
+        holds_within(SUPERVISOR_START_TIMEOUT, || node.is_running()),
         "{name} does not run here: start it with `dynomite-local node`"
     );
     let mut replicas = Replicas::of(node);
     let has_all = |it: &Replicas| !matches!(it.verdict(node, false), Verdict::Missing(_));
     if !has_all(&replicas) {
         // Wait even with `--accept-loss`, because the replicas may still be starting.
-        eprintln!("Waiting up to {} s for all replicas.", PATIENCE.as_secs());
-        holds_within(PATIENCE, || {
+        eprintln!(
+            "Waiting up to {} s for all replicas.",
+            REQUEST_TIMEOUT.as_secs()
+        );
+        holds_within(REQUEST_TIMEOUT, || {
             replicas = Replicas::of(node);
             has_all(&replicas)
         });
@@ -194,7 +197,7 @@ pub(crate) fn serve(node: &NodeDir, accepts_loss: bool) -> Result<()> {
             replicas.grant(node, |pod_uid| Grant::AcceptLocal { pod_uid })?;
             let is_ready = || report::of(node).is_some_and(|it| it.ready);
             ensure!(
-                holds_within(PATIENCE, is_ready),
+                holds_within(REQUEST_TIMEOUT, is_ready),
                 "{name} has the permission, but does not serve yet: see its log"
             );
             say(&format!("{name} serves, and its replicas copy it."));

@@ -13,13 +13,13 @@ use dynomite_api::contract::StoreKind;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 /// The intervals for polling the nodes: short while any node does not serve, and longer otherwise.
-const BUSY_PAUSE: Duration = Duration::from_millis(50);
-const CALM_PAUSE: Duration = Duration::from_millis(250);
+const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const CALM_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// State changes are not printed for this long after the start. A normal start is faster, and its
 /// steps are of no interest.
-const QUIET_START: Duration = Duration::from_secs(5);
+const QUIET_START_WINDOW: Duration = Duration::from_secs(5);
 /// A problem is printed once it has lasted this long.
-const EXPLAINED_AFTER: Duration = Duration::from_secs(5);
+const EXPLANATION_DELAY: Duration = Duration::from_secs(5);
 
 pub(crate) fn run(start: impl FnOnce() -> Result<Supervisor>) -> Result<()> {
     let begun = Instant::now();
@@ -34,7 +34,7 @@ pub(crate) fn run(start: impl FnOnce() -> Result<Supervisor>) -> Result<()> {
     supervisor.terminate();
     let stopping = Instant::now();
     while !supervisor.has_ended() {
-        sleep(BUSY_PAUSE);
+        sleep(BUSY_POLL_INTERVAL);
         // Ignore a second signal within the first second: a closing terminal or the `timeout`
         // command may send its signal twice.
         if is_signalled() && stopping.elapsed() > Duration::from_secs(1) {
@@ -64,7 +64,7 @@ fn watch(
             }
         }
         let all_serve = supervisor.all_serve();
-        let is_shown = has_served || begun.elapsed() > QUIET_START;
+        let is_shown = has_served || begun.elapsed() > QUIET_START_WINDOW;
         for ((state, trouble), (node, report)) in printed.iter_mut().zip(supervisor.nodes()) {
             let (name, now) = (node.name(), report::state(node, report));
             if is_shown && *state != now {
@@ -86,7 +86,11 @@ fn watch(
         if all_serve && !std::mem::replace(&mut has_served, true) {
             say(&welcome(supervisor, begun.elapsed()));
         }
-        sleep(if all_serve { CALM_PAUSE } else { BUSY_PAUSE });
+        sleep(if all_serve {
+            CALM_POLL_INTERVAL
+        } else {
+            BUSY_POLL_INTERVAL
+        });
     }
     Ok(())
 }
@@ -114,7 +118,7 @@ impl Trouble {
                 ..Self::new()
             };
         }
-        self.since.elapsed() > EXPLAINED_AFTER && !std::mem::replace(&mut self.is_printed, true)
+        self.since.elapsed() > EXPLANATION_DELAY && !std::mem::replace(&mut self.is_printed, true)
     }
 }
 

@@ -16,7 +16,7 @@ use crate::node_dir::{DESIRED, Link};
 use crate::{Launcher, NodeDir, Programs};
 
 /// Seconds that a node gets to save its data. systemd kills a service after 90.
-const GRACE: &str = "75";
+const GRACE_PERIOD_SECONDS: &str = "75";
 const RUN_DIR_PREFIX: &str = "dynomite-run-";
 
 /// The processes of a node. Each has a launcher, as in the containers of a pod.
@@ -144,7 +144,7 @@ fn command(process: NodeProcess, dir: &NodeDir, run_dir: &Path, programs: &Progr
         command.args(programs.module_options());
     }
     command
-        .args(["--end-with-parent", "--grace", GRACE, "--"])
+        .args(["--end-with-parent", "--grace", GRACE_PERIOD_SECONDS, "--"])
         .current_dir(dir.path());
     let site = dir.site();
     match process {

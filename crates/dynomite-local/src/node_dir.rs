@@ -32,7 +32,7 @@ const DISTRUST: &str = "distrust:";
 const SUPERVISOR_LOCK: &str = "supervisor.lock";
 const PROCESSES_LOCK: &str = "processes.lock";
 /// How long to wait for the processes of a killed supervisor to exit.
-const STOPPED_WITHIN: Duration = Duration::from_secs(90);
+const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A symlink to a path outside the node's directory. The node uses it to remember that path from
 /// one start to the next.
@@ -240,7 +240,7 @@ impl NodeDir {
     /// still shutting down.
     pub(crate) fn lock(&self) -> Result<Locks> {
         let shown = self.path.display();
-        let take = |name: &str, patience: Duration| -> Result<File> {
+        let take = |name: &str, timeout: Duration| -> Result<File> {
             let cannot = || format!("cannot lock {shown}");
             let lock = File::create(self.path.join(name)).with_context(cannot)?;
             let begun = Instant::now();
@@ -249,7 +249,7 @@ impl NodeDir {
                     Ok(()) => return Ok(lock),
                     Err(TryLockError::Error(error)) => return Err(error).with_context(cannot),
                     Err(TryLockError::WouldBlock) => ensure!(
-                        begun.elapsed() < patience,
+                        begun.elapsed() < timeout,
                         "the node in {shown} already runs: use it, or stop it first"
                     ),
                 }
@@ -259,7 +259,7 @@ impl NodeDir {
         Ok(Locks {
             // `is_running` holds this lock for a moment.
             _supervisor: take(SUPERVISOR_LOCK, Duration::from_millis(200))?,
-            processes: take(PROCESSES_LOCK, STOPPED_WITHIN)?,
+            processes: take(PROCESSES_LOCK, STOP_TIMEOUT)?,
         })
     }
 

@@ -19,7 +19,7 @@ use crate::{NodeDir, report};
 
 /// How many seconds to wait for the other replicas when a majority already has volumes with all
 /// confirmed writes. The wait may avoid a full copy.
-const GRACE_SECONDS: u32 = 10;
+const GRACE_PERIOD_SECONDS: u32 = 10;
 
 /// The replicas of one token, each with its name and its report.
 pub struct Replicas(Vec<(String, Option<NodeReport>)>);
@@ -80,8 +80,8 @@ impl Replicas {
         let seconds = match node.desired().order {
             DesiredWriteOrder::One {
                 wait_seconds: Some(wait),
-            } => wait.min(GRACE_SECONDS),
-            _ => GRACE_SECONDS,
+            } => wait.min(GRACE_PERIOD_SECONDS),
+            _ => GRACE_PERIOD_SECONDS,
         };
         let grace = SignedDuration::from_secs(seconds.into());
         self.decide(

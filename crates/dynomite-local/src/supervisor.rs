@@ -15,7 +15,7 @@ use crate::{NodeDir, NodeProcess, Output, Programs, Request, report};
 
 /// A launcher that exits within this time after its start counts as unable to start, and is not
 /// restarted.
-const STARTED_AFTER: Duration = Duration::from_secs(1);
+const FAILED_START_WINDOW: Duration = Duration::from_secs(1);
 
 /// All nodes are killed when this is dropped.
 pub struct Supervisor {
@@ -145,7 +145,7 @@ impl Supervised {
             && let Some(process) = running.ended().first()
         {
             ensure!(
-                since.elapsed() > STARTED_AFTER,
+                since.elapsed() > FAILED_START_WINDOW,
                 "the {} of {} cannot start: see its log, {}",
                 process.name(),
                 self.dir.name(),

@@ -28,14 +28,14 @@ use crate::certificates::cache::CertificateCache;
 use crate::context::Context;
 
 /// How often the objects are read for a ring whose spec uses any of them.
-pub(crate) const IN_USE: Duration = Duration::from_mins(1);
+pub(crate) const IN_USE_POLL_INTERVAL: Duration = Duration::from_mins(1);
 /// How often they are read for any other ring.
-const AT_REST: Duration = Duration::from_hours(1);
+const UNUSED_POLL_INTERVAL: Duration = Duration::from_hours(1);
 /// The shortest polling interval while the plan waits for one of the objects. The interval grows
 /// the longer the plan waits.
-const AWAITED: Duration = Duration::from_secs(1);
+const MIN_AWAITED_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the reads of a credential may fail before the status says so.
-const UNREADABLE: Duration = Duration::from_secs(30);
+const UNREADABLE_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// The objects of one ring as they were last read or written.
 #[derive(Debug, Default)]
@@ -62,7 +62,7 @@ impl AccessCache {
 
     /// Records the result of a read. The last content stays in use while the API server is
     /// unreachable. But a credential may have been revoked meanwhile, so it becomes unknown after
-    /// [`UNREADABLE`].
+    /// [`UNREADABLE_GRACE_PERIOD`].
     fn take(
         &mut self,
         name: &SourceName,
@@ -77,7 +77,8 @@ impl AccessCache {
             }
             Err(why) => {
                 let since = *self.failing_since.entry(name.clone()).or_insert(now);
-                let is_outdated = is_credential && now.duration_since(since) >= UNREADABLE;
+                let is_outdated =
+                    is_credential && now.duration_since(since) >= UNREADABLE_GRACE_PERIOD;
                 if !is_outdated && self.objects.get(name).is_some_and(exists) {
                     return;
                 }
@@ -90,9 +91,13 @@ impl AccessCache {
     fn is_due(&self, cluster: &Cluster, now: Instant) -> bool {
         let is_in_use =
             cluster.has_access() || cluster.has_gateway() || cluster.spec.network_policy.is_some();
-        let longest = if is_in_use { IN_USE } else { AT_REST };
+        let longest = if is_in_use {
+            IN_USE_POLL_INTERVAL
+        } else {
+            UNUSED_POLL_INTERVAL
+        };
         let pause = self.awaited_since.map_or(longest, |since| {
-            (now.duration_since(since) / 4).clamp(AWAITED, longest)
+            (now.duration_since(since) / 4).clamp(MIN_AWAITED_POLL_INTERVAL, longest)
         });
         self.read
             .as_ref()
@@ -330,7 +335,12 @@ mod tests {
             let mut is_known_after = |minutes: u32, can_read: bool| {
                 let read = can_read.then(|| Some(SourceObject::default()));
                 let read = read.ok_or_else(|| "forbidden".to_owned());
-                cache.take(&name, read, is_credential, begin + IN_USE * minutes);
+                cache.take(
+                    &name,
+                    read,
+                    is_credential,
+                    begin + IN_USE_POLL_INTERVAL * minutes,
+                );
                 exists(&cache.objects[&name])
             };
             assert!(is_known_after(0, true) && is_known_after(1, false));

@@ -12,7 +12,7 @@ use crate::api::replies::ApiReplies;
 use crate::backup::credentials::CredentialCache;
 use crate::backup::tasks::BucketTasks;
 use crate::certificates::cache::CertificateCache;
-use crate::nodes::polling::Pauses;
+use crate::nodes::polling::PollBackoffs;
 use crate::nodes::refusals::Refusals;
 use crate::pace::Pace;
 use crate::remotes::Remotes;
@@ -29,8 +29,8 @@ pub struct Memory {
     /// The Secrets and other objects that configure access control.
     pub access: AccessCache,
     /// Since when each node has been unreachable, and since when the plan has been waiting.
-    pub patience: GracePeriods,
-    pub pauses: Pauses,
+    pub grace_periods: GracePeriods,
+    pub poll_backoffs: PollBackoffs,
     /// Objects without our label that occupy names which the ring needs.
     pub strangers: BTreeMap<(ObjectKind, String), (Instant, Object)>,
     /// The volumes that were read, and when.

@@ -17,7 +17,7 @@ const AT_ONCE: usize = 24;
 /// How many of those clusters may be healthy, so that an unhealthy ring always finds a free slot.
 const WELL_AT_ONCE: usize = 8;
 /// Changes within this time cause one reconcile.
-const DEBOUNCE: Duration = Duration::from_millis(10);
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(10);
 
 /// The priority of a cluster, highest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -125,7 +125,7 @@ pub struct Queue {
 
 impl Queue {
     pub fn push(&self, cluster: ClusterKey, need: Priority) {
-        let at = Instant::now() + DEBOUNCE;
+        let at = Instant::now() + DEBOUNCE_DELAY;
         lock(&self.order).add(cluster, Turn { at, need });
         self.woken.notify_one();
     }
@@ -207,7 +207,7 @@ mod tests {
         assert!(queue.begin().now_or_never().is_none());
         // A cluster that is enqueued during its reconcile runs once more, but not concurrently.
         queue.push(key("ring"), Priority::Nothing);
-        tokio::time::sleep(DEBOUNCE).await;
+        tokio::time::sleep(DEBOUNCE_DELAY).await;
         assert!(queue.begin().now_or_never().is_none());
         queue.end(
             key("ring"),

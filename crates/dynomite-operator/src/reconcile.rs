@@ -30,12 +30,12 @@ use crate::queue::Priority;
 use crate::status::{self, publish};
 
 /// The requeue interval while this operator is not the leader.
-const FOLLOWER_LOOK: Duration = Duration::from_secs(15);
+const NOT_LEADER_REQUEUE_INTERVAL: Duration = Duration::from_secs(15);
 /// The requeue interval of a cluster with an invalid spec, while backups or restores wait for it.
-const BLOCKED_LOOK: Duration = Duration::from_mins(1);
+const INVALID_SPEC_REQUEUE_INTERVAL: Duration = Duration::from_mins(1);
 /// The requeue interval while the cache of a cluster's objects is incomplete, or its namespace is
 /// being deleted.
-const HIDDEN_LOOK: Duration = Duration::from_secs(15);
+const SKIPPED_REQUEUE_INTERVAL: Duration = Duration::from_secs(15);
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReconcileError {
@@ -98,7 +98,7 @@ impl Reconciler {
         let watches = &self.ctx.watches;
         let pause = match watches.clusters.get(&key.namespace, &key.name) {
             Some(resource) => match self.reconcile(&resource).await {
-                Ok(pause) => Some(pause),
+                Ok(requeue_after) => Some(requeue_after),
                 Err(error) => self.error_policy(&key, &error),
             },
             None => self.clean_up(&key).await,
@@ -110,7 +110,7 @@ impl Reconciler {
     pub async fn reconcile(&self, resource: &DynomiteCluster) -> Result<Duration, ReconcileError> {
         let (ctx, key) = (&self.ctx, ClusterKey::of_self(resource).unwrap_or_default());
         if !is_seen(ctx, &key, resource) {
-            return Ok(HIDDEN_LOOK);
+            return Ok(SKIPPED_REQUEUE_INTERVAL);
         }
         let begun = Instant::now();
         let memory = Arc::clone(lock(&self.memories).entry(key.clone()).or_default());
@@ -141,12 +141,12 @@ impl Reconciler {
     /// occasional requeue costs nothing, because the reconcile stops at the leadership check.
     fn error_policy(&self, cluster: &ClusterKey, error: &ReconcileError) -> Option<Duration> {
         match error {
-            ReconcileError::NotLeader => Some(FOLLOWER_LOOK),
+            ReconcileError::NotLeader => Some(NOT_LEADER_REQUEUE_INTERVAL),
             ReconcileError::Invalid(violations) => {
                 tracing::warn!(%cluster, %violations, "the resource is invalid");
                 // Requeue while backups or restores wait for a valid spec, so that they can time
                 // out.
-                dependents::any_pending(&self.ctx, cluster).then_some(BLOCKED_LOOK)
+                dependents::any_pending(&self.ctx, cluster).then_some(INVALID_SPEC_REQUEUE_INTERVAL)
             }
             ReconcileError::Publish(_) | ReconcileError::Panicked(_) => {
                 tracing::error!(%cluster, %error, "reconcile failed");
@@ -248,7 +248,7 @@ async fn reconcile_once(
     // The namespace is being deleted. Kubernetes deletes this resource next, and every action fails
     // until then.
     if !cluster.deleting && memory.namespace_leaves {
-        return Ok((Went::Waited, HIDDEN_LOOK));
+        return Ok((Went::Waited, SKIPPED_REQUEUE_INTERVAL));
     }
     let mut applied = apply(ctx, memory, resource, &cluster, &plan.actions).await;
     let mut failures = applied.outcome.failures.iter();
@@ -261,8 +261,8 @@ async fn reconcile_once(
         Instant::now(),
     )
     .await;
-    memory.patience.note(&observed, &plan, ctx.now());
-    applied.outcome.patience = Some(memory.patience.clone());
+    memory.grace_periods.note(&observed, &plan, ctx.now());
+    applied.outcome.grace_periods = Some(memory.grace_periods.clone());
     let previous = resource.status.as_ref();
     let outcome = &applied.outcome;
     let status = status(&cluster, &observed, &plan, previous, outcome, ctx.now());
@@ -287,7 +287,7 @@ async fn reconcile_once(
     let wake_at = plan
         .wake_at
         .into_iter()
-        .chain(memory.patience.next(ctx.now()));
+        .chain(memory.grace_periods.next(ctx.now()));
     Ok((went, until_wake(wake_at.min(), pause, ctx)))
 }
 
@@ -308,12 +308,12 @@ fn went(plan: &Plan, applied: &Applied) -> Went {
 }
 
 /// The requeue delay, shortened if the plan needs a reconcile before then.
-fn until_wake(wake_at: Option<Timestamp>, pause: Duration, ctx: &Context) -> Duration {
+fn until_wake(wake_at: Option<Timestamp>, requeue_after: Duration, ctx: &Context) -> Duration {
     let Some(wake_at) = wake_at else {
-        return pause;
+        return requeue_after;
     };
     let until = wake_at.duration_since(ctx.now());
-    Duration::try_from(until).map_or(Duration::ZERO, |until| until.min(pause))
+    Duration::try_from(until).map_or(Duration::ZERO, |until| until.min(requeue_after))
 }
 
 impl Went {

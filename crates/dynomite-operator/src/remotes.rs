@@ -27,13 +27,13 @@ use crate::locks::lock;
 
 /// The polling interval of a datacenter that answers. It is slightly shorter than a
 /// settled cluster's reconcile interval, so that every reconcile polls.
-pub(crate) const EVERY: Duration = Duration::from_secs(4);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(4);
 /// The longest backoff after failed requests.
-const PAUSE_MAX: Duration = Duration::from_mins(1);
+const MAX_POLL_BACKOFF: Duration = Duration::from_mins(1);
 /// The timeout of a request, from name resolution to the last byte.
-const DEADLINE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The connect timeout for one address; a name may have several.
-const CONNECT: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How many addresses of a name are tried.
 const ADDRESSES_MAX: usize = 4;
 /// The largest answer in bytes. Each node takes a few hundred.
@@ -65,7 +65,7 @@ impl Remotes {
             let (remotes, watches) = (self.clone(), Arc::clone(&ctx.watches));
             let key = ClusterKey::of(cluster);
             tokio::spawn(async move {
-                let answer = ask(&url, &datacenter, is_unreachable, DEADLINE).await;
+                let answer = ask(&url, &datacenter, is_unreachable, REQUEST_TIMEOUT).await;
                 if remotes.note(&datacenter, &url, answer, Instant::now()) {
                     watches.wake(Some(key));
                 }
@@ -137,7 +137,7 @@ impl Remotes {
                 }
             }
         };
-        entry.next = now + doubled(EVERY, entry.failures, PAUSE_MAX);
+        entry.next = now + doubled(POLL_INTERVAL, entry.failures, MAX_POLL_BACKOFF);
         let is_new = before.as_ref() != Some(&described);
         entry.described = Some(described);
         is_new
@@ -215,7 +215,7 @@ async fn connect(url: &DescribeUrl, refused: fn(&IpAddr) -> bool) -> Result<TcpS
     }
     let mut why = String::new();
     for address in allowed.into_iter().take(ADDRESSES_MAX) {
-        match tokio::time::timeout(CONNECT, TcpStream::connect(address)).await {
+        match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => why = format!("cannot connect: {}", error.kind()),
             Err(_) => "cannot connect: timed out".clone_into(&mut why),
@@ -287,7 +287,9 @@ mod tests {
     #[tokio::test]
     async fn a_datacenter_is_asked_as_dynomite_manager_was() {
         let (url, asked, _) = says(ok(&nodes("10.1.0.2"))).await;
-        let peers = ask(&url, "dc2", anywhere, DEADLINE).await.expect("nodes");
+        let peers = ask(&url, "dc2", anywhere, REQUEST_TIMEOUT)
+            .await
+            .expect("nodes");
         let address = peers[0].address.as_deref();
         assert_eq!((peers.len(), address), (1, Some("10.1.0.2")));
         let asked = asked.lock().expect("unpoisoned").clone();
@@ -318,7 +320,7 @@ mod tests {
             ("canary\r\n\r\n".to_owned(), "the connection broke"),
         ] {
             let (url, _, _) = says(answer).await;
-            let why = ask(&url, "dc2", anywhere, DEADLINE).await;
+            let why = ask(&url, "dc2", anywhere, REQUEST_TIMEOUT).await;
             let why = why.expect_err(words);
             assert!(why.contains(words) && !why.contains("canary"), "{why}");
         }
@@ -346,7 +348,7 @@ mod tests {
             "0.0.0.0",
         ] {
             url.host = host.to_owned();
-            let why = ask(&url, "dc2", is_unreachable, DEADLINE).await;
+            let why = ask(&url, "dc2", is_unreachable, REQUEST_TIMEOUT).await;
             let why = why.expect_err("it is this machine");
             assert!(why.contains("no other machine"), "{host}: {why}");
         }
@@ -379,25 +381,28 @@ mod tests {
         let due = remotes.due(&here, now);
         assert_eq!(due.len(), 1);
         let url = &due[0].1;
-        assert!(remotes.due(&here, now + DEADLINE).is_empty(), "it is asked");
+        assert!(
+            remotes.due(&here, now + REQUEST_TIMEOUT).is_empty(),
+            "it is asked"
+        );
         assert!(remotes.note("dc2", url, Err("away".to_owned()), now));
-        assert!(remotes.due(&here, now + EVERY).is_empty());
-        let later = now + 2 * EVERY;
+        assert!(remotes.due(&here, now + POLL_INTERVAL).is_empty());
+        let later = now + 2 * POLL_INTERVAL;
         assert_eq!(remotes.due(&here, later).len(), 1);
         assert!(
             !remotes.note("dc2", url, Err("away".to_owned()), later),
             "nothing new"
         );
         for i in 0..20 {
-            let at = later + i * PAUSE_MAX + PAUSE_MAX;
+            let at = later + i * MAX_POLL_BACKOFF + MAX_POLL_BACKOFF;
             assert_eq!(remotes.due(&here, at).len(), 1, "never given up");
             remotes.note("dc2", url, Err("away".to_owned()), at);
         }
-        let at = later + 40 * PAUSE_MAX;
+        let at = later + 40 * MAX_POLL_BACKOFF;
         remotes.due(&here, at);
         let peer = read_description(nodes("10.1.0.2").as_bytes(), "dc2");
         assert!(remotes.note("dc2", url, peer.clone(), at));
-        assert_eq!(remotes.due(&here, at + EVERY).len(), 1);
+        assert_eq!(remotes.due(&here, at + POLL_INTERVAL).len(), 1);
         // Neither a failure nor a new URL removes the known nodes.
         assert!(remotes.note("dc2", url, Err("away".to_owned()), at));
         let known = |remotes: &Remotes| remotes.lock()["dc2"].described.clone();

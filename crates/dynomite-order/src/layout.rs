@@ -11,7 +11,7 @@ use std::time::Duration;
 use dynomite_protocol::archive::Stamp;
 
 use crate::interface::{Config, Now};
-use crate::limits::STAMP_PAUSE;
+use crate::limits::IDLE_STAMP_INTERVAL;
 use crate::log::Entry;
 use crate::message::LayoutNote;
 use crate::store::EffectFormat;
@@ -72,7 +72,7 @@ impl Layout {
                 unix_millis,
                 layout,
             });
-            self.next_stamp = now.since_start + STAMP_PAUSE;
+            self.next_stamp = now.since_start + IDLE_STAMP_INTERVAL;
         }
     }
 }

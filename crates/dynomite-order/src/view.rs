@@ -10,7 +10,10 @@ use crate::follower::{Backfill, Lag};
 use crate::group::{Group, Peer, RoundTrips};
 use crate::interface::{Config, NodeId, Now, Protections};
 use crate::leader::Leader;
-use crate::limits::{ALONE, EARLIER_ENTRIES, LAGGING, MOST_PATIENCE, SILENT, SLOW_VOTE, TICK};
+use crate::limits::{
+    EARLIER_ENTRIES_TIMEOUT_TICKS, HEARTBEAT_TIMEOUT_TICKS, LAG_THRESHOLD,
+    MAX_ELECTION_TIMEOUT_TICKS, MAX_HEARTBEAT_TIMEOUT_TICKS, STALL_TIMEOUT_TICKS, TICK,
+};
 use crate::log::Log;
 use crate::message::PeerState;
 use crate::output::VolumeCondition;
@@ -69,7 +72,8 @@ impl View<'_> {
     pub(crate) fn is_available(&self) -> bool {
         let is_left_behind =
             || self.is_held_by_volume() && self.group.states().any(|it| it.leads().is_some());
-        let awaits_repair = self.is_damaged && self.election.ticks_leaderless() >= ALONE;
+        let awaits_repair =
+            self.is_damaged && self.election.ticks_leaderless() >= STALL_TIMEOUT_TICKS;
         self.config.serves
             && !self.life.is_lost()
             && !self.lag.is_too_far()
@@ -98,8 +102,8 @@ impl View<'_> {
     pub(crate) fn reaches_home(&self) -> bool {
         let source = self.role.reader().and_then(Reader::accepted_source);
         let channel = source.and_then(|it| self.remotes.get(it));
-        let patience = LAGGING.max(self.config.timeout);
-        channel.is_some_and(Channel::serves) && self.lag.was_in_sync_within(self.now, patience)
+        let lag_threshold = LAG_THRESHOLD.max(self.config.timeout);
+        channel.is_some_and(Channel::serves) && self.lag.was_in_sync_within(self.now, lag_threshold)
     }
 
     /// Whether this replica will confirm nothing until it has saved another hard state.
@@ -148,7 +152,10 @@ impl View<'_> {
     /// Whether this replica has been unable to vote or confirm for a second, because its hard state
     /// is not saved yet.
     pub(crate) fn is_held_by_volume(&self) -> bool {
-        let Some(volume) = self.volume.filter(|it| it.saving_ticks() >= ALONE) else {
+        let Some(volume) = self
+            .volume
+            .filter(|it| it.saving_ticks() >= STALL_TIMEOUT_TICKS)
+        else {
             return false;
         };
         match self.role {
@@ -240,7 +247,7 @@ impl View<'_> {
             && self.config.desired.is_some()
             && self.life.log().is_some_and(lacks)
             && !self.lag.was_ever_in_sync()
-            && self.election.ticks_leaderless() < EARLIER_ENTRIES
+            && self.election.ticks_leaderless() < EARLIER_ENTRIES_TIMEOUT_TICKS
     }
 
     pub(crate) fn is_fit(&self) -> bool {
@@ -294,25 +301,29 @@ impl View<'_> {
 
     /// Whether the majority has been missing for longer than an election takes.
     pub(crate) fn refuses_quorum(&self) -> bool {
-        self.election.ticks_without_majority() >= ALONE + self.patience() && !self.has_quorum()
+        self.election.ticks_without_majority()
+            >= STALL_TIMEOUT_TICKS + self.heartbeat_timeout_ticks()
+            && !self.has_quorum()
     }
 
     /// Whether requests at the ring's usual consistency levels fail here, or are about to. A
     /// coordinator then fails over to a replica that serves, if it can reach one.
     pub(crate) fn fails_requests(&self) -> bool {
         let needs_majority = self.config.reads_at_leader || self.config.writes_at_quorum;
-        let lacks_majority = self.election.ticks_without_majority() >= ALONE && !self.has_quorum();
-        let lacks_leader = self.role.is_waiting() && self.election.ticks_leaderless() >= 2 * ALONE;
+        let lacks_majority =
+            self.election.ticks_without_majority() >= STALL_TIMEOUT_TICKS && !self.has_quorum();
+        let lacks_leader =
+            self.role.is_waiting() && self.election.ticks_leaderless() >= 2 * STALL_TIMEOUT_TICKS;
         self.role.reader().is_none() && (needs_majority && lacks_majority || lacks_leader)
     }
 
     /// The current heartbeat timeout: ticks without a message after which a peer counts as
     /// unreachable.
-    pub(crate) fn patience(&self) -> u32 {
-        if self.workload.needs_patience(self.now) {
-            MOST_PATIENCE
+    pub(crate) fn heartbeat_timeout_ticks(&self) -> u32 {
+        if self.workload.needs_longer_timeout(self.now) {
+            MAX_HEARTBEAT_TIMEOUT_TICKS
         } else {
-            self.election.patience()
+            self.election.heartbeat_timeout_ticks()
         }
     }
 
@@ -322,7 +333,9 @@ impl View<'_> {
     pub(crate) fn election_ticks(&self) -> u32 {
         let round_trip = self.group.round_trip_to_majority(RoundTrips::shortest);
         let ticks = u32::try_from(3 * round_trip.as_millis() / TICK.as_millis());
-        ticks.map_or(SLOW_VOTE, |it| it.clamp(SILENT, SLOW_VOTE))
+        ticks.map_or(MAX_ELECTION_TIMEOUT_TICKS, |it| {
+            it.clamp(HEARTBEAT_TIMEOUT_TICKS, MAX_ELECTION_TIMEOUT_TICKS)
+        })
     }
 
     /// The requests that arrived before this time have timed out.

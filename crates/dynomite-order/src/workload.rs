@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use dynomite_protocol::limits::ENDLESS_SCRIPT;
+use dynomite_protocol::limits::ENDLESS_SCRIPT_THRESHOLD;
 
 use crate::interface::Now;
-use crate::limits::{MOST_PATIENCE, TICK};
+use crate::limits::{MAX_HEARTBEAT_TIMEOUT_TICKS, TICK};
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Workload {
@@ -30,14 +30,14 @@ impl Workload {
         self.worked_at.is_some_and(|at| now.since_start < at + time)
     }
 
-    pub(crate) fn needs_patience(&self, now: Now) -> bool {
-        self.has_worked_within(now, TICK * MOST_PATIENCE)
+    pub(crate) fn needs_longer_timeout(&self, now: Now) -> bool {
+        self.has_worked_within(now, TICK * MAX_HEARTBEAT_TIMEOUT_TICKS)
     }
 
     /// The requests that arrived before this time have timed out.
     pub(crate) fn timed_out_before(&self, now: Now, timeout: Duration) -> Duration {
         let wait = if self.has_worked_within(now, timeout) {
-            ENDLESS_SCRIPT + timeout
+            ENDLESS_SCRIPT_THRESHOLD + timeout
         } else {
             timeout
         };

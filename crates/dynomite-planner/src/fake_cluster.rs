@@ -41,7 +41,7 @@ pub(crate) use engines::Engines;
 /// The page of the manual that must explain every finding.
 const PAGE: &str = include_str!("../../../docs/runbooks/index.md");
 /// The maximum number of reconcile passes before the fake cluster must have settled.
-const PATIENCE: usize = 60;
+const MAX_SETTLE_PASSES: usize = 60;
 
 #[derive(Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "independent choices")]
@@ -311,7 +311,7 @@ impl FakeCluster {
 
     /// Runs passes until nothing is left to do.
     pub(crate) fn settle(&mut self) {
-        for _ in 0..PATIENCE {
+        for _ in 0..MAX_SETTLE_PASSES {
             let plan = self.pass();
             if plan.actions.is_empty() && plan.waits.iter().all(|w| w.wait.informs()) {
                 return;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// A script counts as endless when its store has answered `BUSY` for this long. The engine then
 /// steps down as leader, and the sidecar kills the script.
-pub const ENDLESS_SCRIPT: Duration = Duration::from_mins(1);
+pub const ENDLESS_SCRIPT_THRESHOLD: Duration = Duration::from_mins(1);
 
 /// Bytes of one request, all its arguments together, when nothing else is configured.
 ///

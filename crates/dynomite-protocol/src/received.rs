@@ -29,15 +29,15 @@ pub const MAX_GAPS: usize = 32;
 pub const MAX_SOURCES: usize = 4096;
 
 /// How long a disconnected coordinator is remembered.
-pub const SOURCE_KEPT: Duration = Duration::from_hours(24);
+pub const SOURCE_RETENTION: Duration = Duration::from_hours(24);
 
 /// How long a disconnected coordinator still counts when replicas are compared. This is shorter
-/// than `SOURCE_KEPT`, because nodes forget it at slightly different times, and that must not look
+/// than `SOURCE_RETENTION`, because nodes forget it at slightly different times, and that must not look
 /// like lost writes.
-pub const SOURCE_COMPARED: Duration = Duration::from_hours(12);
+pub const SOURCE_COMPARISON_WINDOW: Duration = Duration::from_hours(12);
 
 /// How long after it disconnects a coordinator may still have writes in flight.
-pub const SOURCE_JUST_GONE: Duration = Duration::from_mins(1);
+pub const SOURCE_IN_FLIGHT_WINDOW: Duration = Duration::from_mins(1);
 
 /// The writes that a node has received, by the incarnation of their coordinator. An incarnation is
 /// one run of an engine process.
@@ -173,7 +173,7 @@ impl Source {
     /// it.
     fn is_old(&self) -> bool {
         self.closed_seconds
-            .is_some_and(|seconds| seconds >= SOURCE_COMPARED.as_secs())
+            .is_some_and(|seconds| seconds >= SOURCE_COMPARISON_WINDOW.as_secs())
     }
 
     /// Counts the writes that `other` has and this source lacks: in gaps, and after `last`.
@@ -243,12 +243,12 @@ impl Received {
     /// in flight.
     ///
     /// A coordinator unknown here counts only if `other` is connected to it, or was within
-    /// [`SOURCE_JUST_GONE`]. This node may have forgotten an older coordinator.
+    /// [`SOURCE_IN_FLIGHT_WINDOW`]. This node may have forgotten an older coordinator.
     pub fn awaits(&self, other: &Self) -> u64 {
         if let (Some(own), Some(other)) = (&self.position, &other.position) {
             return own.lags(other);
         }
-        let just_gone = SOURCE_JUST_GONE.as_secs();
+        let just_gone = SOURCE_IN_FLIGHT_WINDOW.as_secs();
         let sources = other.sources.iter();
         let awaited = sources.map(
             |(incarnation, source)| match self.sources.get(incarnation) {
@@ -410,7 +410,7 @@ mod tests {
         for (closed, lacks) in [
             (None, 2),
             (Some(60), 2),
-            (Some(SOURCE_COMPARED.as_secs()), 0),
+            (Some(SOURCE_COMPARISON_WINDOW.as_secs()), 0),
         ] {
             other.source_mut("c").closed_seconds = closed;
             assert_eq!(Received::default().lacks(&other), lacks, "{closed:?}");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// A command's count is reset when the command has not been refused for this long.
-pub const REMEMBERED: Duration = Duration::from_hours(1);
+pub const REFUSAL_RETENTION: Duration = Duration::from_hours(1);
 
 /// The recent refusals of one command for one reason. It contains no key names, because it is shown
 /// in the status.

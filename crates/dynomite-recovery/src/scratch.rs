@@ -35,13 +35,13 @@ use dynomite_sidecar::store::{StoreBackups, connect};
 const NAME: &str = "scratch";
 
 /// How often the store is polled.
-pub(crate) const LOOK: Duration = Duration::from_millis(20);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long a store without data may take to start or to exit.
-const STORE_PATIENCE: Duration = Duration::from_mins(1);
+const STORE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long the store may take to shut down before it is killed.
-const GRACE: Duration = Duration::from_secs(2);
+const STOP_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 /// How many times the store may request a full sync. A store that cannot load the data would
 /// otherwise retry for ever.
@@ -133,7 +133,7 @@ impl Scratch {
         }
         let answer = work.await.unwrap_or_else(JobFailure::into_answer);
         self.gate.plays(None);
-        self.launcher.stop(GRACE);
+        self.launcher.stop(STOP_GRACE_PERIOD);
         restore_files::tidy(&self.site.restore_dir(), "");
         tracing::info!(
             ?answer,
@@ -171,10 +171,10 @@ impl Scratch {
     ) -> Result<(), JobFailure> {
         let mut process = self.process.clone();
         if process.borrow().running {
-            self.launcher.stop(GRACE);
+            self.launcher.stop(STOP_GRACE_PERIOD);
         }
         let ended = process.wait_for(|process| process.launcher && !process.running);
-        if tokio::time::timeout(STORE_PATIENCE, ended).await.is_err() {
+        if tokio::time::timeout(STORE_TIMEOUT, ended).await.is_err() {
             let message = if self.process.borrow().launcher {
                 "the scratch store does not exit"
             } else {
@@ -201,10 +201,10 @@ impl Scratch {
                 if running && connect(ConnectionAddr::Unix(socket.clone())).await.is_ok() {
                     return;
                 }
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        let began = tokio::time::timeout(STORE_PATIENCE, answers).await;
+        let began = tokio::time::timeout(STORE_TIMEOUT, answers).await;
         began.map_err(|_| {
             let exit = process.borrow().last_exit.clone();
             let message = format!("the scratch store does not answer; its last exit: {exit:?}");
@@ -269,7 +269,7 @@ impl Scratch {
                 );
                 return Err(JobFailure::permanent("NotLoaded", message));
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -30,7 +30,7 @@ use dynomite_sidecar::site::Site;
 use dynomite_sidecar::snapshot::SnapshotService;
 use dynomite_sidecar::{launch, secure_port, tunnel};
 
-const REPORT_EVERY: Duration = Duration::from_millis(500);
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs until the process gets `SIGTERM`.
 pub async fn main(site: Site) -> anyhow::Result<ExitCode> {
@@ -157,7 +157,7 @@ fn ended(process: &watch::Sender<ScratchProcess>, launcher: bool, how: String) {
 /// Keeps the report for the operator up to date: which credentials the sidecar has, and the
 /// progress of a replay.
 async fn report(snapshots: &SnapshotService, view: &watch::Sender<SidecarView>) {
-    let mut look = tokio::time::interval(REPORT_EVERY);
+    let mut look = tokio::time::interval(REPORT_INTERVAL);
     loop {
         look.tick().await;
         view.send_modify(|view| {

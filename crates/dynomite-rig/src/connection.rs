@@ -8,7 +8,7 @@ use std::path::Path;
 use rustls::{ClientConnection, SupportedProtocolVersion};
 use socket2::Socket;
 
-use crate::{Answer, Authority, Identity, PATIENCE, Reply};
+use crate::{Answer, Authority, Identity, Reply, WAIT_TIMEOUT};
 
 struct Stream {
     socket: Socket,
@@ -41,8 +41,8 @@ impl Connection {
     }
 
     fn over(socket: Socket) -> io::Result<Self> {
-        socket.set_read_timeout(Some(PATIENCE))?;
-        socket.set_write_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
+        socket.set_write_timeout(Some(WAIT_TIMEOUT))?;
         Ok(Self(BufReader::new(Stream { socket, tls: None })))
     }
 

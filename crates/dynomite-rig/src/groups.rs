@@ -10,7 +10,7 @@ use dynomite_protocol::rescale::{DesiredRescale, Move, MoveFailure, RescaleFacts
 use dynomite_protocol::ring_map::{Owners, RingMap};
 use dynomite_protocol::token::Token;
 
-use crate::patience::eventually_some;
+use crate::waiting::eventually_some;
 use crate::{Connection, Engine, Member, Ring, Shape, Store, eventually};
 
 /// At first, `OLD` owns all keys, and `NEW` owns no key.

@@ -11,9 +11,9 @@ use dynomite_protocol::access::AccessFacts;
 use dynomite_protocol::order::OrderFacts;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::patience::eventually_some;
 use crate::turn::Turn;
-use crate::{Addresses, Connection, PATIENCE, Provider, eventually};
+use crate::waiting::eventually_some;
+use crate::{Addresses, Connection, Provider, WAIT_TIMEOUT, eventually};
 
 /// The token of a ring with one node in each rack.
 pub const TOKEN: u32 = 1_383_429_731;
@@ -291,7 +291,7 @@ pub(crate) fn print_after_failure(log: &Path) {
 /// Sends a raw HTTP request, and reads until the server closes the connection.
 pub fn http(address: SocketAddr, request: &str) -> Option<String> {
     let mut stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).ok()?;
     stream.write_all(request.as_bytes()).ok()?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).ok()?;

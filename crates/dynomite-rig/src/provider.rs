@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// How long a request is held while the first seed list is not yet set. After a 503, an engine
 /// backs off for 250 ms, which would be most of a ring's startup time.
-const FIRST_LIST: Duration = Duration::from_millis(500);
+const FIRST_LIST_TIMEOUT: Duration = Duration::from_millis(500);
 const REFUSAL: &str = "HTTP/1.0 503 Service Unavailable\r\n\r\n";
 
 pub struct Provider {
@@ -26,7 +26,7 @@ impl Provider {
             let mut answer: Option<String> = None;
             for mut stream in listener.incoming().flatten() {
                 let asked = stream.read(&mut [0; 1024]);
-                answer = answer.or_else(|| updates.recv_timeout(FIRST_LIST).ok());
+                answer = answer.or_else(|| updates.recv_timeout(FIRST_LIST_TIMEOUT).ok());
                 loop {
                     match updates.try_recv() {
                         Ok(newer) => answer = Some(newer),

@@ -15,7 +15,7 @@ use socket2::{SockAddr, Socket, Type};
 
 use crate::Addresses;
 
-const REDIAL_PAUSE: Duration = Duration::from_millis(50);
+const RECONNECT_BACKOFF: Duration = Duration::from_millis(50);
 
 #[derive(Default)]
 struct State {
@@ -134,7 +134,7 @@ impl Relay {
                 if let Some((near, far)) = open(near.0, far.1).zip(open(far.0, near.1)) {
                     join(near, far, delay, &own).join().unwrap();
                 }
-                thread::sleep(REDIAL_PAUSE);
+                thread::sleep(RECONNECT_BACKOFF);
             }
         });
         Self {

@@ -21,9 +21,9 @@ use dynomite_protocol::seeds::QUORUM_RACKS_HEADER;
 use dynomite_protocol::token::Token;
 use rustix::process::{Pid, Signal};
 
-use crate::patience::eventually_some;
 use crate::store::port_for;
 use crate::stores::{is_kvrocks, is_memcached};
+use crate::waiting::eventually_some;
 use crate::{
     Connection, Dir, Engine, Node, NodeConfig, Relay, Reply, Shape, Store, clock, digest,
     eventually, free_port, usage,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use dynomite_protocol::home::DesiredHome;
 
-use crate::{PATIENCE, TOKEN};
+use crate::{TOKEN, WAIT_TIMEOUT};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Storage {
@@ -63,7 +63,7 @@ impl Shape {
             storage: Storage::Memory,
             has_store_relays: false,
             seeds_interval: Duration::from_millis(250),
-            timeout: Duration::from_secs(PATIENCE.as_secs() / 2),
+            timeout: Duration::from_secs(WAIT_TIMEOUT.as_secs() / 2),
             settings: "",
         }
     }

@@ -13,8 +13,8 @@ use dynomite_protocol::order::{OrderFacts, OrderPosition};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::node::print_after_failure;
-use crate::patience::eventually_some;
 use crate::turn::Turn;
+use crate::waiting::eventually_some;
 use crate::{Addresses, Connection, Dir, Disk, SmallVolume, eventually, http, secure_port};
 
 /// Three racks, whose nodes are numbered rack after rack.

@@ -9,8 +9,8 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::Pid;
 
 use crate::node::print_after_failure;
-use crate::patience::eventually_some;
 use crate::stores::{is_kvrocks, is_memcached, is_redis_6};
+use crate::waiting::eventually_some;
 use crate::{Connection, free_port};
 
 /// The limit of a store's output buffer for a replica. It is the smallest value that the sidecar

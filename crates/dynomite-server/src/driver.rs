@@ -45,7 +45,7 @@ use crate::background::Polls;
 use crate::clock::Clock;
 use crate::driver_event::{ClearLinkTo, DriverEvent, EventSender};
 use crate::environment::{log_dir, settings};
-use crate::limits::{ACCEPTS_PER_TURN, DRAIN, MAX_EVENTS, MEET_PEERS};
+use crate::limits::{ACCEPTS_PER_TURN, DRAIN_TIMEOUT, MAX_EVENTS, MEET_PEERS_TIMEOUT};
 use crate::listener::{self, Listener};
 use crate::netflix_cipher::NetflixCipher;
 use crate::open_file_limit::ClientRoom;
@@ -503,7 +503,7 @@ impl Driver {
     /// wait in the kernel's listen backlog.
     fn let_clients_in(&mut self) -> io::Result<()> {
         let due = self.waiting_clients.take_if(|_| {
-            self.engine.has_met_its_peers() || self.clock.now().since_start >= MEET_PEERS
+            self.engine.has_met_its_peers() || self.clock.now().since_start >= MEET_PEERS_TIMEOUT
         });
         match due {
             Some(listener) => self.listeners.open(Party::At(Port::Clients), listener),
@@ -515,7 +515,7 @@ impl Driver {
     /// store to hand over leadership.
     fn begin_stop(&mut self, now: Now) {
         tracing::info!("stopping: open requests are finished first");
-        self.stop_by = Some(Instant::now() + DRAIN);
+        self.stop_by = Some(Instant::now() + DRAIN_TIMEOUT);
         for callers in CALLERS.into_iter().filter(|it| *it != Party::Store) {
             self.listeners.close(callers);
         }

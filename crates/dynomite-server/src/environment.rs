@@ -11,7 +11,7 @@ use dynomite_protocol::order::LOG_DIR_VARIABLE;
 
 use crate::admin::advertised_address;
 use crate::clock::Clock;
-use crate::limits::{DEFERRAL, MAX_THREADS};
+use crate::limits::{BATCH_DELAY, MAX_THREADS};
 use crate::open_file_limit;
 
 pub(crate) fn settings(config: &Config, clock: Clock) -> anyhow::Result<Settings> {
@@ -24,7 +24,7 @@ pub(crate) fn settings(config: &Config, clock: Clock) -> anyhow::Result<Settings
     }
     settings.ring = ring()?;
     settings.store_corrections = store_corrections()?;
-    settings.deferral = DEFERRAL;
+    settings.deferral = BATCH_DELAY;
     settings.max_clients = open_file_limit::make_room_for(settings.max_clients);
     Ok(settings)
 }

@@ -16,7 +16,7 @@ const NAME: &str = "ballot";
 /// The hard state is overwritten in place. Rewriting one sector needs no free space, and no commit
 /// of the file system's journal.
 const SECTOR: usize = 512;
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 pub(crate) struct HardStateFile {
     dir: PathBuf,
@@ -59,7 +59,7 @@ impl HardStateFile {
             if self.remove() {
                 return;
             }
-            std::thread::sleep(RETRY);
+            std::thread::sleep(RETRY_BACKOFF);
         }
     }
 

@@ -19,7 +19,7 @@ pub(crate) const LEAST_SHARE: usize = 8;
 
 /// How long a thread spins for the driver's lock before it blocks. The lock is held for
 /// microseconds, and waking a blocked thread takes longer.
-pub(crate) const SPIN: Duration = Duration::from_micros(50);
+pub(crate) const SPIN_TIMEOUT: Duration = Duration::from_micros(50);
 
 /// The fraction of a CPU that each serving thread must use before another thread is added.
 pub(crate) const BUSY_THREAD: f64 = 0.9;
@@ -34,10 +34,10 @@ pub(crate) const READ_BYTES: usize = 64 * 1024;
 pub(crate) const BULK_READ_BYTES: usize = 4 * READ_BYTES;
 
 /// How long messages between replicas are batched while no client waits for them.
-pub(crate) const DEFERRAL: Duration = Duration::from_millis(2);
+pub(crate) const BATCH_DELAY: Duration = Duration::from_millis(2);
 /// How long a follower's tick may be delayed to wait for the leader's heartbeat. Tick and heartbeat
 /// then soon share one wake-up of the thread.
-pub(crate) const TICK_SLACK: Duration = Duration::from_millis(8);
+pub(crate) const MAX_TICK_DELAY: Duration = Duration::from_millis(8);
 
 /// The size of a connection's first read. It is small, because a pending TLS handshake keeps these
 /// bytes in memory.
@@ -50,19 +50,19 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The longest time after the start for which clients are held back while the engine connects to
 /// its store and its peers.
-pub(crate) const MEET_PEERS: Duration = Duration::from_secs(2);
+pub(crate) const MEET_PEERS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The timeout for a TLS handshake, and for the first queries to a store. It is generous, because
 /// each retry starts from scratch, and a process that is starved of CPU would never finish within a
 /// short timeout.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(crate) const TLS_RETRY_MIN: Duration = Duration::from_millis(500);
+pub(crate) const MIN_TLS_BACKOFF: Duration = Duration::from_millis(500);
 
-pub(crate) const TLS_RETRY_MAX: Duration = Duration::from_secs(30);
+pub(crate) const MAX_TLS_BACKOFF: Duration = Duration::from_secs(30);
 
 /// When TLS becomes required: how long incoming and outgoing plaintext links get to move to TLS.
-pub(crate) const MOVE_TO_TLS: Duration = Duration::from_secs(3);
+pub(crate) const MOVE_TO_TLS_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
 /// Shortest interval between warnings about refused connections at one port.
 pub(crate) const COMPLAINT_INTERVAL: Duration = Duration::from_secs(10);
@@ -80,17 +80,17 @@ pub(crate) const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const MAX_ACCESS_FILE: usize = 4 * 1024 * 1024;
 
 /// How long a closed connection waits for the client to close its side.
-pub(crate) const LINGER: Duration = Duration::from_secs(1);
+pub(crate) const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long open requests may take after SIGTERM.
-pub(crate) const DRAIN: Duration = Duration::from_secs(5);
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The backoff after the admin port could not accept a connection, which happens when file
 /// descriptors run out.
-pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+pub(crate) const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Idle time before TCP keep-alive probes begin.
-pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(15);
+pub(crate) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// File descriptors that clients cannot use, because they are reserved for the store, the peers and
 /// the admin port.
@@ -115,7 +115,7 @@ pub(crate) const MAX_ADMIN_BODY: usize = 4 * 1024 * 1024;
 
 /// How long a node of another datacenter must be unreachable before `/info` lists it. The delay
 /// hides ordinary restarts.
-pub(crate) const UNREACHED_AFTER: Duration = Duration::from_secs(5);
+pub(crate) const UNREACHABLE_THRESHOLD: Duration = Duration::from_secs(5);
 
 /// The most unreachable nodes that `/info` lists.
 pub(crate) const MAX_UNREACHED: usize = 8;

@@ -197,12 +197,12 @@ pub(crate) async fn poll(provider: Florida, every: Duration, events: EventSender
         // rescale, because a move waits for its next task.
         let usual = every.max(SEEDS_INTERVAL_MIN);
         let has_task = |it: &ProvidedRing| it.rescale.as_ref().is_some_and(|it| it.task.is_some());
-        let pause = if last.as_ref().is_none_or(has_task) {
+        let interval = if last.as_ref().is_none_or(has_task) {
             SEEDS_INTERVAL_MIN
         } else {
             usual
         };
-        tokio::time::sleep_until(next_poll(pause)).await;
+        tokio::time::sleep_until(next_poll(interval)).await;
     }
 }
 

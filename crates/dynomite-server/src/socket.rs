@@ -10,7 +10,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::io::Interest;
 use tokio::net::{TcpStream, UnixStream};
 
-use crate::limits::KEEP_ALIVE;
+use crate::limits::KEEP_ALIVE_INTERVAL;
 
 /// An address for `CLIENT LIST`. Tools that parse that list expect a port, even for a Unix socket.
 pub(crate) fn shown_address(address: Option<SocketAddr>) -> String {
@@ -41,8 +41,8 @@ impl Socket {
     pub(crate) fn tcp(socket: socket2::Socket) -> io::Result<Self> {
         socket.set_tcp_nodelay(true)?;
         let keep_alive = TcpKeepalive::new()
-            .with_time(KEEP_ALIVE)
-            .with_interval(KEEP_ALIVE);
+            .with_time(KEEP_ALIVE_INTERVAL)
+            .with_interval(KEEP_ALIVE_INTERVAL);
         socket.set_tcp_keepalive(&keep_alive)?;
         Ok(Self(socket))
     }

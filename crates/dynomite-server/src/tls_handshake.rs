@@ -27,7 +27,7 @@ use tokio::time::timeout;
 
 use crate::access_file::{PeerKeys, check_name};
 use crate::driver_event::HandshakeEnd;
-use crate::limits::{HANDSHAKE_TIMEOUT, LINGER};
+use crate::limits::{HANDSHAKE_TIMEOUT, LINGER_TIMEOUT};
 use crate::socket::{AsyncSocket, Socket, would_block};
 
 /// The first byte of every TLS connection. Neither RESP nor the peer protocol begins with it.
@@ -208,7 +208,7 @@ async fn linger(socket: &AsyncSocket) {
     }
     let drained = async { while socket.read(&mut [0; 512]).await.is_ok() {} };
     // The socket is dropped whether or not this times out.
-    let _ = timeout(LINGER, drained).await;
+    let _ = timeout(LINGER_TIMEOUT, drained).await;
 }
 
 async fn accept_tls(

@@ -26,11 +26,11 @@ use crate::volume_watch::{self, WriteFailure};
 /// largest job. Further entries are dropped, which leaves a gap in the backlog.
 const QUEUED_BYTES: usize = 16 << 20;
 /// The interval between trims of the backlog, and between syncs of the journal.
-const PAUSE: Duration = Duration::from_secs(1);
+const TRIM_AND_SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// At shutdown: how long to wait for the queued backlog entries to be written.
-const LAST_WRITES: Duration = Duration::from_millis(300);
+const LAST_WRITES_TIMEOUT: Duration = Duration::from_millis(300);
 /// At shutdown: how much longer to wait for the journal to be synced.
-const LAST_SYNC: Duration = Duration::from_secs(10);
+const LAST_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The jobs that the backlog's thread has not finished.
 #[derive(Default)]
@@ -132,17 +132,17 @@ impl Volume {
 
 impl Drop for Volume {
     fn drop(&mut self) {
-        let ends_within = |patience| {
-            let end = Instant::now() + patience;
+        let ends_within = |timeout| {
+            let end = Instant::now() + timeout;
             while !self.syncing.is_finished() && Instant::now() < end {
                 thread::sleep(Duration::from_millis(2));
             }
             self.syncing.is_finished()
         };
         drop(self.jobs.send(None));
-        ends_within(LAST_WRITES);
+        ends_within(LAST_WRITES_TIMEOUT);
         self.queue.is_ending.store(true, Ordering::Relaxed);
-        if !ends_within(LAST_SYNC) {
+        if !ends_within(LAST_SYNC_TIMEOUT) {
             tracing::warn!(
                 "the engine exits before its last writes are saved: check the data volume"
             );
@@ -154,8 +154,8 @@ impl Drop for Volume {
 fn keep_synced(journal: &JournalFiles, failure: &WriteFailure, closing: &Receiver<()>) {
     let (mut is_open, mut began) = (true, Instant::now());
     while is_open {
-        let pause = PAUSE.saturating_sub(began.elapsed());
-        is_open = closing.recv_timeout(pause) == Err(RecvTimeoutError::Timeout);
+        let delay = TRIM_AND_SYNC_INTERVAL.saturating_sub(began.elapsed());
+        is_open = closing.recv_timeout(delay) == Err(RecvTimeoutError::Timeout);
         began = Instant::now();
         if let Err(error) = journal.sync() {
             failure.note(&error);
@@ -172,7 +172,7 @@ fn keep_backlog(
 ) {
     let mut backlog = Backlog::open(&folder);
     loop {
-        match jobs.recv_timeout(PAUSE) {
+        match jobs.recv_timeout(TRIM_AND_SYNC_INTERVAL) {
             Ok(Some(job)) if queue.is_ending.load(Ordering::Relaxed) && job.bytes() > 0 => {}
             Ok(Some(job)) => {
                 let bytes = job.bytes();

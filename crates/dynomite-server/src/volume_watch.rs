@@ -14,8 +14,8 @@ use dynomite_protocol::store::volume::{GROWING_FOLDERS, STORE_FOLDER, XFS, preal
 /// An upper bound on a store's write rate. It is used to schedule the next check before the free
 /// space can fall below the reserve.
 const BYTES_PER_MILLISECOND: u64 = 256 << 10;
-const SHORTEST_PAUSE: Duration = Duration::from_millis(25);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(25);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The error of the last failed write, until a write to the volume succeeds again.
 #[derive(Clone, Default)]
@@ -92,13 +92,13 @@ pub(crate) fn watch(
             last = condition;
             report(last.clone());
         }
-        let pause = spare
+        let interval = spare
             .filter(|_| last.failure.is_none())
-            .map_or(LONGEST_PAUSE, |it| {
+            .map_or(MAX_CHECK_INTERVAL, |it| {
                 Duration::from_millis(it / BYTES_PER_MILLISECOND)
-                    .clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
+                    .clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL)
             });
-        if closing.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
+        if closing.recv_timeout(interval) != Err(RecvTimeoutError::Timeout) {
             return;
         }
     }

@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 const SIDECAR: &str = env!("CARGO_BIN_EXE_dynomite-sidecar");
 /// Shorter than a launcher's grace period, so that a test fails if the launcher exits only after
 /// that period.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let begun = Instant::now();
@@ -32,7 +32,7 @@ fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
         if let Some(found) = look() {
             return found;
         }
-        assert!(begun.elapsed() < PATIENCE, "never: {what}");
+        assert!(begun.elapsed() < TEST_TIMEOUT, "never: {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -63,7 +63,7 @@ impl Sidecar {
     fn connect(run_dir: &Path) -> (Self, Value) {
         let path = run_dir.join("launch/store.sock");
         let stream = eventually("the launcher listens", || UnixStream::connect(&path).ok());
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         let mut sidecar = Self(BufReader::new(stream));
         let status = sidecar.next();
         (sidecar, status)

@@ -17,7 +17,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use sha2::{Digest, Sha256};
 
 /// How often the files are checked. A new CA must take effect within 10 s.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Size limit for each file, in bytes.
 const FILE_LIMIT: u64 = 256 * 1024;
@@ -64,7 +64,7 @@ impl Certificates {
     /// Loads `tls.crt`, `tls.key` and `ca.crt` from a directory, and reloads them in the
     /// background. If files are missing or invalid, the earlier credentials stay in use.
     pub fn watch(dir: PathBuf) -> Self {
-        Self::watch_every(dir, LOOK_EVERY)
+        Self::watch_every(dir, RELOAD_INTERVAL)
     }
 
     /// Like [`watch`](Self::watch), with another interval.

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 /// Backoff after a failed `accept`. File descriptors have run out, so an immediate retry would only
 /// waste CPU time.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Connection limit of the plain HTTP port for probes and metrics. Its clients are the engine, the
 /// kubelet, a scraper, and Dyno clients.
@@ -116,7 +116,7 @@ impl LimitedListener {
                 }
                 Err(error) => {
                     tracing::warn!(%error, "a connection was not accepted");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }

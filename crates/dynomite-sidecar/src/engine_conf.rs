@@ -16,7 +16,7 @@ const SEEDS_INTERVAL_MS: u64 = 1000;
 
 /// The longest backoff before the engine reconnects to its store, in milliseconds. It is short
 /// because the store's socket disappears and reappears with every restart.
-const STORE_RETRY_MS: u64 = 1000;
+const MAX_STORE_BACKOFF_MS: u64 = 1000;
 
 /// The text of `dynomite.yml`. An error says what to change in the resource.
 pub(crate) fn engine_conf(desired: &NodeDesired, site: &Site) -> Result<String, SettingError> {
@@ -35,7 +35,7 @@ pub(crate) fn engine_conf(desired: &NodeDesired, site: &Site) -> Result<String, 
     put("data_store", desired.store.kind.data_store().into());
     put("dyn_seed_provider", "florida_provider".into());
     put("gos_interval", SEEDS_INTERVAL_MS.into());
-    put("server_retry_timeout", STORE_RETRY_MS.into());
+    put("server_retry_timeout", MAX_STORE_BACKOFF_MS.into());
     put("read_consistency", desired.consistency.read.name().into());
     put("write_consistency", desired.consistency.write.name().into());
     if desired.engine.timeout_ms > 0 {

@@ -25,7 +25,7 @@ const BODY_LIMIT: usize = 4 << 20;
 const WORDS_LIMIT: usize = 512;
 
 /// Timeout for requests that are made on behalf of another node.
-const ASKED_TIMEOUT: Duration = Duration::from_secs(2);
+const PEER_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a request to the engine failed. Some texts complete a sentence that begins "the engine".
 #[derive(Debug, thiserror::Error)]
@@ -151,12 +151,12 @@ pub(crate) async fn read_cut(admin: SocketAddr) -> Result<CutObservation, Engine
             None => Ok(CutObservation::Unnumbered { why }),
         }
     };
-    tokio::time::timeout(ASKED_TIMEOUT, asked).await?
+    tokio::time::timeout(PEER_REQUEST_TIMEOUT, asked).await?
 }
 
 /// The numbered writes that the engine has received; `None` if it does not number writes.
 pub(crate) async fn read_received(admin: SocketAddr) -> Result<Option<Received>, EngineError> {
-    tokio::time::timeout(ASKED_TIMEOUT, received(admin)).await?
+    tokio::time::timeout(PEER_REQUEST_TIMEOUT, received(admin)).await?
 }
 
 async fn received(admin: SocketAddr) -> Result<Option<Received>, EngineError> {
@@ -179,12 +179,12 @@ pub(crate) async fn read_written(
         let written = post(admin, "/written", key.0.clone()).await?;
         Ok((facts, serde_json::from_slice(&written).ok()))
     };
-    tokio::time::timeout(ASKED_TIMEOUT, asked).await?
+    tokio::time::timeout(PEER_REQUEST_TIMEOUT, asked).await?
 }
 
 /// The addresses in the engine's ring map.
 pub(crate) async fn read_ring(admin: SocketAddr) -> Result<RingView, EngineError> {
-    let asked = tokio::time::timeout(ASKED_TIMEOUT, get(admin, "/cluster_describe"));
+    let asked = tokio::time::timeout(PEER_REQUEST_TIMEOUT, get(admin, "/cluster_describe"));
     let body = asked.await??;
     let ring: Value = serde_json::from_slice(&body)?;
     Ok(ring_view(&ring))

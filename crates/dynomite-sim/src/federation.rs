@@ -16,7 +16,7 @@ use crate::history::check;
 use crate::oracle::Ledger;
 use crate::random::Random;
 use crate::ring::{Node, Ring};
-use crate::scenario::SETTLES_MS;
+use crate::scenario::SETTLE_TIMEOUT_MS;
 use crate::time::ms;
 use crate::world::{DATACENTERS, STEP_MS, World, WorldConfig, new_ring};
 
@@ -270,7 +270,7 @@ impl Federation {
         for world in &mut self.worlds {
             world.operator.idle = 0;
         }
-        self.until("settled", SETTLES_MS, |it| {
+        self.until("settled", SETTLE_TIMEOUT_MS, |it| {
             it.all().all(|datacenter| it.is_settled(datacenter))
         })
     }

@@ -17,11 +17,11 @@ use crate::time::{moment, ms};
 use crate::world::{EARLIER_IMAGE, World};
 
 /// How often the controller runs, milliseconds.
-const CONTROLLER_MS: u64 = 100;
+const CONTROLLER_INTERVAL_MS: u64 = 100;
 /// The interval between two readiness probes, in milliseconds.
-const PROBE_MS: u64 = 1000;
+const PROBE_INTERVAL_MS: u64 = 1000;
 /// The termination grace period, in milliseconds. A pod that has not exited by then is killed.
-const GRACE_MS: u64 = 120_000;
+const TERMINATION_GRACE_PERIOD_MS: u64 = 120_000;
 
 /// How Kubernetes learns that one of its nodes is dead for good.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +55,8 @@ impl World {
     /// Does the work of Kubernetes for one step of the simulation.
     pub(crate) fn kubernetes(&mut self) {
         if self.now >= self.controller_at {
-            self.controller_at = self.now + CONTROLLER_MS + self.random.below(CONTROLLER_MS);
+            self.controller_at =
+                self.now + CONTROLLER_INTERVAL_MS + self.random.below(CONTROLLER_INTERVAL_MS);
             self.run_controller();
         }
         let names: Vec<String> = self.server.objects.pods.keys().cloned().collect();
@@ -149,7 +150,7 @@ impl World {
         }
         if self.now >= probe_at {
             if let Some(runtime) = self.runtimes.get_mut(name) {
-                runtime.probe_at = self.now + PROBE_MS;
+                runtime.probe_at = self.now + PROBE_INTERVAL_MS;
             }
             self.probe(name);
         }
@@ -201,7 +202,7 @@ impl World {
         self.node_mut(name).has_newer_image = has_newer_image;
         self.node_mut(name).is_earlier_release = is_earlier_release;
         if let Some(runtime) = self.runtimes.get_mut(name) {
-            runtime.probe_at = self.now + self.random.below(PROBE_MS);
+            runtime.probe_at = self.now + self.random.below(PROBE_INTERVAL_MS);
         }
         let version = self.server.bump();
         if let Some(pod) = self.server.objects.pods.get_mut(name) {
@@ -313,7 +314,9 @@ impl World {
 
     /// Terminates a pod's containers gracefully. Returns whether the pod is gone.
     fn end_gracefully(&mut self, name: &str) -> bool {
-        let over = self.ring.terminate_pod(self.index(name), ms(GRACE_MS));
+        let over = self
+            .ring
+            .terminate_pod(self.index(name), ms(TERMINATION_GRACE_PERIOD_MS));
         if over {
             self.remove_pod(name);
         }

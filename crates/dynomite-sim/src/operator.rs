@@ -21,11 +21,11 @@ use crate::time::shown;
 use crate::world::{World, defaults};
 
 /// The interval at which the objects are saved, to serve as stale views later, in milliseconds.
-const KEEP_MS: u64 = 500;
+const SAVE_VIEW_INTERVAL_MS: u64 = 500;
 /// How long a crashed operator stays down, in milliseconds.
-const AWAY_MS: u64 = 2000;
+const RESTART_DELAY_MS: u64 = 2000;
 /// If nothing has changed, passes are skipped for at most this many milliseconds.
-const UNCHANGED_MS: u64 = 3500;
+const IDLE_PASS_INTERVAL_MS: u64 = 3500;
 
 #[derive(Default)]
 pub struct SimulatedOperator {
@@ -48,7 +48,7 @@ pub struct SimulatedOperator {
     pub clock_ms: i64,
     pub passes: u64,
     pub last: Plan,
-    patience: GracePeriods,
+    grace_periods: GracePeriods,
     pub(crate) bucket_tasks: BucketTasks,
     history: VecDeque<(u64, Observed, DynomiteCluster)>,
     /// The time and the inputs of the last pass.
@@ -157,15 +157,15 @@ impl World {
         let Some(mut outcome) = self.apply(&view.observed, &plan) else {
             return;
         };
-        self.operator.patience.note(&view.observed, &plan, now);
-        outcome.patience = Some(self.operator.patience.clone());
+        self.operator.grace_periods.note(&view.observed, &plan, now);
+        outcome.grace_periods = Some(self.operator.grace_periods.clone());
         self.operator.failed = !outcome.failures.is_empty();
         self.publish(&cluster, &view, &plan, &outcome, now);
         self.operator.last = plan;
     }
 
     /// Whether a pass is needed. The same inputs give the same plan, so passes are skipped while
-    /// nothing changes, for up to [`UNCHANGED_MS`].
+    /// nothing changes, for up to [`IDLE_PASS_INTERVAL_MS`].
     fn sees_news(&mut self) -> bool {
         let now = self.now;
         let mute = &self.operator.mute;
@@ -183,7 +183,7 @@ impl World {
             && self.operator.quiet != 1
             && !self.operator.failed
             && !self.operator.bucket_tasks.has_news();
-        if same && leaves_out && now < at + UNCHANGED_MS {
+        if same && leaves_out && now < at + IDLE_PASS_INTERVAL_MS {
             return false;
         }
         self.operator.seen = (now, self.server.version, said);
@@ -191,7 +191,7 @@ impl World {
     }
 
     fn keep_history(&mut self) {
-        if self.config.stale_ms == 0 || !self.now.is_multiple_of(KEEP_MS) {
+        if self.config.stale_ms == 0 || !self.now.is_multiple_of(SAVE_VIEW_INTERVAL_MS) {
             return;
         }
         let seen = (
@@ -355,7 +355,7 @@ impl World {
             self.operator.actions += 1;
             if self.operator.dies_after == Some(self.operator.actions) {
                 self.operator.dies_after = None;
-                self.operator_dies(AWAY_MS);
+                self.operator_dies(RESTART_DELAY_MS);
                 return None;
             }
         }
@@ -393,7 +393,7 @@ impl World {
         self.say("operator: dies");
         self.operator.pass_at = self.now + away_ms;
         self.operator.quiet = 0;
-        self.operator.patience = GracePeriods::default();
+        self.operator.grace_periods = GracePeriods::default();
         self.operator.bucket_tasks = BucketTasks::default();
         self.operator.seen = (0, 0, Vec::new());
     }
@@ -457,7 +457,7 @@ impl World {
         // is computed without grace periods.
         let mut blunt = if untold_wait(plan, &made).is_some() {
             let impatient = Outcome {
-                patience: None,
+                grace_periods: None,
                 ..outcome.clone()
             };
             status(cluster, &view.observed, plan, previous, &impatient, now)

@@ -3,10 +3,10 @@
 use jiff::{SignedDuration, Timestamp};
 
 /// How far the clocks of two healthy machines may differ.
-const TOLERANCE: SignedDuration = SignedDuration::from_mins(5);
+const CLOCK_SKEW_MARGIN: SignedDuration = SignedDuration::from_mins(5);
 
 /// Whether a recorded time is too far in the future to be true. A wait that counted from such a
 /// time might last for years.
 pub fn is_ahead(recorded: Timestamp, now: Timestamp) -> bool {
-    recorded.duration_since(now) > TOLERANCE
+    recorded.duration_since(now) > CLOCK_SKEW_MARGIN
 }

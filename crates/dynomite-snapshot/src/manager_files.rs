@@ -22,7 +22,7 @@ use crate::layout::{Found, ManagerFile, find};
 
 /// How far apart the newest files of different tokens may be: one day, plus an hour for daylight
 /// saving time.
-const APART: SignedDuration = SignedDuration::from_hours(25);
+const SAME_DAY_WINDOW: SignedDuration = SignedDuration::from_hours(25);
 
 /// The most tokens that a message lists.
 const NAMED: usize = 5;
@@ -140,7 +140,8 @@ fn check_same_time(chosen: &[Chosen]) -> Result<(), NoFiles> {
     let Some(newest) = chosen.iter().max_by_key(|chosen| chosen.file.day) else {
         return Ok(());
     };
-    let is_old = |chosen: &&Chosen| newest.file.day.duration_since(chosen.file.day) > APART;
+    let is_old =
+        |chosen: &&Chosen| newest.file.day.duration_since(chosen.file.day) > SAME_DAY_WINDOW;
     let old: Vec<&Chosen> = chosen.iter().filter(is_old).collect();
     let Some(oldest) = old.iter().min_by_key(|chosen| chosen.file.day) else {
         return Ok(());

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynomite_api::contract::{BucketAction, BucketAnswer};
 use jiff::Timestamp;
 
-use self::orphaned_objects::{ORPHAN_GRACE, window_start};
+use self::orphaned_objects::{ORPHAN_GRACE_PERIOD, window_start};
 use crate::bucket::{KEYS_PER_DELETE, TaskBucket, TaskError, list, manifest_text, request};
 use crate::catalog::{BucketFacts, Catalog, CatalogEntry, ManifestLookup};
 use crate::layout::{BackupObject, Directory, Found, Place, find};
@@ -155,7 +155,7 @@ async fn retain_backups(
             }
         }
     }
-    let mut orphans = catalog.orphans(ORPHAN_GRACE, order.now);
+    let mut orphans = catalog.orphans(ORPHAN_GRACE_PERIOD, order.now);
     orphans.truncate(KEYS_PER_DELETE);
     expire(bucket, order, &orphans, &mut report).await?;
     Ok(report)

@@ -19,7 +19,7 @@ use crate::{output, ring};
 const PROGRAM: &str = "kubectl_complete-dynomite";
 /// The last line, which tells the shell to offer no file names.
 const NO_FILES: &str = ":4";
-const PATIENCE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The words to complete, if this program was started as `kubectl_complete-dynomite`.
 pub(crate) fn typed_words() -> Option<Vec<String>> {
@@ -85,7 +85,7 @@ async fn candidates(before: &[String], begun: &str) -> Option<Vec<String>> {
         );
     }
     let mut connection = Connection::from_arg_matches(&matches).ok()?;
-    connection.request_timeout = Some(PATIENCE);
+    connection.request_timeout = Some(REQUEST_TIMEOUT);
     let rings = ring::all(&Kubernetes::connect(connection).await.ok()?)
         .await
         .ok()?;

@@ -9,7 +9,7 @@ use crate::{output, text, view};
 
 /// The tolerance at the ends of a restorable window. The status rounds those ends inwards to whole
 /// seconds, and only the operator knows the exact ends.
-const ROUNDING: SignedDuration = SignedDuration::from_secs(1);
+const ROUNDING_MARGIN: SignedDuration = SignedDuration::from_secs(1);
 const UNLISTED: &str =
     "The list of windows can be an hour old: if you have repaired the archive, add --unlisted";
 
@@ -60,7 +60,7 @@ pub(crate) fn restorable(ring: &Ring, text: &str, is_unlisted: bool) -> Result<O
         within(windows, text, now)?
     };
     output::note(&format!("The time is {time:.3} ({}).", text::ago(time)));
-    if newest.is_some_and(|it| !it.open && time.duration_since(it.until.0) > ROUNDING) {
+    if newest.is_some_and(|it| !it.open && time.duration_since(it.until.0) > ROUNDING_MARGIN) {
         output::note(
             "The archive is not known to reach that time. If it does not, the restore fails and changes nothing.",
         );
@@ -94,8 +94,8 @@ fn within(windows: &[RestoreWindow], text: &str, now: Timestamp) -> Result<Times
         )
     })?;
     let contains = |it: &RestoreWindow| {
-        it.from.0.duration_since(time) < ROUNDING
-            && (time <= end(it) || time <= now && time.duration_since(end(it)) <= ROUNDING)
+        it.from.0.duration_since(time) < ROUNDING_MARGIN
+            && (time <= end(it) || time <= now && time.duration_since(end(it)) <= ROUNDING_MARGIN)
     };
     if windows.iter().any(contains) {
         return Ok(time);

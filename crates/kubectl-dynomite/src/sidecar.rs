@@ -22,7 +22,7 @@ pub(crate) struct SidecarSession {
     kubectl: Child,
     requests: ChildStdin,
     answers: BufReader<ChildStdout>,
-    patience: Duration,
+    request_timeout: Duration,
 }
 
 impl SidecarSession {
@@ -45,7 +45,7 @@ impl SidecarSession {
             requests: kubectl.stdin.take().context(NO_KUBECTL)?,
             answers: BufReader::new(kubectl.stdout.take().context(NO_KUBECTL)?),
             kubectl,
-            patience: ring.api().patience(),
+            request_timeout: ring.api().request_timeout(),
         };
         session
             .send(&(serde_json::to_string(request)? + "\n"))
@@ -63,7 +63,7 @@ impl SidecarSession {
     pub(crate) async fn result(&mut self, work: &str) -> Result<KeyAnswer> {
         let mut bar = Bar::new()?;
         loop {
-            let answer = tokio::time::timeout(self.patience, self.answer()).await;
+            let answer = tokio::time::timeout(self.request_timeout, self.answer()).await;
             let answer = answer.unwrap_or_else(|_| {
                 Err(anyhow!(
                     "no answer within --request-timeout: try another --node"

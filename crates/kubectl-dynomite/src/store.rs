@@ -50,7 +50,7 @@ pub(crate) struct StoreSession {
     kubectl: Child,
     requests: ChildStdin,
     replies: BufReader<ChildStdout>,
-    patience: Duration,
+    request_timeout: Duration,
 }
 
 impl StoreSession {
@@ -66,7 +66,7 @@ impl StoreSession {
             requests: kubectl.stdin.take().context(NO_KUBECTL)?,
             replies: BufReader::new(kubectl.stdout.take().context(NO_KUBECTL)?),
             kubectl,
-            patience: api.patience(),
+            request_timeout: api.request_timeout(),
         })
     }
 
@@ -79,7 +79,7 @@ impl StoreSession {
     ) -> Result<T> {
         let (script, argument) = (quoted(script), quoted(argument));
         let request = format!("EVAL {script} 0 {argument} {}\n", database.in_store());
-        let reply = tokio::time::timeout(self.patience, self.exchange(&request)).await;
+        let reply = tokio::time::timeout(self.request_timeout, self.exchange(&request)).await;
         let reply = reply.map_err(|_| anyhow!("no answer within --request-timeout"))??;
         serde_json::from_str(&reply).map_err(|_| anyhow!("the store answers: {}", reply.trim()))
     }

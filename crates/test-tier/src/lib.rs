@@ -22,7 +22,7 @@ pub const SEED: &str = "DYNOMITE_TEST_SEED";
 pub const SECONDS: &str = "DYNOMITE_TEST_SECONDS";
 /// How long each loop over seeds tries further seeds in a long run, unless [`SECONDS`] overrides
 /// it.
-const BUDGET: Duration = Duration::from_secs(10);
+const EXTRA_SEEDS_DURATION: Duration = Duration::from_secs(10);
 
 pub fn is_long() -> bool {
     env::var_os(LONG).is_some()
@@ -90,7 +90,7 @@ fn choose(
         number.unwrap_or_else(|_| panic!("seeds and seconds are whole numbers, not `{text}`"))
     };
     let seconds = variable(SECONDS).map(|it| Duration::from_secs(number(&it)));
-    let mut budget = seconds.or(variable(LONG).map(|_| BUDGET));
+    let mut budget = seconds.or(variable(LONG).map(|_| EXTRA_SEEDS_DURATION));
     let first = variable(SEED).map(|it| number(&it));
     if let Some(text) = variable("DYNOMITE_SIM_SEED") {
         certain = match text.split_once("..") {

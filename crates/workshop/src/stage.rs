@@ -12,10 +12,10 @@ use anyhow::Result;
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 
 /// How often a spinner turns on a terminal.
-const TICK: Duration = Duration::from_millis(120);
+const SPINNER_INTERVAL: Duration = Duration::from_millis(120);
 
 /// After this long without output, the log gets a line that the stage is still running.
-const QUIET: Duration = Duration::from_secs(25);
+const STILL_RUNNING_LOG_INTERVAL: Duration = Duration::from_secs(25);
 
 /// All progress bars on the terminal. There may be several, because stages can run in parallel.
 static BARS: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
@@ -198,7 +198,7 @@ impl Stage {
         let bar = if interactive() {
             let bar = BARS.add(ProgressBar::new_spinner().with_style(spinner_style()));
             bar.set_prefix(name.to_owned());
-            bar.enable_steady_tick(TICK);
+            bar.enable_steady_tick(SPINNER_INTERVAL);
             bar
         } else {
             say(&format!("  > {name}"));
@@ -266,14 +266,14 @@ fn pulse(name: String, latest: Arc<Mutex<Latest>>) -> Sender<()> {
     let (sender, end) = mpsc::channel();
     thread::spawn(move || {
         let begun = Instant::now();
-        let mut wait = QUIET;
+        let mut wait = STILL_RUNNING_LOG_INTERVAL;
         while end.recv_timeout(wait) == Err(RecvTimeoutError::Timeout) {
             let mut latest = latest.lock().unwrap_or_else(PoisonError::into_inner);
-            wait = QUIET.saturating_sub(latest.logged_at.elapsed());
+            wait = STILL_RUNNING_LOG_INTERVAL.saturating_sub(latest.logged_at.elapsed());
             if wait.is_zero() {
                 say(&latest.line(&name, begun.elapsed()));
                 latest.logged_at = Instant::now();
-                wait = QUIET;
+                wait = STILL_RUNNING_LOG_INTERVAL;
             }
         }
     });

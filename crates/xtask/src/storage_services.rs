@@ -24,7 +24,7 @@ const FAKE_GCS: &str = "1.56.1";
 /// The Python packages of moto, which emulates Amazon's S3 and STS, each with its version.
 const MOTO: &str = include_str!("storage_services/moto.txt");
 /// How long a service may take until it listens.
-const STARTS_WITHIN: Duration = Duration::from_mins(1);
+const START_TIMEOUT: Duration = Duration::from_mins(1);
 /// The S3 server's credentials, which the tests know too.
 pub(crate) const ACCESS_KEY: &str = "AKIDEXAMPLE";
 pub(crate) const SECRET_KEY: &str = "canary-secret-of-services";
@@ -228,7 +228,7 @@ fn start(
     let begin = Instant::now();
     for port in ports {
         while TcpStream::connect((Ipv4Addr::LOCALHOST, *port)).is_err() {
-            if service.process.has_ended()? || begin.elapsed() > STARTS_WITHIN {
+            if service.process.has_ended()? || begin.elapsed() > START_TIMEOUT {
                 let said = fs::read_to_string(&log).unwrap_or_default();
                 let last: Vec<&str> = said.lines().rev().take(5).collect();
                 bail!("the service does not listen: {}", last.join(" / "));

@@ -16,7 +16,7 @@ use tokio::runtime::{Builder, Runtime};
 use crate::CommandOutput;
 
 /// How long one answer may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client with the certificate of a kubeconfig.
 struct Api {
@@ -41,7 +41,7 @@ impl Api {
         let client = Client::builder()
             .tls_certs_only([Certificate::from_pem(&authority)?])
             .identity(Identity::from_pem(&identity)?)
-            .timeout(PATIENCE)
+            .timeout(REQUEST_TIMEOUT)
             .no_proxy()
             .build()?;
         Ok(Self {

@@ -16,7 +16,7 @@ use crate::wait_for;
 pub type Binding = BTreeMap<String, String>;
 
 /// How long a connection, and an answer, may take.
-pub const PATIENCE: Duration = Duration::from_secs(6);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// A connection to `host:port`.
 pub fn connect(target: &str) -> Result<Connection> {
@@ -25,16 +25,16 @@ pub fn connect(target: &str) -> Result<Connection> {
     let greeting = RedisConnectionInfo::default().set_skip_set_lib_name();
     let info = format!("redis://{target}").into_connection_info()?;
     let client = Client::open(info.set_redis_settings(greeting))?;
-    let connection = client.get_connection_with_timeout(PATIENCE)?;
-    connection.set_read_timeout(Some(PATIENCE))?;
-    connection.set_write_timeout(Some(PATIENCE))?;
+    let connection = client.get_connection_with_timeout(REQUEST_TIMEOUT)?;
+    connection.set_read_timeout(Some(REQUEST_TIMEOUT))?;
+    connection.set_write_timeout(Some(REQUEST_TIMEOUT))?;
     Ok(connection)
 }
 
 /// Retries a first connection. kube-proxy updates a Service's rules a moment after its endpoints
 /// change, so the Service may still refuse connections when the ring is Ready.
 pub fn once_routed<T>(target: &str, connect: impl Fn(&str) -> Result<T>) -> Result<T> {
-    wait_for(target, 3 * PATIENCE, || connect(target).map(Ok))
+    wait_for(target, 3 * REQUEST_TIMEOUT, || connect(target).map(Ok))
 }
 
 /// A connection to `host:port`. With a `binding`, it uses the TLS settings and the password in that
@@ -51,7 +51,7 @@ pub fn connect_by(
         ..Dial::by_secret(binding)
     };
     let mut connection = Dialled {
-        stream: dial.connect(PATIENCE)?,
+        stream: dial.connect(REQUEST_TIMEOUT)?,
         parser: Parser::new(),
     };
     redis::cmd("AUTH")

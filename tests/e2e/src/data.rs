@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use crate::{TestCluster, TestRing, wait_for};
 
 /// How long replicas may take to get in sync when no writes are waiting to be replicated.
-const IN_SYNC_WITHIN: Duration = Duration::from_mins(1);
+const IN_SYNC_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// An expiry time far after the end of the test.
 const FAR: u64 = 4_102_444_800_000;
@@ -295,7 +295,7 @@ pub fn in_sync(ring: &TestRing<'_>) -> Result<Vec<DataDigest>> {
 
 /// Like [`in_sync`], for the keys that match a pattern.
 pub fn in_sync_for(ring: &TestRing<'_>, pattern: &str) -> Result<Vec<DataDigest>> {
-    wait_for("all racks to hold the same", IN_SYNC_WITHIN, || {
+    wait_for("all racks to hold the same", IN_SYNC_TIMEOUT, || {
         let all = held_of(ring, pattern)?;
         let mut tokens = BTreeMap::new();
         for (pod, held) in &all {

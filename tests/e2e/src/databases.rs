@@ -14,7 +14,7 @@ const FILLED: [u32; 2] = [1, 3];
 /// All keys of these databases must stay on the ring's first token. There are enough keys that some
 /// would land on another token if the ring sharded them.
 const KEYS: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
-const WITHIN: Duration = Duration::from_mins(1);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Whether the engine under test can have databases. Netflix's engine cannot.
 pub fn are_possible(ring: &TestRing<'_>) -> Result<bool> {
@@ -23,7 +23,7 @@ pub fn are_possible(ring: &TestRing<'_>) -> Result<bool> {
 
 /// Waits until the status reports the databases, and a node's engine lets clients select them.
 pub fn wait_on(cluster: &TestCluster, ring: &TestRing<'_>, pod: &str) -> Result<()> {
-    wait_for("the ring to have databases", WITHIN, || {
+    wait_for("the ring to have databases", WAIT_TIMEOUT, || {
         let condition = ring.condition("Databases")?;
         if condition.0 != "True" {
             return Ok(Err(format!("Databases is {condition:?}")));
@@ -47,7 +47,7 @@ pub fn fill(cluster: &TestCluster, ring: &TestRing<'_>, seed: &str) -> Result<()
 pub fn check(cluster: &TestCluster, ring: &TestRing<'_>, seed: &str) -> Result<()> {
     let values = |number| vec![format!("{seed}-{number}"); KEYS.len()].join("\n");
     let expected = FILLED.map(|it| format!("OK\n{}", values(it))).join("\n");
-    wait_for("the keys of databases 1 and 3", WITHIN, || {
+    wait_for("the keys of databases 1 and 3", WAIT_TIMEOUT, || {
         for pod in ring.pod_uids()?.keys() {
             let info = ring.redis_cli(pod, &["INFO", "keyspace"])?;
             let is_right = |number| {

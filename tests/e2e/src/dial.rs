@@ -40,10 +40,10 @@ impl Dial {
     }
 
     /// Connects, with this timeout for connecting and for each read.
-    pub fn connect(&self, patience: Duration) -> Result<Box<dyn Stream>> {
+    pub fn connect(&self, timeout: Duration) -> Result<Box<dyn Stream>> {
         let address = self.address.to_socket_addrs()?.next();
-        let socket = TcpStream::connect_timeout(&address.context("no address")?, patience)?;
-        socket.set_read_timeout(Some(patience))?;
+        let socket = TcpStream::connect_timeout(&address.context("no address")?, timeout)?;
+        socket.set_read_timeout(Some(timeout))?;
         socket.set_nodelay(true)?;
         let Some((name, authorities)) = &self.tls else {
             return Ok(Box::new(socket));

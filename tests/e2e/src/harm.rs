@@ -23,7 +23,7 @@ pub const OPERATOR: &[&str] = &["dynomite-operat"];
 /// process), truncated by the kernel. They are all the same program.
 pub const LAUNCHERS: &[&str] = &["dynomite-sideca"];
 /// The time limit for replacing a sidecar that died or hangs.
-const REPLACED_WITHIN: Duration = Duration::from_secs(30);
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Kills, with SIGKILL, the processes of a pod that are called one of `names`.
 pub fn kill(pod_uid: &str, names: &[&str]) -> Result<()> {
@@ -138,7 +138,7 @@ pub fn sidecar(pod_uid: &str) -> Result<u32> {
 pub fn replace_sidecar(pod_uid: &str, signal: &str) -> Result<()> {
     let pid = sidecar(pod_uid)?;
     send(pid, signal)?;
-    wait_for("another sidecar", REPLACED_WITHIN, || {
+    wait_for("another sidecar", REPLACEMENT_TIMEOUT, || {
         Ok(match sidecar(pod_uid) {
             Ok(now) if now != pid => Ok(()),
             Ok(now) => Err(format!("still {now}")),

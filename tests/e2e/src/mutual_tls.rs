@@ -12,7 +12,7 @@ use crate::TestRing;
 use crate::cluster::{TestCluster, run};
 
 /// How long one call may take, seconds.
-const PATIENCE: &str = "60";
+const REQUEST_TIMEOUT_SECONDS: &str = "60";
 
 /// An administrator who calls a node with a client certificate.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ pub fn read_page(
 ) -> Result<String> {
     let mut forward = Forward::to(cluster, ring.namespace(), pod, port)?;
     let mut curl = Command::new("curl");
-    curl.args(["-sS", "--fail", "--max-time", PATIENCE])
+    curl.args(["-sS", "--fail", "--max-time", REQUEST_TIMEOUT_SECONDS])
         .arg(format!("http://127.0.0.1:{}{path}", forward.port()?));
     let said = run(curl, None)?;
     ensure!(said.success, "curl {path}: {}", said.stderr.trim());
@@ -120,7 +120,7 @@ impl<'a> Person<'a> {
         );
         let file = |name: &str| self.files.join(name).display().to_string();
         let mut curl = Command::new("curl");
-        curl.args(["-sS", "--max-time", PATIENCE, "-X", method])
+        curl.args(["-sS", "--max-time", REQUEST_TIMEOUT_SECONDS, "-X", method])
             .args(["-w", "\n%{http_code}", "--cacert", &file("ca.crt")])
             .args(["--connect-to", &format!("{host}:8443:127.0.0.1:{port}")]);
         if shown {

@@ -19,7 +19,7 @@ pub const RELEASE: &str = "dynomite";
 /// is installed with the usual Helm values.
 const MARK: &str = "DYNOMITE_E2E_OPERATOR_MARK";
 /// How long an operator may take to come up.
-const READY_WITHIN: Duration = Duration::from_mins(3);
+const READY_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// The installed operator. It stays installed after the test, so that the next test can reuse it.
 #[derive(Clone, Debug)]
@@ -118,7 +118,7 @@ impl Operator {
 
     /// Waits until the Deployment has rolled out.
     pub fn wait_available(&self) -> Result<()> {
-        let limit = format!("--timeout={}s", READY_WITHIN.as_secs());
+        let limit = format!("--timeout={}s", READY_TIMEOUT.as_secs());
         let name = self.deployment()?;
         self.cluster
             .kubectl(&["rollout", "status", "-n", NAMESPACE, &name, &limit])
@@ -142,7 +142,7 @@ impl Operator {
         let count = format!("--replicas={replicas}");
         self.cluster
             .kubectl(&["scale", "-n", NAMESPACE, &self.deployment()?, &count])?;
-        wait_for("the operators to be there or gone", READY_WITHIN, || {
+        wait_for("the operators to be there or gone", READY_TIMEOUT, || {
             let running = self.pods()?.len();
             Ok(holds(
                 running == replicas as usize,

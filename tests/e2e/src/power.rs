@@ -13,7 +13,7 @@ use crate::harm::{self, NODES};
 use crate::small_disk;
 
 /// How often a store fsyncs its append-only file. Any older write is on the disk.
-const SYNC_PERIOD: Duration = Duration::from_secs(1);
+const FSYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// Where a pod has its append-only files: Redis 7 and later have a directory of them.
 const APPEND_ONLY: &str = "data/store/appendonlydir";
 
@@ -34,7 +34,7 @@ pub fn cut(pod_uids: &BTreeMap<String, String>) -> Result<Unsynced> {
     for uid in pod_uids.values() {
         synced.extend(append_only_files(uid)?);
     }
-    thread::sleep(SYNC_PERIOD);
+    thread::sleep(FSYNC_INTERVAL);
     // Freeze all processes, so that nothing is written while the files are truncated.
     harm::signal_all(pod_uids.values(), "STOP")?;
     let to = now();

@@ -18,7 +18,7 @@ use crate::{Load, Namespace, harm, holds, wait_for};
 const STORE_SOCKET: &str = "/run/dynomite/store.sock";
 
 /// How long a ring may take to become Ready.
-pub const READY_WITHIN: Duration = Duration::from_mins(2);
+pub const READY_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Reads a manifest from `deploy/examples`, and removes passwords and client TLS from it. The loads
 /// of most tests use neither, and also run against Netflix's engine.
@@ -141,7 +141,7 @@ impl<'a> TestRing<'a> {
     pub fn wait_ready(&self) -> Result<()> {
         // Allow twice the usual time: all pods of a ring may be starting, perhaps while a compiler
         // uses the CPUs.
-        let limit = format!("--timeout={}s", 2 * READY_WITHIN.as_secs());
+        let limit = format!("--timeout={}s", 2 * READY_TIMEOUT.as_secs());
         let ring = format!("dyn/{}", self.name);
         let args = [
             "wait",

@@ -22,7 +22,7 @@ const ACCESS_KEY: &str = "AKIDEXAMPLE";
 pub const ENDPOINT: &str = "http://s3:8333";
 
 /// How long the server may take to start.
-const STARTS_WITHIN: Duration = Duration::from_mins(3);
+const START_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// The bucket's location and credentials, for reading backups from the server at `endpoint`.
 pub fn place(endpoint: &str) -> (BackupPlace, StoreCredentials) {
@@ -62,7 +62,7 @@ impl<'a> ObjectStorage<'a> {
     pub fn start(cluster: &'a TestCluster, namespace: &'a Namespace) -> Result<Self> {
         let namespace = namespace.name.as_str();
         cluster.apply(namespace, &manifest())?;
-        let wait = format!("--timeout={}s", STARTS_WITHIN.as_secs());
+        let wait = format!("--timeout={}s", START_TIMEOUT.as_secs());
         cluster.kubectl(&[
             "wait",
             "-n",
@@ -72,7 +72,7 @@ impl<'a> ObjectStorage<'a> {
             "pod/s3",
         ])?;
         let storage = Self { cluster, namespace };
-        wait_for("the bucket", STARTS_WITHIN, || {
+        wait_for("the bucket", START_TIMEOUT, || {
             storage.shell(&format!("s3.bucket.create -name {BUCKET}"))?;
             let names = storage.look("/buckets")?;
             let found = names.iter().any(|name| name == BUCKET);

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 
 /// The polling interval. Most polls start kubectl, which costs 0.1 s of CPU time.
-const PERIOD: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A slow poll indicates a busy machine, so the interval after it grows, up to this maximum.
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Polls a condition until it holds, at most for `limit`.
 ///
@@ -30,7 +30,7 @@ pub fn wait_for<T>(
         if begin.elapsed() >= limit {
             bail!("waited {} s for {what}: {missing}", limit.as_secs());
         }
-        std::thread::sleep((asked.elapsed() * 2).clamp(PERIOD, LONGEST_PAUSE));
+        std::thread::sleep((asked.elapsed() * 2).clamp(POLL_INTERVAL, MAX_POLL_INTERVAL));
     }
 }
 

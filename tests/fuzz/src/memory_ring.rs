@@ -18,7 +18,7 @@ use crate::canned_store::{CannedStore, FEED_PORT};
 /// other for ever, and simulated time must still advance.
 const DELIVERIES_IN_A_ROW: usize = 2000;
 
-const TICKS_FOR_AN_ELECTION: usize = 100;
+const ELECTION_TIMEOUT_TICKS: usize = 100;
 
 #[derive(Clone, Copy)]
 pub(crate) struct RingForm {
@@ -149,7 +149,7 @@ impl<'a> MemoryRing<'a> {
     }
 
     pub(crate) fn await_leaders(&mut self) {
-        for _ in 0..TICKS_FOR_AN_ELECTION {
+        for _ in 0..ELECTION_TIMEOUT_TICKS {
             self.tick();
             let has_leader = |node: usize| {
                 self.isolated == Some(node) || self.nodes[node].0.order_facts().majority

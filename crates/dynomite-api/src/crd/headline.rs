@@ -9,10 +9,10 @@ use super::{ClusterPhase, ConditionType, DynomiteClusterStatus, condition};
 /// How long the nodes may go without a request from the operator before the status counts as
 /// outdated. An operator polls each node every few seconds, or about once a minute if it has 600
 /// rings.
-const OPERATOR_SILENCE_SECONDS: u64 = 120;
+const OPERATOR_SILENCE_THRESHOLD_SECONDS: u64 = 120;
 /// The shorter limit that applies while a node is unreachable too: the operator may have run on the
 /// same failed machine.
-const SHARED_SILENCE_SECONDS: u64 = 20;
+const SHARED_SILENCE_THRESHOLD_SECONDS: u64 = 20;
 
 /// Findings that explain other findings, with their runbooks, the deepest cause first. For example,
 /// a full volume at a donor keeps another node from copying.
@@ -104,9 +104,9 @@ impl Headline {
     /// spec yet.
     pub fn of(status: Option<&DynomiteClusterStatus>, hints: &NodeHints<'_>) -> Self {
         let limit = if hints.has_silent_node {
-            SHARED_SILENCE_SECONDS
+            SHARED_SILENCE_THRESHOLD_SECONDS
         } else {
-            OPERATOR_SILENCE_SECONDS
+            OPERATOR_SILENCE_THRESHOLD_SECONDS
         };
         let silence = hints.operator_silence.filter(|it| *it > limit);
         let Some(status) = status else {

@@ -31,7 +31,7 @@ const LOADS: [Workload; 3] = [
 ];
 /// The interval between two requests for the sidecars' reports. Frequent requests would add to the
 /// CPU time that is measured.
-const REPORT_PAUSE: Duration = Duration::from_millis(400);
+const REPORT_INTERVAL: Duration = Duration::from_millis(400);
 /// The default size of the backlog for a volume of 10 GiB.
 const BACKLOG_BYTES: u64 = 512 << 20;
 
@@ -165,7 +165,7 @@ fn measure(programs: &Programs, commands: &Commands, interval: u32, archives: bo
         let load = scope.spawn(|| [time / 5, time].map(write_for));
         ring.wait_until("the load ends", |ring| {
             note_lag(ring);
-            thread::sleep(REPORT_PAUSE);
+            thread::sleep(REPORT_INTERVAL);
             load.is_finished()
         });
         load.join().unwrap()
@@ -174,7 +174,7 @@ fn measure(programs: &Programs, commands: &Commands, interval: u32, archives: bo
     // Uploads that are still pending when the load ends are part of its cost.
     ring.wait_until("all writes are archived", |ring| {
         let is_archived = !archives || note_lag(ring) >= Some(end);
-        thread::sleep(REPORT_PAUSE);
+        thread::sleep(REPORT_INTERVAL);
         is_archived
     });
     let of_sidecars = used(&sidecars) - before.0;

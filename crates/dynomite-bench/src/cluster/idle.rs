@@ -11,8 +11,8 @@ use super::three_zones;
 use crate::page::Page;
 
 /// The delay before the measurement, in which the ring finishes starting up.
-const SETTLE: Duration = Duration::from_secs(30);
-const MEASURED: Duration = Duration::from_mins(1);
+const SETTLE_DELAY: Duration = Duration::from_secs(30);
+const MEASUREMENT_DURATION: Duration = Duration::from_mins(1);
 
 pub fn run(page: Page) -> Result<()> {
     let cluster = &TestCluster::from_env()?;
@@ -21,7 +21,7 @@ pub fn run(page: Page) -> Result<()> {
     let manifest = three_zones(2, &json!({"resources": {"limits": {"memory": "256Mi"}}}));
     let ring = TestRing::manifest(cluster, &namespace, &manifest.to_string())?;
     ring.wait_ready()?;
-    thread::sleep(SETTLE);
+    thread::sleep(SETTLE_DELAY);
     let mut pod_uids: Vec<String> = ring.pod_uids()?.into_values().collect();
     for pod in operator.pods()? {
         let uid = pod["metadata"]["uid"].as_str().context("a pod has a UID")?;
@@ -39,7 +39,7 @@ pub fn run(page: Page) -> Result<()> {
         ensure!(!pids.is_empty(), "no process of the {program} runs here");
         programs.push((program, spent(&pids)?, Instant::now(), pids));
     }
-    thread::sleep(MEASURED);
+    thread::sleep(MEASUREMENT_DURATION);
     let mut parts = Vec::new();
     for (program, before, since, pids) in programs {
         let time = spent(&pids)?.saturating_sub(before);

@@ -12,7 +12,7 @@ use dynomite_e2e::Load;
 use serde_json::{Value, json};
 
 /// The timeout for filling a ring with data, or for copying that data.
-const COPY_WITHIN: Duration = Duration::from_mins(5);
+const COPY_TIMEOUT: Duration = Duration::from_mins(5);
 const VALUE_BYTES: u64 = 10 * 1024;
 
 /// A ring at `DC_QUORUM`, with a rack in each of three zones.

@@ -11,7 +11,7 @@ use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, wait_for};
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::{COPY_WITHIN, fill, three_zones};
+use super::{COPY_TIMEOUT, fill, three_zones};
 use crate::page::{cells, table};
 
 /// Each writer pauses for 20 ms after a write, so these make about 1,000 writes a second.
@@ -50,7 +50,7 @@ pub fn measure(cluster: &TestCluster, mebibytes: u64) -> Result<String> {
         roll(cluster, &ring, "One")?,
         roll(cluster, &ring, "Classical")?,
     ];
-    namespace.delete(COPY_WITHIN)?;
+    namespace.delete(COPY_TIMEOUT)?;
 
     let row = |name: &str, cell: &dyn Fn(&Roll) -> String| {
         format!("{name} | {}", cells(rolls.iter().map(cell)))
@@ -90,7 +90,7 @@ pub fn measure(cluster: &TestCluster, mebibytes: u64) -> Result<String> {
 
 fn roll(cluster: &TestCluster, ring: &TestRing, order: &str) -> Result<Roll> {
     ring.patch(&json!({"spec": {"consistency": {"order": order}}}))?;
-    ring.wait_settled(3, COPY_WITHIN)?;
+    ring.wait_settled(3, COPY_TIMEOUT)?;
     let targets = ring.rack_targets()?.join(",");
     let load = format!(
         "hammer --targets {targets} --prefix {order} --writers {WRITERS} --retries 2 --seconds 900"
@@ -103,15 +103,15 @@ fn roll(cluster: &TestCluster, ring: &TestRing, order: &str) -> Result<Roll> {
     )?;
     let mut roll = Roll::default();
     while !old.is_empty() {
-        let (pod, uid) = wait_for("the next pod", COPY_WITHIN, || {
+        let (pod, uid) = wait_for("the next pod", COPY_TIMEOUT, || {
             let new = ring
                 .pod_uids()?
                 .into_iter()
                 .find(|(pod, uid)| old.get(pod).is_some_and(|it| it != uid));
             Ok(new.ok_or_else(|| "no pod is new".to_owned()))
         })?;
-        ring.wait_endpoint(&pod, true, COPY_WITHIN)?;
-        let restart = Restart::after(cluster, ring, &pod, since, COPY_WITHIN)?;
+        ring.wait_endpoint(&pod, true, COPY_TIMEOUT)?;
+        let restart = Restart::after(cluster, ring, &pod, since, COPY_TIMEOUT)?;
         roll.received_bytes += received_bytes(&uid)?;
         roll.copies += u32::from(!restart.has_resumed);
         roll.ready_after_load = restart

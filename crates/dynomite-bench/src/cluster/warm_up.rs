@@ -10,7 +10,7 @@ use dynomite_e2e::cluster::variable;
 use dynomite_e2e::harm::{self, STORE};
 use dynomite_e2e::{Namespace, Operator, TestCluster, TestRing, wait_for};
 
-use super::{COPY_WITHIN, fill, roll};
+use super::{COPY_TIMEOUT, fill, roll};
 use crate::Common;
 use crate::page::Page;
 use crate::samples::median;
@@ -157,7 +157,7 @@ impl Bench<'_> {
         });
         let withdrawn = withdrawn?;
         let (copied, resident) = watched.map_err(|_| anyhow!("watching the copy panicked"))??;
-        self.ring.wait_endpoint(NODE, true, COPY_WITHIN)?;
+        self.ring.wait_endpoint(NODE, true, COPY_TIMEOUT)?;
         let back = killed.elapsed();
         self.ring.wait_ready()?;
         let bare = self.bare(keys)?;
@@ -176,7 +176,7 @@ impl Bench<'_> {
         let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{NODE}:8080/proxy/metrics");
         let mut since: Option<Instant> = None;
         let mut resident = 0;
-        wait_for("the copy to end", COPY_WITHIN, || {
+        wait_for("the copy to end", COPY_TIMEOUT, || {
             let metrics = self.cluster.kubectl(&["get", "--raw", &path])?;
             let copies = in_phase(&metrics, "WarmingUp");
             resident = resident.max(harm::memory_kib(harm::sidecar(uid)?, "VmRSS")?);
@@ -210,7 +210,7 @@ impl Bench<'_> {
         copy(&["flushall"])?;
         let begin = Instant::now();
         copy(&["replicaof", &donor, "6379"])?;
-        wait_for("the bare copy", COPY_WITHIN, || {
+        wait_for("the bare copy", COPY_TIMEOUT, || {
             let info = copy(&["info", "replication"])?;
             Ok(if info.contains("master_link_status:up") {
                 Ok(())

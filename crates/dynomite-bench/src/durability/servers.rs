@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use anyhow::{Result, ensure};
-use dynomite_rig::{Connection, PATIENCE, Ring, eventually};
+use dynomite_rig::{Connection, Ring, WAIT_TIMEOUT, eventually};
 use rustix::process::Pid;
 use tokio::time::timeout;
 
@@ -41,7 +41,7 @@ impl Servers {
         let (address, before, keys) = (self.address(), count(), CONNECTIONS + CHECKED_WRITES);
         for key in CONNECTIONS..keys {
             let mut writer = Writer::connect(address, request, key, VALUE_BYTES).await?;
-            timeout(PATIENCE, writer.write()).await??;
+            timeout(WAIT_TIMEOUT, writer.write()).await??;
         }
         let syncs = count() - before;
         ensure!(

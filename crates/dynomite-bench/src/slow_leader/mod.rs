@@ -15,7 +15,7 @@ use crate::page::table;
 use crate::{Common, programs};
 
 /// The seconds within which clients must regain half of their normal throughput.
-const GOAL: f64 = 15.0;
+const RECOVERY_THRESHOLD_SECONDS: f64 = 15.0;
 
 #[derive(clap::Args)]
 pub struct SlowLeaderOptions {
@@ -33,7 +33,7 @@ pub fn run(options: &SlowLeaderOptions, common: &Common) -> Result<()> {
     for slowdown in Slowdown::ALL {
         let ring = slowdown.ring(&engine, &store, &dir)?;
         let (row, recovery) = slow_down(&ring, slowdown, options.slow_seconds);
-        is_in_time &= recovery.is_some_and(|it| it <= GOAL);
+        is_in_time &= recovery.is_some_and(|it| it <= RECOVERY_THRESHOLD_SECONDS);
         rows.push(row);
     }
 
@@ -54,7 +54,7 @@ pub fn run(options: &SlowLeaderOptions, common: &Common) -> Result<()> {
     println!("\n{section}");
     ensure!(
         is_in_time,
-        "a slow leader has held up its clients for more than {GOAL} s"
+        "a slow leader has held up its clients for more than {RECOVERY_THRESHOLD_SECONDS} s"
     );
     ensure!(elections == 0, "the load has caused an election");
     Ok(())

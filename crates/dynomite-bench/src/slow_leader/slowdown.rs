@@ -12,7 +12,7 @@ use anyhow::{Result, ensure};
 use dynomite_rig::{Engine, Ring, Shape};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::candidate::BETWEEN_RACKS;
+use crate::candidate::RACK_LATENCY;
 
 /// A disk whose syncs take 2 ms, or 40 ms once the store's directory has the file `slow`.
 const DISK: &str = r#"
@@ -49,7 +49,7 @@ impl Slowdown {
         let shape = Shape::THREE_AT_QUORUM.on_volumes();
         Ok(match self {
             Self::Engine | Self::Store => Ring::start(engine, store, shape),
-            Self::Network => Ring::start(engine, store, shape.delayed(BETWEEN_RACKS)),
+            Self::Network => Ring::start(engine, store, shape.delayed(RACK_LATENCY)),
             Self::Disk => {
                 let ring = Ring::start(engine, &on_imitated_disk(store, dir)?, shape);
                 // Otherwise no write waits for the disk.
@@ -65,7 +65,7 @@ impl Slowdown {
             Self::Engine => throttle(ring.node(rack).pid(), stop),
             Self::Store => throttle(ring.store_pid(rack), stop),
             Self::Disk => fs::write(ring.volume(rack).join("slow"), "").unwrap(),
-            Self::Network => ring.delay(rack, 19 * BETWEEN_RACKS),
+            Self::Network => ring.delay(rack, 19 * RACK_LATENCY),
         }
     }
 }

@@ -8,7 +8,7 @@ use dynomite_rig::{Connection, Ring, Shape};
 use rustix::process::Signal;
 
 use super::servers::Settings;
-use super::{Contender, RING, UNTIL_IDLE, WritesBench};
+use super::{Contender, IDLE_DELAY, RING, WritesBench};
 use crate::candidate::Candidate;
 use crate::page::table;
 use crate::samples::Samples;
@@ -53,13 +53,17 @@ pub(super) fn run(bench: &WritesBench<'_>) -> Result<()> {
         let contenders = (0..bench.rounds.min(MOST_ROUNDS)).flat_map(|_| &bench.engines);
         let rings: Vec<_> = contenders.map(start).collect();
         if !fault.follows_write {
-            thread::sleep(UNTIL_IDLE);
+            thread::sleep(IDLE_DELAY);
         }
         for (name, ring, mut follower) in rings {
             if fault.follows_write {
                 follower.expect("SET before 1", "+OK");
             }
-            pauses.add(row, name, pause(&ring, follower, fault.signal) * 1e3);
+            pauses.add(
+                row,
+                name,
+                measure_failover(&ring, follower, fault.signal) * 1e3,
+            );
         }
     }
     let labels = FAULTS.map(|it| it.label);
@@ -82,7 +86,7 @@ pub(super) fn run(bench: &WritesBench<'_>) -> Result<()> {
 
 /// Sends the signal to the leader's engine, and returns how many seconds the next write at a
 /// follower takes.
-pub fn pause(ring: &Ring, mut follower: Connection, signal: Signal) -> f64 {
+pub fn measure_failover(ring: &Ring, mut follower: Connection, signal: Signal) -> f64 {
     let leader = ring.leader();
     let start = Instant::now();
     ring.end(leader, signal);

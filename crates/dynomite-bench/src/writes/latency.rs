@@ -10,7 +10,7 @@ use dynomite_rig::{Connection, Shape};
 
 use super::servers::{Servers, Settings};
 use super::{KVROCKS, RING, WritesBench};
-use crate::candidate::{BETWEEN_RACKS, Candidate, PRIMARY, rotated};
+use crate::candidate::{Candidate, PRIMARY, RACK_LATENCY, rotated};
 use crate::page::table;
 use crate::samples::Percentiles;
 use crate::uniform_load::{CONNECTIONS, Protocol, WAIT};
@@ -72,7 +72,7 @@ fn near(bench: &WritesBench<'_>, settings: &Settings) -> Latencies {
 }
 
 fn far(bench: &WritesBench<'_>, settings: &Settings) -> Latencies {
-    let shape = Shape::THREE_AT_QUORUM.delayed(BETWEEN_RACKS);
+    let shape = Shape::THREE_AT_QUORUM.delayed(RACK_LATENCY);
     let rings: Vec<_> = bench
         .engines
         .iter()
@@ -123,10 +123,13 @@ fn latencies(
 /// Returns the latency of each write, counted from the time at which the write was scheduled.
 fn write_through_pool(candidate: &Candidate, rate: u32, time: Duration) -> Vec<Duration> {
     /// The time for starting the threads.
-    const LEAD: Duration = Duration::from_millis(30);
+    const START_DELAY: Duration = Duration::from_millis(30);
     let (protocol, interval) = (candidate.protocol, Duration::from_secs(1) / rate);
     let mut clients: Vec<_> = (0..CONNECTIONS).map(|_| candidate.client()).collect();
-    let (start, waits) = (Instant::now() + LEAD, protocol == Protocol::RedisWithWait);
+    let (start, waits) = (
+        Instant::now() + START_DELAY,
+        protocol == Protocol::RedisWithWait,
+    );
     let write_share = |client: &mut Connection, first: u32| {
         let counts = (first..).step_by(CONNECTIONS as usize);
         let latencies = counts.take_while(|it| interval * *it < time).map(|count| {

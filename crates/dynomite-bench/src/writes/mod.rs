@@ -32,7 +32,7 @@ const RING: &str = "ring";
 const KVROCKS: &str = "ring of Kvrocks";
 
 /// A ring counts as idle after this time without a request, in which it finishes its startup work.
-const UNTIL_IDLE: Duration = Duration::from_secs(4);
+const IDLE_DELAY: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {

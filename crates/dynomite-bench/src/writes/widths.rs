@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use dynomite_rig::{Ring, Shape};
 
 use super::servers::{Settings, mebibytes};
-use super::{Contender, RING, UNTIL_IDLE, WritesBench};
+use super::{Contender, IDLE_DELAY, RING, WritesBench};
 use crate::candidate::{Candidate, Cost, rotated};
 use crate::page::{cells, table};
 use crate::samples::Samples;
@@ -25,7 +25,7 @@ const LOADS: [(&str, Workload); 2] = [
     ("SET, pipelined", Workload::new("SET", 100, 16)),
 ];
 /// Most periodic work of an engine repeats within this time.
-const PERIOD: Duration = Duration::from_secs(1);
+const PERIODIC_WORK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Parses a number of nodes from the command line. It cannot exceed the number of clients, because
 /// each node needs a client.
@@ -90,11 +90,11 @@ const IDLE_FIGURES: [&str; 4] = [
 pub(super) fn run_idle(bench: &WritesBench<'_>) {
     let mut samples = Samples::new();
     let labels = for_each_width(bench, |row, rings| {
-        thread::sleep(UNTIL_IDLE);
+        thread::sleep(IDLE_DELAY);
         let began = Instant::now();
         let before: Vec<_> = rings.iter().map(|(it, _)| it.seconds()).collect();
         // Take one long sample, because a median of short samples would hide infrequent work.
-        thread::sleep(PERIOD * bench.rounds.div_ceil(2));
+        thread::sleep(PERIODIC_WORK_INTERVAL * bench.rounds.div_ceil(2));
         let percent = 100.0 / began.elapsed().as_secs_f64();
         for ((it, ring), before) in rings.iter().zip(before) {
             let (after, nodes) = (it.seconds(), f64::from(widths(bench)[row]));

@@ -14,9 +14,9 @@ use service::{DENIED, Habit, start};
 
 const QUICK: RetryPolicy = RetryPolicy {
     retries: 2,
-    pause: Duration::from_millis(5),
-    whole: Duration::from_mins(1),
-    silence: Duration::from_mins(1),
+    max_backoff: Duration::from_millis(5),
+    retry_timeout: Duration::from_mins(1),
+    read_timeout: Duration::from_mins(1),
 };
 
 #[derive(Clone, Copy, Debug)]

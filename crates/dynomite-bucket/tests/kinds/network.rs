@@ -180,8 +180,9 @@ async fn a_broken_way_to_the_bucket_is_named() {
     );
 
     server.fails(Act::Get, Fault::Mute, usize::MAX);
-    let patience = RetryPolicy::default().within(Duration::from_millis(200));
-    let bucket = Bucket::open_with(&server.place(), Some(&store.secret), patience).expect("opens");
+    let retry_policy = RetryPolicy::default().within(Duration::from_millis(200));
+    let bucket =
+        Bucket::open_with(&server.place(), Some(&store.secret), retry_policy).expect("opens");
     assert_fails(
         bucket.get("x", 9).await,
         FailureReason::Unavailable,

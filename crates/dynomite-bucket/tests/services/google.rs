@@ -34,13 +34,13 @@ async fn google_gives_lists_and_deletes() {
     let Some(endpoint) = service("FAKE_GCS") else {
         return;
     };
-    let patience = RetryPolicy {
-        pause: Duration::from_millis(50),
+    let retry_policy = RetryPolicy {
+        max_backoff: Duration::from_millis(50),
         ..RetryPolicy::default()
     };
     let open = |endpoint: &str| {
         let place = place(google(BUCKET, endpoint), None);
-        Bucket::open_with(&place, None, patience).expect("opens")
+        Bucket::open_with(&place, None, retry_policy).expect("opens")
     };
     let bucket = open(&endpoint);
     let content: Bytes = (0_u32..3 << 20).flat_map(u32::to_le_bytes).collect();

@@ -249,15 +249,15 @@ async fn survives_cuts(endpoint: &str) {
         ("AWS_ACCESS_KEY_ID", ACCESS_KEY),
         ("AWS_SECRET_ACCESS_KEY", SECRET_KEY),
     ]);
-    let patience = RetryPolicy {
-        pause: Duration::from_millis(50),
+    let retry_policy = RetryPolicy {
+        max_backoff: Duration::from_millis(50),
         ..RetryPolicy::default()
     };
     let content: Bytes = (0_u32..3 << 20).flat_map(u32::to_le_bytes).collect();
     for after in [1, 1 << 20, 6 << 20, 11 << 20] {
         let proxy = bad_network(endpoint, 4, after).await;
         let place = place(s3(&proxy), Some(&keys));
-        let bucket = Bucket::open_with(&place, Some(&keys), patience).expect("opens");
+        let bucket = Bucket::open_with(&place, Some(&keys), retry_policy).expect("opens");
         let mut upload = bucket.upload("cut/up.rdb", 0).await.expect("begins");
         upload.push(&content).await.expect("goes up");
         let stored = upload.complete().await;
@@ -267,7 +267,7 @@ async fn survives_cuts(endpoint: &str) {
             provider: s3(&proxy),
             ..place
         };
-        let bucket = Bucket::open_with(&place, Some(&keys), patience).expect("opens");
+        let bucket = Bucket::open_with(&place, Some(&keys), retry_policy).expect("opens");
         let mut download = bucket.download("cut/up.rdb").await.expect("begins");
         let mut back = Vec::new();
         while let Some(piece) = download.next().await.expect("comes down") {

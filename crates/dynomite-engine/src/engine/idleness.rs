@@ -1,4 +1,4 @@
-//! A node of a healthy ring with one order is *idle* after [`IDLE_AFTER`] without work. To save
+//! A node of a healthy ring with one order is *idle* after [`IDLE_THRESHOLD`] without work. To save
 //! CPU, an idle node probes few peers, polls its store less often, and processes two ticks in one
 //! wake-up.
 
@@ -8,7 +8,7 @@ use dynomite_protocol::order::LogIndex;
 
 use super::Engine;
 use crate::interface::Now;
-use crate::limits::{IDLE_AFTER, TICK};
+use crate::limits::{IDLE_THRESHOLD, TICK};
 use crate::link::OrderMessage;
 use crate::session::{AnyRequest, Input};
 
@@ -47,7 +47,7 @@ impl Engine {
         // A slow leader is detected by how late its ticks are, so no tick is skipped after a recent
         // late tick.
         self.is_idle()
-            && self.idleness.ticked_at >= self.idleness.late_at + IDLE_AFTER
+            && self.idleness.ticked_at >= self.idleness.late_at + IDLE_THRESHOLD
             && !self.links.await_answers()
             && self.replication.order().may_postpone_tick()
     }
@@ -76,7 +76,7 @@ impl Engine {
             && self.links.allow_idleness(now);
         if !is_calm {
             self.note_activity(now);
-        } else if now.since_start >= self.idleness.active_at + IDLE_AFTER {
+        } else if now.since_start >= self.idleness.active_at + IDLE_THRESHOLD {
             self.links.stay_idle(now);
         }
     }

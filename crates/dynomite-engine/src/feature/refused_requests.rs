@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use dynomite_protocol::acl::AclCommand;
-use dynomite_protocol::refusals::{REMEMBERED, RefusedRequests};
+use dynomite_protocol::refusals::{REFUSAL_RETENTION, RefusedRequests};
 use dynomite_protocol::resp::Request;
 
 use super::Features;
@@ -69,7 +69,7 @@ impl Refused {
 
     pub(super) fn tick(&mut self, now: Now) {
         self.0
-            .retain(|_, (_, last)| now.since_start < *last + REMEMBERED);
+            .retain(|_, (_, last)| now.since_start < *last + REFUSAL_RETENTION);
     }
 }
 

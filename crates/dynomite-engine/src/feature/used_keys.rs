@@ -47,7 +47,7 @@ const MAX_WAITING_BYTES: usize = 2 * 1024 * 1024;
 const POLICY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// For how long the home's leader gets keys after it has asked for them.
-const HOME_KEPT: Duration = Duration::from_secs(5);
+const HOME_REQUEST_TTL: Duration = Duration::from_secs(5);
 
 /// With this many bytes of keys in flight to the home, further keys are dropped. The limit is low
 /// because writes queue behind these keys.
@@ -274,7 +274,7 @@ impl UsedKeys {
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.report(cx);
         self.home
-            .take_if(|it| it.asked_at + HOME_KEPT < cx.now.since_start);
+            .take_if(|it| it.asked_at + HOME_REQUEST_TTL < cx.now.since_start);
         if cx.ring.topology().racks().len() < 2 && !leads_home(cx) {
             self.basis = None;
         } else if !cx.links.is_idle() && cx.links.get(LinkId::STORE).is_some_and(Link::is_up) {

@@ -13,7 +13,7 @@ use crate::command::{Class, Command};
 use crate::error_text::about;
 use crate::interface::SessionId;
 use crate::job::RequestPlan;
-use crate::limits::{LEAVING_WAIT, PROMPT_WAIT};
+use crate::limits::{CLOSING_WAIT_GRACE_PERIOD, PROMPT_WAIT_WINDOW};
 use crate::replicate::{Reached, Uncounted};
 use crate::session::Parked;
 
@@ -209,11 +209,11 @@ impl Waits {
         } else {
             waiting
                 .wanted
-                .answer(cx, id, now < waiting.since + PROMPT_WAIT)
+                .answer(cx, id, now < waiting.since + PROMPT_WAIT_WINDOW)
         };
         if is_final || now >= waiting.deadline {
             cx.sessions.answer(id, waiting.sequence, answer);
-        } else if is_leaving && now >= waiting.since + LEAVING_WAIT {
+        } else if is_leaving && now >= waiting.since + CLOSING_WAIT_GRACE_PERIOD {
             // Close the connection without a count. A client that waits without a timeout would
             // treat any count as a success.
             cx.sessions.stop_reading(id);

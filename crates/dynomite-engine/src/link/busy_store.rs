@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynomite_protocol::config::Endpoint;
-use dynomite_protocol::limits::ENDLESS_SCRIPT;
+use dynomite_protocol::limits::ENDLESS_SCRIPT_THRESHOLD;
 use dynomite_protocol::resp::Request;
 
 use super::health::PROBE;
@@ -19,7 +19,7 @@ use super::{LinkEvent, Links};
 use crate::command::Command;
 use crate::error_text;
 use crate::interface::{Attempt, LinkId, Now};
-use crate::limits::{ASK_IF_BUSY_AFTER, MAX_URGENT_REQUESTS, SLOW_REQUEST};
+use crate::limits::{BUSY_PROBE_DELAY, MAX_URGENT_REQUESTS, SLOW_REQUEST_THRESHOLD};
 use crate::store::{SideConnection, SideEvent};
 
 #[derive(Debug)]
@@ -69,7 +69,7 @@ impl Links {
         let silence = self
             .store_silent_since()
             .map(|since| now.since_start.saturating_sub(since));
-        silence.is_some_and(|it| (SLOW_REQUEST..ENDLESS_SCRIPT).contains(&it))
+        silence.is_some_and(|it| (SLOW_REQUEST_THRESHOLD..ENDLESS_SCRIPT_THRESHOLD).contains(&it))
     }
 
     pub(crate) fn busy_error(&self) -> Option<Bytes> {
@@ -110,7 +110,7 @@ impl Links {
             return;
         }
         let since = self.store_silent_since();
-        let is_long = since.is_some_and(|since| now.since_start >= since + ASK_IF_BUSY_AFTER);
+        let is_long = since.is_some_and(|since| now.since_start >= since + BUSY_PROBE_DELAY);
         self.busy.is_awaited = is_long || order_awaits_store;
         if !self.busy.asked.is_empty() {
             return;

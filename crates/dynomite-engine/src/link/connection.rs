@@ -23,7 +23,7 @@ use super::order_message::OrderMessage;
 use super::renewal::LinkRenewal;
 use crate::buffer::{Outgoing, inbox};
 use crate::interface::{Attempt, LinkId, Settings, millis};
-use crate::limits::{PEER_RETRY_MAX, PEER_RETRY_MIN, STORE_RETRY, TICK};
+use crate::limits::{MAX_PEER_BACKOFF, MIN_PEER_BACKOFF, STORE_RECONNECT_DELAY, TICK};
 
 /// A partly received message below this size does not count as progress. Even a short message may
 /// arrive in two pieces, so its first piece does not show that a large transfer is under way.
@@ -180,7 +180,7 @@ impl Link {
             peer,
             endpoint,
             same_dc,
-            backoff: PEER_RETRY_MIN,
+            backoff: MIN_PEER_BACKOFF,
             away_since: Some(Duration::ZERO),
             ..Self::default()
         }
@@ -398,7 +398,7 @@ impl Link {
         self.speaks = speaks;
         self.suspect = false;
         self.order = self.offered_order;
-        self.backoff = PEER_RETRY_MIN;
+        self.backoff = MIN_PEER_BACKOFF;
         self.away_since = None;
     }
 
@@ -543,10 +543,10 @@ impl Link {
     /// Ends the connection and returns the unanswered messages.
     pub(super) fn down(&mut self, now: Duration) -> VecDeque<InFlight> {
         let wait = if self.peer.is_none() {
-            STORE_RETRY
+            STORE_RECONNECT_DELAY
         } else {
             let wait = self.backoff;
-            self.backoff = backoff::doubled(self.backoff, 1, PEER_RETRY_MAX);
+            self.backoff = backoff::doubled(self.backoff, 1, MAX_PEER_BACKOFF);
             wait
         };
         if self.is_up() {

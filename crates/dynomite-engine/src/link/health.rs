@@ -12,20 +12,22 @@ use super::{LinkEvent, Links};
 use crate::answer::is_refusal;
 use crate::error_text;
 use crate::interface::{Counters, LinkId, Now};
-use crate::limits::{PROBE_INTERVAL, SILENCE_MIN, SUSPECT_AFTER_MAX, SUSPECT_AFTER_MIN};
+use crate::limits::{
+    MAX_SUSPECT_TIMEOUT, MIN_RECONNECT_TIMEOUT, MIN_SUSPECT_TIMEOUT, PROBE_INTERVAL,
+};
 
 /// The health probe. A peer answers it like any read of its own store, so the answer also shows its
 /// run state. Netflix's engine understands it.
 pub(super) static PROBE: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
 
 /// The time without an answer after which reads go to other replicas.
-pub(crate) fn suspect_after(timeout: Duration) -> Duration {
-    (timeout / 4).clamp(SUSPECT_AFTER_MIN, SUSPECT_AFTER_MAX)
+pub(crate) fn suspect_timeout(timeout: Duration) -> Duration {
+    (timeout / 4).clamp(MIN_SUSPECT_TIMEOUT, MAX_SUSPECT_TIMEOUT)
 }
 
 /// The time without any received bytes after which a peer's connection is dropped.
-pub(crate) fn silence_max(timeout: Duration) -> Duration {
-    (timeout * 2).max(SILENCE_MIN)
+pub(crate) fn reconnect_timeout(timeout: Duration) -> Duration {
+    (timeout * 2).max(MIN_RECONNECT_TIMEOUT)
 }
 
 impl Links {
@@ -52,11 +54,13 @@ impl Links {
             let since = since.max(link.worked_at.unwrap_or_default());
             let silence = now.since_start.saturating_sub(since);
             // Any bytes show that the connection itself works.
-            if is_peer && now.since_start >= since.max(link.last_received) + silence_max(timeout) {
+            if is_peer
+                && now.since_start >= since.max(link.last_received) + reconnect_timeout(timeout)
+            {
                 self.disconnect(now, id, "the peer has not responded for too long");
                 return;
             }
-            if silence >= suspect_after(timeout) && !link.suspect {
+            if silence >= suspect_timeout(timeout) && !link.suspect {
                 self.suspect(id, silence);
             }
         }

@@ -18,7 +18,7 @@ use super::Links;
 use super::connection::Link;
 use crate::interface::{LinkId, Now};
 use crate::limits::{
-    BUSY_BYTES, BUSY_REQUESTS, MAX_LINK_IN_FLIGHT, MAX_LINK_UNSENT_BYTES, STUCK_AFTER,
+    BUSY_BYTES, BUSY_REQUESTS, MAX_LINK_IN_FLIGHT, MAX_LINK_UNSENT_BYTES, STALL_TIMEOUT,
 };
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl Link {
     /// Whether the link makes progress. Clients never wait for a stalled link.
     fn moves(&self, now: Duration) -> bool {
         let last = self.last_received.max(self.last_sent);
-        self.takes_requests() && now.saturating_sub(last) < STUCK_AFTER
+        self.takes_requests() && now.saturating_sub(last) < STALL_TIMEOUT
     }
 }
 

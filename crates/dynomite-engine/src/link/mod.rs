@@ -45,12 +45,12 @@ use crate::command::Access;
 use crate::command::split_database;
 use crate::error_text;
 use crate::interface::{Attempt, Conn, Counters, LinkId, Now, Output, Settings};
-use crate::limits::{IDLE_TIME_STEP, PEER_RETRY_MIN, TICK};
+use crate::limits::{IDLE_TIMESTAMP_INTERVAL, MIN_PEER_BACKOFF, TICK};
 use crate::store::{SideConnection, SideEvent, SideReads, is_block};
 
 pub(crate) use self::connection::Link;
 pub use self::connection::{LinkCounters, LinkReport};
-pub(crate) use self::health::{silence_max, suspect_after};
+pub(crate) use self::health::{reconnect_timeout, suspect_timeout};
 pub(crate) use self::load::Load;
 pub(crate) use self::map_status::{MapStatus, Step};
 pub(crate) use self::message::{
@@ -255,7 +255,11 @@ impl Links {
 
     /// Writes a message to the link's buffer. Returns false if the message was dropped.
     fn write_order(&mut self, now: Now, id: LinkId, message: &OrderMessage) -> bool {
-        let step = if self.is_idle() { IDLE_TIME_STEP } else { TICK };
+        let step = if self.is_idle() {
+            IDLE_TIMESTAMP_INTERVAL
+        } else {
+            TICK
+        };
         let link = self.get_mut(id).filter(|link| link.takes_order_messages());
         let is_notice = matches!(message, OrderMessage::Notice(..));
         let Some(link) = link.filter(|link| is_notice || !link.is_between_connections()) else {
@@ -594,8 +598,8 @@ impl Links {
         if let Some(link) = self.get_mut(id)
             && let LinkState::Down { retry_at } = &mut link.state
         {
-            *retry_at = (now.since_start + 2 * PEER_RETRY_MIN).min(*retry_at);
-            link.backoff = link.backoff.min(4 * PEER_RETRY_MIN);
+            *retry_at = (now.since_start + 2 * MIN_PEER_BACKOFF).min(*retry_at);
+            link.backoff = link.backoff.min(4 * MIN_PEER_BACKOFF);
         }
     }
 
@@ -610,7 +614,7 @@ impl Links {
             if let Some(link) = self.get_mut(id) {
                 // Reset the backoff too: an attempt from before the peer started may still be in
                 // progress, and fail.
-                link.backoff = PEER_RETRY_MIN;
+                link.backoff = MIN_PEER_BACKOFF;
                 if let LinkState::Down { retry_at } = &mut link.state {
                     *retry_at = now.since_start;
                 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::{Ability, Link, Links, Notice};
 use crate::interface::{LinkId, Now};
-use crate::limits::{ALARM_AFTER, PROBE_INTERVAL};
+use crate::limits::{ALARM_DELAY, PROBE_INTERVAL};
 
 #[derive(Debug, Default)]
 pub(super) struct Watchers {
@@ -26,7 +26,7 @@ impl Link {
         !self.is_trusted()
             || self
                 .unanswered_since()
-                .is_some_and(|it| now >= it + ALARM_AFTER)
+                .is_some_and(|it| now >= it + ALARM_DELAY)
     }
 }
 

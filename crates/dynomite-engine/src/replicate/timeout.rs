@@ -1,6 +1,6 @@
 //! When a request has timed out, and which error its client gets.
 
-use dynomite_protocol::limits::ENDLESS_SCRIPT;
+use dynomite_protocol::limits::ENDLESS_SCRIPT_THRESHOLD;
 
 use super::Replication;
 use super::context::Context;
@@ -46,7 +46,7 @@ impl Replication {
         };
         cx.jobs.get(job).is_some_and(|job| {
             let mut open = job.parts().iter().filter(|part| part.is_open());
-            now < job.started() + ENDLESS_SCRIPT && open.any(waits)
+            now < job.started() + ENDLESS_SCRIPT_THRESHOLD && open.any(waits)
         })
     }
 

@@ -20,7 +20,7 @@ use crate::interface::{Attempt, LinkId, Now, Protection, Range};
 use crate::link::Step;
 use crate::store::{SideConnection, SideEvent};
 
-const SWEEP_RETRY: Duration = Duration::from_secs(1);
+const SWEEP_BACKOFF: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 enum Activity {
@@ -88,7 +88,7 @@ impl Duty {
                     why = failure.message,
                     "restarting the deletion of keys that belong to other nodes"
                 );
-                self.sweep_at = cx.time() + SWEEP_RETRY;
+                self.sweep_at = cx.time() + SWEEP_BACKOFF;
             }
         }
         self.stop(cx);

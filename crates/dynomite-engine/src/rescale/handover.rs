@@ -11,15 +11,15 @@ use super::assignment::Assignment;
 use super::rules::{Sight, inherited_step, next_step};
 use super::ticket::{Inquiry, Outcome};
 use crate::interface::Protection;
-use crate::limits::SHORT_TRANSACTION;
+use crate::limits::TRANSACTION_GRACE_PERIOD;
 use crate::link::Step;
 use crate::replicate::EarlierJobs;
 
 /// How long an engine waits for the source's leader to call on all engines to hold the range. This
 /// is long because the operator sends the task to the nodes one after the other.
-const CALL_PATIENCE: Duration = Duration::from_secs(15);
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long an engine holds requests before it tries to abandon the move.
-const HOLD_PATIENCE: Duration = Duration::from_secs(2);
+const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct Handover {
@@ -38,7 +38,7 @@ impl Handover {
         Self {
             step: Step::Prepared,
             earlier: None,
-            gives_up_at: now + CALL_PATIENCE,
+            gives_up_at: now + CALL_TIMEOUT,
             inquiry: Inquiry::default(),
             all_prepared_at: None,
             has_awaited_watches: false,
@@ -70,7 +70,8 @@ impl Handover {
     /// abandoned.
     pub(super) fn holds_new_watches(&self, now: Duration) -> bool {
         self.step == Step::Prepared
-            && (self.all_prepared_at).is_some_and(|it| now < it + SHORT_TRANSACTION + HOLD_PATIENCE)
+            && (self.all_prepared_at)
+                .is_some_and(|it| now < it + TRANSACTION_GRACE_PERIOD + HOLD_TIMEOUT)
     }
 
     pub(super) fn give_up(&mut self) {
@@ -93,7 +94,7 @@ impl Handover {
         if self.awaits_watches() && others >= Step::Prepared {
             let since = *self.all_prepared_at.get_or_insert(cx.time());
             self.has_awaited_watches =
-                cx.time() >= since + SHORT_TRANSACTION || !cx.lower.sessions.has_watches();
+                cx.time() >= since + TRANSACTION_GRACE_PERIOD || !cx.lower.sessions.has_watches();
         }
         let is_in_sync = cx.lower.settings.token != of.source
             || cx.replication.moves().is_in_sync_during(of.source_term)
@@ -117,7 +118,7 @@ impl Handover {
             };
             self.step = next;
             self.earlier = (next == Step::Holding).then(|| cx.replication.earlier_jobs());
-            self.gives_up_at = self.gives_up_at.min(cx.time() + HOLD_PATIENCE);
+            self.gives_up_at = self.gives_up_at.min(cx.time() + HOLD_TIMEOUT);
         }
         if cx.time() < self.gives_up_at {
             None

@@ -16,7 +16,7 @@ use super::Context;
 use super::assignment::Assignment;
 use super::internal_client::InternalClient;
 
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
@@ -60,7 +60,7 @@ impl Inquiry {
             Some((Asked::Outcome, 0)) => return Some(Outcome::Abandoned),
             Some((Asked::Outcome, _)) => return Some(Outcome::Completed),
             None if self.client.is_idle() && cx.time() >= self.retry_at => {
-                self.retry_at = cx.time() + RETRY;
+                self.retry_at = cx.time() + RETRY_BACKOFF;
                 self.client.ask(cx, to, &[b"DEL", &ticket], Asked::Deletion);
             }
             None => {}

@@ -19,7 +19,7 @@ use super::client::{Client, Mode};
 use super::connection::Session;
 use super::protocol::Protocol;
 use crate::interface::{Now, RunState, SessionId, Settings};
-use crate::limits::{SHARE_INTERVAL, SHARE_MIN, SHARE_PERIOD};
+use crate::limits::{CLIENT_BALANCING_WINDOW, SHARE_INTERVAL, SHARE_MIN};
 use crate::link::{Link, Links};
 
 /// For how many balancing rounds a new connection is not closed. Short-lived connections spread
@@ -87,7 +87,7 @@ impl Sessions {
         let (balance, now) = (&mut self.balance, now.since_start);
         let before = std::mem::replace(&mut balance.rack_size, rack_size);
         if before.is_some() && rack_size > before {
-            balance.until = now + SHARE_PERIOD;
+            balance.until = now + CLIENT_BALANCING_WINDOW;
         }
         if now < balance.compared_at + SHARE_INTERVAL {
             return;

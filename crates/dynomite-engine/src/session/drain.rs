@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::client::Mode;
 use super::{Parked, Sessions};
 use crate::interface::{Now, SessionId};
-use crate::limits::SHORT_TRANSACTION;
+use crate::limits::TRANSACTION_GRACE_PERIOD;
 
 #[derive(Debug)]
 pub(super) struct Drain {
@@ -24,7 +24,7 @@ impl Sessions {
         let ids = self.ids().into_iter();
         self.drain = Some(Drain {
             finishing: ids.filter(|it| self.is_in_transaction(*it)).collect(),
-            until: now.since_start + SHORT_TRANSACTION,
+            until: now.since_start + TRANSACTION_GRACE_PERIOD,
         });
     }
 

@@ -16,7 +16,7 @@ use super::parser::{Next, next_request};
 use super::protocol::AnyRequest;
 use crate::buffer::inbox;
 use crate::interface::{Now, Output, SessionId, Settings};
-use crate::limits::{LARGE_ANSWER, PARTIAL_BYTES_OF_ALL, STUCK_AFTER};
+use crate::limits::{LARGE_ANSWER, PARTIAL_BYTES_OF_ALL, STALL_TIMEOUT};
 use crate::link::{Load, Notice, OrderMessage};
 
 pub(crate) enum Input {
@@ -232,8 +232,8 @@ impl Sessions {
             return;
         }
         let client = self.turns.arriving.and_then(|id| self.client(id));
-        let sends =
-            client.is_some_and(|client| now.since_start.saturating_sub(client.heard) < STUCK_AFTER);
+        let sends = client
+            .is_some_and(|client| now.since_start.saturating_sub(client.heard) < STALL_TIMEOUT);
         if !sends || !self.is_room_short() {
             self.pass_turn();
         }

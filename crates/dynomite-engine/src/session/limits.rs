@@ -14,7 +14,7 @@ use super::Sessions;
 use super::client::{Client, Mode};
 use super::connection::Session;
 use crate::interface::{Now, SessionId, Settings};
-use crate::limits::{CLIENT_CHECK, MAX_ALL_OUTPUT_BYTES, MAX_OUTPUT_BYTES};
+use crate::limits::{CLIENT_CHECK_INTERVAL, MAX_ALL_OUTPUT_BYTES, MAX_OUTPUT_BYTES};
 
 #[derive(Debug, Default)]
 pub(crate) struct EnforcedLimits {
@@ -128,7 +128,7 @@ impl Sessions {
     /// Closes the clients that have been idle, or above their soft limit, for too long.
     pub(crate) fn tick_client_limits(&mut self, now: Now) {
         let (now, enforced) = (now.since_start, &mut self.enforced);
-        if now < enforced.checked_at + CLIENT_CHECK {
+        if now < enforced.checked_at + CLIENT_CHECK_INTERVAL {
             return;
         }
         // Measure up to the previous check, because a client may have been active until just before

@@ -20,7 +20,7 @@ use super::side_connection::{SideConnection, SideEvent};
 use crate::command::{queried_index, split_database};
 use crate::error_text;
 use crate::interface::{Attempt, LinkId, Output};
-use crate::limits::{INDEX_WAIT_TICKS, MAX_SIDE_READS, MAX_WAITING_SIDE_READS};
+use crate::limits::{INDEX_BUILD_TIMEOUT_TICKS, MAX_SIDE_READS, MAX_WAITING_SIDE_READS};
 
 #[derive(Debug)]
 struct Read<T> {
@@ -184,7 +184,7 @@ impl<T> SideReads<T> {
     pub(crate) fn tick(&mut self) {
         for mut read in std::mem::take(&mut self.delayed) {
             read.waited_ticks += 1;
-            if read.waited_ticks > INDEX_WAIT_TICKS {
+            if read.waited_ticks > INDEX_BUILD_TIMEOUT_TICKS {
                 let error = error_text::reply(error_text::INDEX_BUILDING);
                 self.answered.push_back((read, error));
             } else {

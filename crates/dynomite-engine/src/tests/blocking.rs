@@ -6,7 +6,7 @@ use bytes::Bytes;
 use dynomite_protocol::resp::Request;
 
 use super::world::{World, ring};
-use crate::limits::{BLOCKED_RETRY, TICK};
+use crate::limits::{BLOCKED_RETRY_INTERVAL, TICK};
 
 fn empty_store() -> World {
     let mut world = ring(1, 1);
@@ -38,7 +38,7 @@ fn a_client_that_no_keeper_wakes_is_served_by_a_retry() {
     let client = world.connect(0);
     world.ask(client, "BRPOPLPUSH a b 0");
     world.nodes[0].store.answers_with = Some(Bytes::from_static(b"$1\r\nv\r\n"));
-    world.pass(BLOCKED_RETRY);
+    world.pass(BLOCKED_RETRY_INTERVAL);
     assert_eq!(world.received(client), "$1\r\nv\r\n");
 }
 
@@ -48,7 +48,7 @@ fn nothing_is_taken_for_a_client_that_has_left() {
     let client = world.connect(0);
     world.ask(client, "BRPOPLPUSH a b 0");
     world.hang_up(client);
-    world.pass(BLOCKED_RETRY * 2);
+    world.pass(BLOCKED_RETRY_INTERVAL * 2);
     assert_eq!(
         (
             attempts(&world),

@@ -8,7 +8,7 @@ use dynomite_protocol::token::Token;
 
 use super::world::{CLIENT_PORT, World};
 
-const A_WHILE: Duration = Duration::from_secs(5);
+const SETTLE_DURATION: Duration = Duration::from_secs(5);
 
 fn seed(datacenter: &str, host: &str) -> Seed {
     Seed {
@@ -42,10 +42,10 @@ fn trouble(world: &World, node: usize) -> String {
 
 /// Increments a key three times through the first node, and returns its value in both stores.
 fn counted(world: &mut World) -> [Option<String>; 2] {
-    world.pass(A_WHILE);
+    world.pass(SETTLE_DURATION);
     for expected in 1..=3 {
         assert_eq!(world.once(0, "INCR k"), format!(":{expected}\r\n"));
-        world.pass(A_WHILE);
+        world.pass(SETTLE_DURATION);
     }
     [0, 1].map(|node| {
         let value = world.nodes[node].store.data.get(&b"k"[..]);

@@ -6,9 +6,11 @@ use dynomite_protocol::consistency::Consistency;
 
 use super::world::{TIMEOUT, World, ring};
 use crate::RunState;
-use crate::limits::{BEHIND_MAX, PEER_RETRY_MAX, PEER_RETRY_MIN, SUSPECT_AFTER_MAX, TICK};
+use crate::limits::{
+    MAX_PEER_BACKOFF, MAX_SUSPECT_TIMEOUT, MIN_PEER_BACKOFF, STALE_READ_BYPASS_DURATION, TICK,
+};
 
-const PASSING: Duration = Duration::from_millis(200);
+const TIMING_MARGIN: Duration = Duration::from_millis(200);
 
 fn written(world: &mut World) {
     for number in 0..20 {
@@ -94,11 +96,11 @@ fn a_frozen_node_delays_reads_once_and_then_no_more() {
     for number in 0..20 {
         world.send(client, format!("GET k{number}\r\n").as_bytes());
     }
-    world.pass(SUSPECT_AFTER_MAX + PASSING);
+    world.pass(MAX_SUSPECT_TIMEOUT + TIMING_MARGIN);
     assert_eq!(world.received(client), "$1\r\nv\r\n".repeat(20));
     all_readable(&mut world, 0);
     world.nodes[1].frozen = false;
-    world.pass(SUSPECT_AFTER_MAX * 2);
+    world.pass(MAX_SUSPECT_TIMEOUT * 2);
     assert!(
         world.nodes[0]
             .engine
@@ -134,7 +136,7 @@ fn a_write_over_a_frozen_owner_is_acknowledged_by_another_rack_in_time() {
     for number in 0..20 {
         world.send(client, format!("SET k{number} v\r\n").as_bytes());
     }
-    world.pass(SUSPECT_AFTER_MAX + PASSING);
+    world.pass(MAX_SUSPECT_TIMEOUT + TIMING_MARGIN);
     assert_eq!(world.received(client), "+OK\r\n".repeat(20));
 }
 
@@ -146,7 +148,7 @@ fn with_nobody_left_the_error_is_that_of_the_own_rack_and_comes_in_time() {
     for number in 0..20 {
         world.send(client, format!("GET k{number}\r\n").as_bytes());
     }
-    world.pass(TIMEOUT + PASSING);
+    world.pass(TIMEOUT + TIMING_MARGIN);
     let answers = world.received(client);
     let refused = answers
         .matches("-ERR Peer: Peer Node refused connection\r\n")
@@ -172,7 +174,7 @@ fn a_request_that_times_out_does_not_disturb_those_behind_it() {
     world.nodes[0].store_is_up = true;
     world.cut = vec![(0, 0)];
     world.send(client, b"GET k\r\n");
-    world.pass(TIMEOUT + PASSING);
+    world.pass(TIMEOUT + TIMING_MARGIN);
     assert_eq!(
         world.received(client),
         "-ERR Storage: Datastore refused connection\r\n"
@@ -205,9 +207,9 @@ fn a_node_that_starts_late_is_dialled_at_once_and_misses_no_write() {
     let mut world = ring(3, 1);
     world.kill(2);
     // Wait until the other nodes have reached their longest reconnect backoff.
-    world.pass(2 * PEER_RETRY_MAX);
+    world.pass(2 * MAX_PEER_BACKOFF);
     world.start(2);
-    world.pass(PEER_RETRY_MIN);
+    world.pass(MIN_PEER_BACKOFF);
     world.once(0, "SET k v");
     assert_eq!(world.holders("k"), [0, 1, 2]);
 }
@@ -270,7 +272,7 @@ fn no_node_reads_from_a_stale_store_however_long_its_copy_waits() {
         node.store.refuses_with = None;
     }
     for _ in 0..3 {
-        world.pass(BEHIND_MAX / 2);
+        world.pass(STALE_READ_BYPASS_DURATION / 2);
         for node in 0..6 {
             assert_eq!(world.once(node, "GET k"), "$3\r\nnew\r\n", "node {node}");
         }
@@ -286,7 +288,7 @@ fn a_write_that_all_stores_lack_leaves_reads_in_their_rack() {
         }
         world.once(1, "SET k v");
     }
-    world.pass(BEHIND_MAX + PASSING);
+    world.pass(STALE_READ_BYPASS_DURATION + TIMING_MARGIN);
     assert_eq!(world.once(0, "GET k"), "$1\r\nv\r\n");
     assert_eq!(
         world.nodes[0]

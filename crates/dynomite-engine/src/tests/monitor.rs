@@ -3,7 +3,7 @@
 use dynomite_protocol::resp::Request;
 
 use super::world::{World, ring};
-use crate::limits::{MAX_MONITOR_BYTES, PEER_RETRY_MAX};
+use crate::limits::{MAX_MONITOR_BYTES, MAX_PEER_BACKOFF};
 use crate::{Conn, LinkId, Output};
 
 fn monitor(world: &mut World, node: usize) -> usize {
@@ -116,7 +116,7 @@ fn a_monitor_outlasts_a_peers_restart_and_a_renewed_link() {
     let monitor = monitor(&mut world, 0);
     world.kill(1);
     world.start(1);
-    world.pass(PEER_RETRY_MAX);
+    world.pass(MAX_PEER_BACKOFF);
     world.once(1, "ECHO a");
     let now = world.now();
     world.nodes[0].engine.renew_link(now, LinkId(1));

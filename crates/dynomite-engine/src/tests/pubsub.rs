@@ -4,7 +4,7 @@ use dynomite_protocol::resp::Request;
 
 use super::world::{TIMEOUT, World, ring};
 use crate::LinkId;
-use crate::limits::{MAX_TOPIC_BYTES, PEER_RETRY_MAX, SUBSCRIBE_PATIENCE};
+use crate::limits::{MAX_PEER_BACKOFF, MAX_TOPIC_BYTES, SUBSCRIBE_TIMEOUT};
 
 const CONFIRMED: &str = "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n";
 const MESSAGE: &str = "*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nm\r\n";
@@ -36,7 +36,7 @@ fn a_restarted_node_learns_the_topics_again() {
     let client = subscriber(&mut world, 0);
     world.kill(1);
     world.start(1);
-    world.pass(PEER_RETRY_MAX);
+    world.pass(MAX_PEER_BACKOFF);
     assert_eq!(world.once(1, "PUBLISH c m"), ":1\r\n");
     assert_eq!(world.received(client), MESSAGE);
 }
@@ -55,7 +55,7 @@ fn subscribers_of_a_silent_node_do_not_count_until_it_is_back() {
     world.pass(2 * TIMEOUT);
     assert_eq!(counts(&mut world), ["*2 $1 c :0 ", "*0 ", ":0 "]);
     world.nodes[1].frozen = false;
-    world.pass(PEER_RETRY_MAX);
+    world.pass(MAX_PEER_BACKOFF);
     assert_eq!(counts(&mut world), ["*2 $1 c :1 ", "*1 $1 c ", ":1 "]);
     assert_eq!(world.received(client), MESSAGE.repeat(3));
 }
@@ -66,7 +66,7 @@ fn a_subscription_waits_for_a_silent_node_but_not_for_long() {
     world.nodes[1].frozen = true;
     let client = world.connect(0);
     assert_eq!(world.ask(client, "SUBSCRIBE c"), "");
-    world.pass(SUBSCRIBE_PATIENCE);
+    world.pass(SUBSCRIBE_TIMEOUT);
     assert_eq!(world.received(client), CONFIRMED);
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use dynomite_protocol::consistency::Consistency::{DcQuorum, DcSafeQuorum};
 
 use super::world::{TIMEOUT, World, ring};
-use crate::limits::SUSPECT_AFTER_MAX;
+use crate::limits::MAX_SUSPECT_TIMEOUT;
 
 #[test]
 fn a_minority_of_dead_racks_does_not_matter_and_a_majority_does() {
@@ -142,7 +142,7 @@ fn a_frozen_minority_is_not_waited_for_and_a_frozen_majority_only_until_the_time
     world.nodes[2].frozen = true;
     let client = world.connect(0);
     world.send(client, b"GET k\r\n");
-    world.pass(SUSPECT_AFTER_MAX);
+    world.pass(MAX_SUSPECT_TIMEOUT);
     assert_eq!(world.received(client), "");
     world.pass(TIMEOUT);
     assert_eq!(

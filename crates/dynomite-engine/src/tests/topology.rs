@@ -8,7 +8,7 @@ fn seeds(world: &World) -> Vec<dynomite_protocol::seeds::Seed> {
     world.nodes.iter().map(|node| node.seed.clone()).collect()
 }
 
-const A_WHILE: Duration = Duration::from_secs(3);
+const SETTLE_DURATION: Duration = Duration::from_secs(3);
 
 #[test]
 fn a_node_that_knows_no_peers_yet_acknowledges_nothing() {
@@ -21,7 +21,7 @@ fn a_node_that_knows_no_peers_yet_acknowledges_nothing() {
     );
     assert_eq!(world.once(0, "PING"), "+PONG\r\n");
     world.set_seeds(0, &all);
-    world.pass(A_WHILE);
+    world.pass(SETTLE_DURATION);
     assert_eq!(world.once(0, "SET k v"), "+OK\r\n");
     assert_eq!(world.holders("k"), [0, 1]);
 }
@@ -38,7 +38,7 @@ fn a_rack_is_added_and_removed_again() {
     for node in 0..2 {
         world.set_seeds(node, &all);
     }
-    world.pass(A_WHILE);
+    world.pass(SETTLE_DURATION);
     world.once(0, "SET b v");
     assert_eq!(world.holders("b"), [0, 1, 2]);
     for node in 0..2 {
@@ -62,7 +62,7 @@ fn a_node_that_moved_is_found_at_its_new_address_and_others_keep_their_connectio
     for node in 0..2 {
         world.set_seeds(node, &all);
     }
-    world.pass(A_WHILE);
+    world.pass(SETTLE_DURATION);
     assert_eq!(world.once(0, "SET k v"), "+OK\r\n");
     assert_eq!(world.holders("k"), [0, 1, 2]);
     assert_eq!(
@@ -86,7 +86,7 @@ fn a_node_of_another_ring_gets_nothing_though_it_has_the_address_and_the_token()
             settings.ring = name.map(str::to_owned);
         });
         assert_eq!(world.once(0, "SET k v"), "+OK\r\n");
-        world.pass(A_WHILE);
+        world.pass(SETTLE_DURATION);
         world.stop_store(0);
         let read = world.once(0, "GET k");
         let connected = world.nodes[0].engine.report().links[1].connected;
@@ -155,12 +155,12 @@ fn two_rings_keep_their_keys_apart_when_their_nodes_swap_addresses() {
             assert_eq!(world.once(node, &format!("SET {key} v")), "+OK\r\n");
             assert_eq!(world.holders(&key), [node]);
         }
-        world.pass(A_WHILE / 20);
+        world.pass(SETTLE_DURATION / 20);
     }
     let moved = seeds(&world);
     for node in [0, 2] {
         world.set_seeds(node, &moved[node..][..2]);
-        world.pass(A_WHILE);
+        world.pass(SETTLE_DURATION);
         assert_eq!(world.once(node, &format!("SET new-{node} v")), "+OK\r\n");
         assert_eq!(world.holders(&format!("new-{node}")), [node, node + 1]);
     }

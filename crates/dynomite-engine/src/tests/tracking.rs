@@ -1,13 +1,13 @@
 //! The limits of client-side caching. The simulated store reports no changes.
 
 use super::world::{World, ring};
-use crate::limits::{MAX_TRACKED_BYTES, SUBSCRIBE_PATIENCE, TICK, UNREPORTED_CACHE};
+use crate::limits::{MAX_TRACKED_BYTES, SUBSCRIBE_TIMEOUT, TICK, UNREPORTED_CACHE_TTL};
 
 fn tracking_client(world: &mut World) -> usize {
     let client = world.connect(0);
     world.ask(client, "HELLO 3");
     assert_eq!(world.ask(client, "CLIENT TRACKING ON"), "");
-    world.pass(SUBSCRIBE_PATIENCE + 2 * TICK);
+    world.pass(SUBSCRIBE_TIMEOUT + 2 * TICK);
     assert!(world.received(client).starts_with("+OK\r\n"));
     client
 }
@@ -16,7 +16,7 @@ fn tracking_client(world: &mut World) -> usize {
 fn caches_are_dropped_while_a_node_serves_without_reports() {
     let mut world = ring(1, 1);
     let client = tracking_client(&mut world);
-    world.pass(UNREPORTED_CACHE);
+    world.pass(UNREPORTED_CACHE_TTL);
     assert_eq!(world.received(client), ">2\r\n$10\r\ninvalidate\r\n_\r\n");
 }
 

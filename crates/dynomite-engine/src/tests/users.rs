@@ -6,7 +6,7 @@ use dynomite_protocol::acl::{AclCommand, parse_users};
 
 use super::world::{World, ring};
 use crate::command;
-use crate::limits::{LOGIN_CHECK, LOGIN_PATIENCE, LOGIN_PATIENCE_WHEN_FULL};
+use crate::limits::{FULL_NODE_LOGIN_TIMEOUT, LOGIN_CHECK_INTERVAL, LOGIN_TIMEOUT};
 
 const OK: &str = "+OK\r\n";
 const NIL: &str = "$-1\r\n";
@@ -127,14 +127,14 @@ fn a_stranger_that_does_not_read_holds_little_and_not_for_ever() {
     let (known, stranger) = (client_after(&mut world, "AUTH pw"), world.connect(0));
     world.stop_reading(stranger);
     world.send(stranger, "PING\r\n".repeat(10_000).as_bytes());
-    world.pass(LOGIN_PATIENCE / 2);
+    world.pass(LOGIN_TIMEOUT / 2);
     assert!((1..20_000).contains(&world.nodes[0].engine.sessions().unread_bytes()));
-    world.pass(LOGIN_PATIENCE / 2 + LOGIN_CHECK * 2);
+    world.pass(LOGIN_TIMEOUT / 2 + LOGIN_CHECK_INTERVAL * 2);
     assert!(world.is_closed(stranger) && !world.is_closed(known));
 
     world.nodes[0].engine.settings_mut().max_clients = 2;
     let stranger = world.connect(0);
-    world.pass(LOGIN_PATIENCE_WHEN_FULL + LOGIN_CHECK * 2);
+    world.pass(FULL_NODE_LOGIN_TIMEOUT + LOGIN_CHECK_INTERVAL * 2);
     assert!(world.is_closed(stranger) && !world.is_closed(known));
 }
 

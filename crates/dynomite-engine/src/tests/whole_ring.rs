@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::world::{World, ring, token};
 use crate::Settings;
-use crate::limits::{SUSPECT_AFTER_MAX, TICK};
+use crate::limits::{MAX_SUSPECT_TIMEOUT, TICK};
 
 #[test]
 fn commands_after_a_refused_multi_are_not_executed() {
@@ -164,7 +164,7 @@ fn info_does_not_wait_for_a_silent_node() {
     let client = world.connect(0);
     world.nodes[1].frozen = true;
     assert_eq!(world.ask(client, "INFO"), "");
-    world.pass(SUSPECT_AFTER_MAX + TICK);
+    world.pass(MAX_SUSPECT_TIMEOUT + TICK);
     // The simulated store has no `INFO`, so its own answer is an error.
     assert_eq!(world.received(client), "-ERR unknown command\r\n");
     assert_eq!(

@@ -26,7 +26,7 @@ use slotmap::SecondaryMap;
 
 use self::accounts::{Accounts, Rights, has_password};
 use crate::interface::{Counters, Now, SessionId, Settings};
-use crate::limits::{LOGIN_CHECK, LOGIN_PATIENCE, LOGIN_PATIENCE_WHEN_FULL};
+use crate::limits::{FULL_NODE_LOGIN_TIMEOUT, LOGIN_CHECK_INTERVAL, LOGIN_TIMEOUT};
 use crate::session::{Mode, Sessions};
 
 pub(crate) use self::accounts::UserAccount;
@@ -202,16 +202,16 @@ impl Users {
     /// Disconnects clients that do not authenticate in time, so that unauthenticated clients cannot
     /// use up the client limit.
     pub(crate) fn tick(&mut self, now: Now, settings: &Settings, sessions: &mut Sessions) {
-        if now.since_start < self.checked_at + LOGIN_CHECK
+        if now.since_start < self.checked_at + LOGIN_CHECK_INTERVAL
             || !matches!(self.accounts.anonymous_rights(), Rights::None)
         {
             return;
         }
         self.checked_at = now.since_start;
-        let patience = if sessions.is_full(settings) {
-            LOGIN_PATIENCE_WHEN_FULL
+        let login_timeout = if sessions.is_full(settings) {
+            FULL_NODE_LOGIN_TIMEOUT
         } else {
-            LOGIN_PATIENCE
+            LOGIN_TIMEOUT
         };
         for (id, login) in &mut self.logins {
             let checks = &mut login.checks_without_rights;
@@ -219,7 +219,7 @@ impl Users {
                 Rights::None => checks.saturating_add(1),
                 _ => 0,
             };
-            if LOGIN_CHECK * *checks > patience {
+            if LOGIN_CHECK_INTERVAL * *checks > login_timeout {
                 sessions.abort(id);
             }
         }

@@ -32,7 +32,7 @@ const DIFFERENT_MAX: usize = 1024;
 const DIFFERENT_BYTES_MAX: usize = 256 << 10;
 
 /// The minimum time between the two reads of a key that differs.
-pub const SETTLE: Duration = Duration::from_secs(6);
+pub const SETTLE_DELAY: Duration = Duration::from_secs(6);
 
 /// Whether no replica's vote has changed. An expiry that is computed from the remaining time can
 /// differ by a millisecond.
@@ -188,7 +188,7 @@ pub(super) mod tests {
     use super::*;
     use crate::comparison::merge_source;
 
-    const SETTLE: Duration = Duration::from_secs(6);
+    const SETTLE_DELAY: Duration = Duration::from_secs(6);
 
     /// `-` is absent, `e` maybe evicted, `?` unknown. A letter is a value, and `+` adds an expiry.
     pub(in crate::comparison) fn votes(text: &str) -> Vec<KeyVote> {
@@ -323,11 +323,11 @@ pub(super) mod tests {
         ] {
             round.first(key(name), votes(first), at);
         }
-        assert_eq!(round.ripe_at(SETTLE), Some(at + SETTLE));
+        assert_eq!(round.ripe_at(SETTLE_DELAY), Some(at + SETTLE_DELAY));
         for (name, second) in [("stays", "a b a"), ("heals", "a a a"), ("moves", "c b a")] {
             round.second(&key(name), votes(second));
         }
-        assert_eq!(round.ripe_at(SETTLE), None);
+        assert_eq!(round.ripe_at(SETTLE_DELAY), None);
         let found: Vec<_> = round.differences().iter().map(|d| &d.key).collect();
         assert_eq!(found, [&key("stays")]);
         assert_eq!(round.differences()[0].losers, [1]);
@@ -351,7 +351,7 @@ pub(super) mod tests {
         let mut looked = 0;
         while !round.is_over() {
             while !round.is_full() {
-                round.first(key(&looked.to_string()), votes("a b"), SETTLE);
+                round.first(key(&looked.to_string()), votes("a b"), SETTLE_DELAY);
                 looked += 1;
             }
             assert!(round.suspects.len() <= SUSPECTS_MAX);
@@ -367,7 +367,7 @@ pub(super) mod tests {
         }
         assert!(round.differences().len() < DIFFERENT_MAX + SUSPECTS_MAX);
         let mut long = Comparison::default();
-        long.first(Key(vec![0; SUSPECT_BYTES_MAX]), votes("a b"), SETTLE);
+        long.first(Key(vec![0; SUSPECT_BYTES_MAX]), votes("a b"), SETTLE_DELAY);
         assert!(long.is_full());
     }
 

@@ -4,6 +4,6 @@ mod differences;
 mod leader;
 mod verdict;
 
-pub use differences::{Comparison, Difference, SETTLE, repairable, settle_time, unchanged};
+pub use differences::{Comparison, Difference, SETTLE_DELAY, repairable, settle_time, unchanged};
 pub use leader::{leader_has_written, verdict_with_leader};
 pub use verdict::{Verdict, has_majority, merge_source, same, verdict, vote_without_key};

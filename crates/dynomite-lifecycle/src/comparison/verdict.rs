@@ -4,7 +4,7 @@ use dynomite_api::contract::{Coverage, FieldExpiry, KeyVote, Merge};
 
 /// Expiry times that differ by no more than this count as equal. When engines replicate a relative
 /// TTL, each replica counts it from a different moment.
-const EXPIRY_SLACK_MS: u64 = 5_000;
+const EXPIRY_MARGIN_MS: u64 = 5_000;
 
 /// Which value of a key wins.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,7 +96,7 @@ fn same_field_expiry(left: Option<FieldExpiry>, right: Option<FieldExpiry>) -> b
             .earliest
             .abs_diff(right.earliest)
             .max(left.latest.abs_diff(right.latest));
-        (1..=EXPIRY_SLACK_MS).contains(&shift)
+        (1..=EXPIRY_MARGIN_MS).contains(&shift)
     });
     left == right || is_shifted
 }
@@ -117,7 +117,7 @@ pub fn same(left: &KeyVote, right: &KeyVote) -> bool {
             },
         ) => {
             let near = match (expires_at, at) {
-                (Some(left), Some(right)) => left.abs_diff(*right) <= EXPIRY_SLACK_MS,
+                (Some(left), Some(right)) => left.abs_diff(*right) <= EXPIRY_MARGIN_MS,
                 (left, right) => left == right,
             };
             near && match (detail.coverage, theirs.coverage) {

@@ -13,9 +13,9 @@ use crate::time::elapsed;
 
 /// How long a busy engine stays ready without responding. After that, clients are better off at
 /// other nodes.
-const READY_LIMIT: Duration = Duration::from_secs(10);
+const READY_GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// An engine that has used this much CPU time without responding counts as hung.
-const PROCESSOR_LIMIT: Duration = Duration::from_secs(10);
+const HUNG_CPU_TIME_THRESHOLD: Duration = Duration::from_secs(10);
 
 /// The engine's work since its last timely answer.
 #[derive(Clone, Debug, Default)]
@@ -54,11 +54,11 @@ impl BusyEngine {
         self.works
             && self
                 .silent_since
-                .is_some_and(|since| elapsed(now, since) < READY_LIMIT)
+                .is_some_and(|since| elapsed(now, since) < READY_GRACE_PERIOD)
     }
 
     /// Whether the engine is busy, but has used too little CPU time to count as hung.
     pub(super) fn needs_time(&self) -> bool {
-        self.works && self.processor_time < PROCESSOR_LIMIT
+        self.works && self.processor_time < HUNG_CPU_TIME_THRESHOLD
     }
 }

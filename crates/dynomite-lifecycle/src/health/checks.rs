@@ -13,20 +13,24 @@ use crate::state::State;
 /// How soon store and engine should be checked again.
 pub(crate) fn check_interval(cx: &Context, state: &State, prover: &Prover) -> Duration {
     /// The interval while each check can advance the state.
-    const BUSY: Duration = Duration::from_millis(50);
+    const BUSY_INTERVAL: Duration = Duration::from_millis(50);
     /// The interval while the node waits for something outside the pod.
-    const IDLE: Duration = Duration::from_millis(200);
+    const IDLE_INTERVAL: Duration = Duration::from_millis(200);
     /// The interval while the engine buffers writes at the end of a copy, and clients wait for
     /// them.
-    const CUT: Duration = Duration::from_millis(10);
+    const CUT_INTERVAL: Duration = Duration::from_millis(10);
     match state {
-        State::WarmUp(attempt) if attempt.is_cutting() => CUT,
-        State::Recording(opening) | State::Opening(opening) if opening.follows_cut() => CUT,
-        State::Open(_) => Duration::from_millis(cx.desired.health().interval_ms.into()).max(BUSY),
-        State::Draining(drain) if drain.is_stopped() => IDLE,
-        State::Held(hold) if hold.is_at_rest() => IDLE,
-        State::Unproven if prover.failure().is_some() => IDLE,
-        _ => BUSY,
+        State::WarmUp(attempt) if attempt.is_cutting() => CUT_INTERVAL,
+        State::Recording(opening) | State::Opening(opening) if opening.follows_cut() => {
+            CUT_INTERVAL
+        }
+        State::Open(_) => {
+            Duration::from_millis(cx.desired.health().interval_ms.into()).max(BUSY_INTERVAL)
+        }
+        State::Draining(drain) if drain.is_stopped() => IDLE_INTERVAL,
+        State::Held(hold) if hold.is_at_rest() => IDLE_INTERVAL,
+        State::Unproven if prover.failure().is_some() => IDLE_INTERVAL,
+        _ => BUSY_INTERVAL,
     }
 }
 

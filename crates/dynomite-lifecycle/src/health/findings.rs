@@ -20,12 +20,12 @@ use crate::warm_up::WarmUp;
 
 /// How long peers may be disconnected before that is a finding. This allows for a normal restart of
 /// a peer.
-const PEERS_AWAY: Duration = Duration::from_secs(30);
+const PEERS_LOST_THRESHOLD: Duration = Duration::from_secs(30);
 /// How long a resolved finding keeps its count of attempted fixes, in case it comes back.
-const REMEMBERED_FOR: Duration = Duration::from_hours(1);
+const RESOLVED_FINDING_RETENTION: Duration = Duration::from_hours(1);
 
 /// How long the finding stays after the store has refused a write.
-const REFUSAL_TOLD: Duration = Duration::from_mins(1);
+const REFUSAL_FINDING_TTL: Duration = Duration::from_mins(1);
 
 /// A problem that is observed right now.
 pub(crate) struct Symptom {
@@ -132,8 +132,9 @@ impl Findings {
                 tracked.remedies += 1;
             }
         }
-        self.by_reason
-            .retain(|_, tracked| !tracked.gone || elapsed(cx.now, tracked.seen) < REMEMBERED_FOR);
+        self.by_reason.retain(|_, tracked| {
+            !tracked.gone || elapsed(cx.now, tracked.seen) < RESOLVED_FINDING_RETENTION
+        });
         self.looked_at = cx.now;
     }
 
@@ -171,7 +172,7 @@ impl View<'_> {
         symptoms.extend(self.slow_request_symptom());
         let facts = cx.store.last().map(|info| &info.facts);
         if let Some(facts) = facts.filter(|_| cx.store_process.is_up()) {
-            let has_refused = |at| elapsed(cx.now, at) < REFUSAL_TOLD;
+            let has_refused = |at| elapsed(cx.now, at) < REFUSAL_FINDING_TTL;
             let refusal = self
                 .findings
                 .refused_at
@@ -201,7 +202,7 @@ impl View<'_> {
         (connected < peers).then(|| { let message = format!(
                 "the engine is connected to {connected} peers of the {peers} of its datacenter: writes for the others \
                  are refused or missed there; check those peers and the network"
-            ); Symptom::new(reason::PEERS_LOST, message).after(PEERS_AWAY)
+            ); Symptom::new(reason::PEERS_LOST, message).after(PEERS_LOST_THRESHOLD)
         })
     }
 }

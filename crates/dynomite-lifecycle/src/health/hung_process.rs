@@ -19,11 +19,11 @@ use crate::reason;
 use crate::time::after;
 
 /// How long a process may be unresponsive before it counts as hung.
-const HANG: Duration = Duration::from_secs(10);
+const HANG_THRESHOLD: Duration = Duration::from_secs(10);
 /// The wait before the first restart of a hung process. It doubles each time.
-const RESTART_FIRST: Duration = Duration::from_mins(1);
+const FIRST_RESTART_DELAY: Duration = Duration::from_mins(1);
 pub(super) const RESTARTS: u32 = 5;
-pub(super) const RESTART_GRACE: Duration = Duration::from_secs(5);
+pub(super) const RESTART_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy)]
 pub(super) struct Restart {
@@ -33,7 +33,11 @@ pub(super) struct Restart {
 }
 
 pub(super) fn restart_is_due(now: Timestamp, hung_since: Timestamp, restarts: u32) -> bool {
-    restarts < RESTARTS && after(hung_since, doubled(RESTART_FIRST, restarts, Duration::MAX)) <= now
+    restarts < RESTARTS
+        && after(
+            hung_since,
+            doubled(FIRST_RESTART_DELAY, restarts, Duration::MAX),
+        ) <= now
 }
 
 impl Restart {
@@ -50,7 +54,7 @@ impl Restart {
         let name = self.process;
         let message = format!("{} is restarted: it does not respond", name.name());
         cx.outbox.remedied(cx.now, reason, message);
-        cx.stop(name, RESTART_GRACE);
+        cx.stop(name, RESTART_GRACE_PERIOD);
         true
     }
 }
@@ -118,7 +122,7 @@ fn hangs(
 ) -> Symptom {
     let message = format!("{} runs but does not respond; {remedy}", process.name());
     Symptom {
-        after: HANG,
+        after: HANG_THRESHOLD,
         restart,
         ..Symptom::new(reason, message)
     }

@@ -21,10 +21,10 @@
 //! 8. The record on disk marks this pod's bootstrap grant (the permission to start empty) as used,
 //!    even if the pod never got that grant. Otherwise a late grant could let the node serve a store
 //!    that has lost its data.
-//! 9. It has not been *left out* for [`LEFT_OUT_LIMIT`]. A node is left out when the other replicas
+//! 9. It has not been *left out* for [`LEFT_OUT_THRESHOLD`]. A node is left out when the other replicas
 //!    send it no writes. It is also left out when it fails requests that other nodes can serve,
 //!    because it cannot reach a majority or some token.
-//! 10. If the node was ready before, a probe has seen it not ready since, or [`UNSEEN_LIMIT`] has
+//! 10. If the node was ready before, a probe has seen it not ready since, or [`PROBE_WAIT_TIMEOUT`] has
 //!     passed. For example, a store restarts and warms up between two probes. Within that limit,
 //!     the node still fails the second probe.
 //!
@@ -46,10 +46,10 @@ use crate::state::State;
 use crate::time::elapsed;
 
 /// How long the node waits for a probe to see it not ready, before it becomes ready again anyway.
-const UNSEEN_LIMIT: Duration = Duration::from_secs(5);
+const PROBE_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node must be left out before it leaves the endpoints. The delay is needed because
 /// connections recover one by one after a partition.
-const LEFT_OUT_LIMIT: Duration = Duration::from_secs(2);
+const LEFT_OUT_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// Whether the node is ready, and whether a probe has seen its last "not ready".
 ///
@@ -78,7 +78,7 @@ impl Readiness {
 
     fn is_awaited(&self, now: Timestamp) -> bool {
         self.unseen_since
-            .is_some_and(|since| elapsed(now, since) < UNSEEN_LIMIT)
+            .is_some_and(|since| elapsed(now, since) < PROBE_WAIT_TIMEOUT)
     }
 
     pub(crate) fn track_left_out(&mut self, cx: &Context) {
@@ -132,7 +132,7 @@ impl View<'_> {
             return Err((reason::RECORDING, message));
         }
         if let Some((why, since)) = why_left_out(cx).zip(self.readiness.left_out_since)
-            && elapsed(now, since) >= LEFT_OUT_LIMIT
+            && elapsed(now, since) >= LEFT_OUT_THRESHOLD
         {
             return Err((reason::LEFT_OUT, why.to_owned()));
         }

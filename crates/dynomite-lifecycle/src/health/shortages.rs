@@ -18,12 +18,12 @@ use crate::reason;
 use crate::time::elapsed;
 
 /// How long a shortage must last before a node that is not ready reports it.
-const LASTS_UNREADY: Duration = Duration::from_secs(10);
+const UNREADY_SHORTAGE_THRESHOLD: Duration = Duration::from_secs(10);
 /// How long a shortage must last before a ready node reports it.
-const LASTS_READY: Duration = Duration::from_secs(30);
+const READY_SHORTAGE_THRESHOLD: Duration = Duration::from_secs(30);
 /// A shortage is over after this long without a report. This allows for the gaps between the
 /// reports of a CPU-starved pod.
-const OVER_AFTER: Duration = Duration::from_secs(15);
+const SHORTAGE_TTL: Duration = Duration::from_secs(15);
 
 /// The first and the last report of a shortage.
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +34,7 @@ struct Period {
 
 impl Period {
     fn is_over(self, now: Timestamp) -> bool {
-        elapsed(now, self.last) >= OVER_AFTER
+        elapsed(now, self.last) >= SHORTAGE_TTL
     }
 }
 
@@ -62,9 +62,9 @@ impl View<'_> {
         for (&(shortage, container), period) in &self.shortages.periods {
             let lasted = elapsed(period.last, period.first);
             let counts = if self.readiness.is_ready() {
-                lasted >= LASTS_READY && shortage != Shortage::Contended
+                lasted >= READY_SHORTAGE_THRESHOLD && shortage != Shortage::Contended
             } else {
-                lasted >= LASTS_UNREADY
+                lasted >= UNREADY_SHORTAGE_THRESHOLD
             };
             if counts && !period.is_over(self.cx.now) {
                 symptoms.push(symptom(container, shortage));

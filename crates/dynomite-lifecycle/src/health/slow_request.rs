@@ -3,7 +3,7 @@
 //! All replicas may run the same slow request at the same time. If that made them unready, a single
 //! request would empty the Service.
 //!
-//! A script counts as endless when the store has answered `BUSY` for [`ENDLESS_SCRIPT`]. The store
+//! A script counts as endless when the store has answered `BUSY` for [`ENDLESS_SCRIPT_THRESHOLD`]. The store
 //! can kill the script only if the script has not written. Otherwise only a restart ends the
 //! script. A store that cannot kill scripts never answers `BUSY`, so there any request that runs
 //! this long counts as endless.
@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use dynomite_api::contract::Persistence;
-use dynomite_protocol::limits::ENDLESS_SCRIPT;
+use dynomite_protocol::limits::ENDLESS_SCRIPT_THRESHOLD;
 use dynomite_protocol::store::Ability;
 use jiff::Timestamp;
 
@@ -26,9 +26,9 @@ use crate::state::State;
 use crate::time::elapsed;
 
 /// How long a store may work without answering before that is a finding.
-const WORKS_LONG: Duration = Duration::from_secs(10);
+const SLOW_REQUEST_THRESHOLD: Duration = Duration::from_secs(10);
 
-const LIMIT_SECONDS: u64 = ENDLESS_SCRIPT.as_secs();
+const SCRIPT_TIMEOUT_SECONDS: u64 = ENDLESS_SCRIPT_THRESHOLD.as_secs();
 
 /// The request that occupies the store.
 #[derive(Clone, Debug, Default)]
@@ -83,7 +83,7 @@ impl SlowRequest {
             self.busy_since.get_or_insert(cx.now);
         }
         let busy_since = self.busy_since;
-        if busy_since.is_some_and(|since| elapsed(cx.now, since) >= ENDLESS_SCRIPT) {
+        if busy_since.is_some_and(|since| elapsed(cx.now, since) >= ENDLESS_SCRIPT_THRESHOLD) {
             cx.command(Command::KillScript);
         }
     }
@@ -91,7 +91,7 @@ impl SlowRequest {
     pub(crate) fn handle_killed(&mut self, cx: &mut Context) {
         self.busy_since = None;
         let message = format!(
-            "a script was killed after it had kept the store busy for {LIMIT_SECONDS} s; it had \
+            "a script was killed after it had kept the store busy for {SCRIPT_TIMEOUT_SECONDS} s; it had \
              written nothing, and its client got an error: correct the script"
         );
         cx.outbox.remedied(cx.now, reason::ENDLESS_SCRIPT, message);
@@ -105,7 +105,7 @@ impl SlowRequest {
         if state.store_has_nothing(cx) || is_alone_with_log(cx) || search.poll(cx).is_some() {
             let usual = " because it has written; the script's writes are discarded";
             let message = format!(
-                "the store is restarted: a script kept it busy for {LIMIT_SECONDS} s, and cannot be \
+                "the store is restarted: a script kept it busy for {SCRIPT_TIMEOUT_SECONDS} s, and cannot be \
                  killed{}: correct the script",
                 why_unkillable(cx, usual)
             );
@@ -121,7 +121,7 @@ impl View<'_> {
         if self.slow_request.is_unkillable {
             let refusal = self.search.refusal().map(|why| format!(" ({why})"));
             let message = format!(
-                "a script has kept the store busy for over {LIMIT_SECONDS} s, and cannot be \
+                "a script has kept the store busy for over {SCRIPT_TIMEOUT_SECONDS} s, and cannot be \
                  killed{}; the store is restarted when a replica can be copied{}; \
                  if none can, see docs/runbooks/unavailable.md",
                 why_unkillable(self.cx, " because it has written"),
@@ -131,8 +131,9 @@ impl View<'_> {
         }
         let message = "the store is running a slow request, and other requests wait; SLOWLOG GET shows \
                        the request afterwards; if it never ends, see docs/runbooks/unavailable.md";
-        (self.slow_request.is_running && !self.state.loads_copy())
-            .then(|| Symptom::new(reason::SLOW_REQUEST, message.to_owned()).after(WORKS_LONG))
+        (self.slow_request.is_running && !self.state.loads_copy()).then(|| {
+            Symptom::new(reason::SLOW_REQUEST, message.to_owned()).after(SLOW_REQUEST_THRESHOLD)
+        })
     }
 }
 

@@ -8,7 +8,7 @@ use super::findings::Symptom;
 use crate::reason;
 
 /// How long a store may load its files before that is a finding.
-const LOADING_LONG: Duration = Duration::from_mins(10);
+const SLOW_LOADING_THRESHOLD: Duration = Duration::from_mins(10);
 
 const MORE_MEMORY: &str =
     "give it more memory, let keys expire, or set maxmemory-policy to evict keys";
@@ -30,7 +30,9 @@ pub(super) fn complaint(facts: &StoreFacts, percent: Option<u64>) -> Option<Symp
         let message = "the store is still reading its files; a large volume or a slow disk takes \
                        time: wait, and check the disk"
             .to_owned();
-        return Some(Symptom::new(reason::STORE_LOADING_LONG, message).after(LOADING_LONG));
+        return Some(
+            Symptom::new(reason::STORE_LOADING_LONG, message).after(SLOW_LOADING_THRESHOLD),
+        );
     }
     let text = facts.complaint.as_deref().filter(|text| !text.is_empty())?;
     let (reason, remedy) = if text.starts_with("OOM No space left") {

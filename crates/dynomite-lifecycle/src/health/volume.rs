@@ -53,7 +53,7 @@ use dynomite_api::contract::Persistence;
 
 use super::View;
 use super::findings::Symptom;
-use super::hung_process::RESTART_GRACE;
+use super::hung_process::RESTART_GRACE_PERIOD;
 use crate::context::Context;
 use crate::event::ProcessName;
 use crate::reason;
@@ -61,7 +61,7 @@ use crate::volume::mebibytes;
 
 /// How long writes must fail before that is a finding. This leaves time to retry a single failed
 /// write.
-const FAILS_FOR: Duration = Duration::from_secs(2);
+const WRITE_FAILURE_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// Restarts a store that refuses all writes after a disk error. Only a restart lets it write again
 /// once its volume works.
@@ -71,7 +71,7 @@ pub(crate) fn restart_failed_store(cx: &mut Context) {
             "the store is restarted, because it accepts no writes after its volume has failed";
         cx.outbox
             .remedied(cx.now, reason::VOLUME_FAILS, message.to_owned());
-        cx.stop(ProcessName::Store, RESTART_GRACE);
+        cx.stop(ProcessName::Store, RESTART_GRACE_PERIOD);
     }
 }
 
@@ -120,7 +120,7 @@ impl View<'_> {
         let message = format!(
             "the volume data-{node} fails ({why}): repair it, or replace the node as docs/runbooks/node-fails.md says"
         );
-        Some(Symptom::new(reason::VOLUME_FAILS, message).after(FAILS_FOR))
+        Some(Symptom::new(reason::VOLUME_FAILS, message).after(WRITE_FAILURE_THRESHOLD))
     }
 
     fn flawed_files(&self) -> Option<Symptom> {

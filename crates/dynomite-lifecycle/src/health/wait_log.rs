@@ -12,8 +12,8 @@ use crate::state::State;
 use crate::time::after;
 
 /// The wait before the first log line. A running operator responds sooner than this.
-const FIRST_AFTER: Duration = Duration::from_secs(5);
-const REPEAT_AFTER: Duration = Duration::from_mins(1);
+const FIRST_LOG_DELAY: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct WaitLog {
@@ -34,8 +34,8 @@ impl WaitLog {
             self.due = None;
             return;
         };
-        if cx.now >= *self.due.get_or_insert(after(cx.now, FIRST_AFTER)) {
-            self.due = Some(after(cx.now, REPEAT_AFTER));
+        if cx.now >= *self.due.get_or_insert(after(cx.now, FIRST_LOG_DELAY)) {
+            self.due = Some(after(cx.now, LOG_INTERVAL));
             let advice = "If this lasts, check that the operator runs and reaches this pod";
             let message = format!("the node does not serve: {message}. {advice}");
             cx.warn(reason, message);

@@ -22,7 +22,7 @@ use crate::health::{
     check_interval, restart_failed_store,
 };
 use crate::hold::keep_down;
-use crate::outbox::{COMMAND_LIMIT, Outbox};
+use crate::outbox::{COMMAND_TIMEOUT, Outbox};
 use crate::process::{Observed, Process};
 use crate::proof::Prover;
 use crate::record::Record;
@@ -108,7 +108,7 @@ impl Lifecycle {
         let next = self.dispatch(event);
         self.apply(next);
         if let Some(id) = self.cx.outbox.timed_out(now) {
-            let why = format!("no answer within {} s", COMMAND_LIMIT.as_secs());
+            let why = format!("no answer within {} s", COMMAND_TIMEOUT.as_secs());
             let next = self.handle_failure(id, why);
             self.apply(next);
         }

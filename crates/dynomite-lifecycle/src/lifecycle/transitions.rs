@@ -143,7 +143,7 @@ impl Lifecycle {
                 self.state = State::Held(Hold::without_clients(proof, in_sync));
             }
             Next::Unproven(reason, message) => self.unprove(Duration::ZERO, (reason, message)),
-            Next::Backoff(pause, reason, message) => self.unprove(pause, (reason, message)),
+            Next::Backoff(backoff, reason, message) => self.unprove(backoff, (reason, message)),
             Next::KeepFiles(message) => {
                 self.unprove(Duration::ZERO, (reason::FILES_KEPT, message));
                 self.files.begin_keep_aside(&mut self.cx);
@@ -159,12 +159,12 @@ impl Lifecycle {
         Next::Step
     }
 
-    fn unprove(&mut self, pause: Duration, why: Why) {
+    fn unprove(&mut self, backoff: Duration, why: Why) {
         if let Some(proof) = self.state.accounted_proof() {
             end_account(&mut self.cx, proof);
         }
         self.renewal.cancel();
-        self.prover.revoke(&mut self.cx, pause, why);
+        self.prover.revoke(&mut self.cx, backoff, why);
         self.state = State::Unproven;
     }
 

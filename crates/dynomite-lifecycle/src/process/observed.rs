@@ -12,7 +12,7 @@ use crate::event::StoreInfo;
 use crate::time::elapsed;
 
 /// Extra age that an observation may have because of scheduling delays.
-const AGE_SLACK: Duration = Duration::from_secs(2);
+const AGE_MARGIN: Duration = Duration::from_secs(2);
 
 /// The last successful observation of a process, and the results of the checks since then.
 #[derive(Clone, Debug)]
@@ -111,7 +111,7 @@ impl<T> Observed<T> {
     }
 
     /// `Err` says what is wrong with the process. An observation expires after `failure_threshold`
-    /// rounds of checks: by default after 2 × (0.5 s + 1 s), plus [`AGE_SLACK`].
+    /// rounds of checks: by default after 2 × (0.5 s + 1 s), plus [`AGE_MARGIN`].
     pub(crate) fn health(&self, now: Timestamp, limits: &HealthSettings) -> Result<(), String> {
         if let Some(why) = &self.down {
             return Err(why.clone());
@@ -130,7 +130,7 @@ impl<T> Observed<T> {
         );
         let limit = round
             .saturating_mul(limits.failure_threshold.max(1))
-            .saturating_add(AGE_SLACK);
+            .saturating_add(AGE_MARGIN);
         let age = elapsed(now, self.at);
         if age > limit {
             return Err(format!("was last seen {} s ago", age.as_secs()));

@@ -25,14 +25,14 @@ use crate::reason;
 use crate::time::{after, elapsed};
 
 /// The backoff before the second restart in a row. The first restart is immediate.
-const PAUSE_FIRST: Duration = Duration::from_millis(100);
-const PAUSE_LIMIT: Duration = Duration::from_secs(10);
+const FIRST_RESTART_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_RESTART_BACKOFF: Duration = Duration::from_secs(10);
 /// A process that ran this long has recovered: its next restart comes at once.
-const HEALTHY_AFTER: Duration = Duration::from_mins(1);
+const HEALTHY_UPTIME_THRESHOLD: Duration = Duration::from_mins(1);
 /// A launcher that has not confirmed a start after this time is asked again.
-const START_LIMIT: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time on top of the grace period before a stop is requested again.
-const STOP_SLACK: Duration = Duration::from_secs(5);
+const STOP_MARGIN: Duration = Duration::from_secs(5);
 
 /// This many exits in a row count as a crash loop.
 const CRASHING: u32 = 3;
@@ -179,13 +179,13 @@ impl Process {
         let restart_at = match &self.state {
             // An ordered stop is no failure.
             ProcessState::Stopping { .. } => now,
-            ProcessState::Up { since, .. } if elapsed(now, *since) >= HEALTHY_AFTER => {
+            ProcessState::Up { since, .. } if elapsed(now, *since) >= HEALTHY_UPTIME_THRESHOLD => {
                 self.ends = 1;
                 now
             }
             _ => {
                 self.ends = self.ends.saturating_add(1);
-                after(now, pause(self.ends))
+                after(now, restart_backoff(self.ends))
             }
         };
         self.state = ProcessState::Down { restart_at };
@@ -195,7 +195,7 @@ impl Process {
     pub(crate) fn keep_up(&mut self, now: Timestamp) -> Vec<NodeEffect> {
         let due = match &self.state {
             ProcessState::Down { restart_at } => *restart_at <= now,
-            ProcessState::Starting { since } => elapsed(now, *since) >= START_LIMIT,
+            ProcessState::Starting { since } => elapsed(now, *since) >= START_TIMEOUT,
             ProcessState::NoLauncher | ProcessState::Up { .. } | ProcessState::Stopping { .. } => {
                 false
             }
@@ -216,7 +216,7 @@ impl Process {
         let ordered = match &self.state {
             ProcessState::NoLauncher | ProcessState::Down { .. } => return None,
             ProcessState::Stopping { since, grace } => {
-                elapsed(now, *since) < grace.saturating_add(STOP_SLACK)
+                elapsed(now, *since) < grace.saturating_add(STOP_MARGIN)
             }
             ProcessState::Starting { .. } | ProcessState::Up { .. } => false,
         };
@@ -316,10 +316,10 @@ pub(crate) fn with_memory_advice(container: Container, how: &str) -> String {
 }
 
 /// The backoff before the restart that follows `ends` exits in a row.
-fn pause(ends: u32) -> Duration {
+fn restart_backoff(ends: u32) -> Duration {
     match ends {
         0 | 1 => Duration::ZERO,
-        more => doubled(PAUSE_FIRST, more - 2, PAUSE_LIMIT),
+        more => doubled(FIRST_RESTART_BACKOFF, more - 2, MAX_RESTART_BACKOFF),
     }
 }
 
@@ -367,7 +367,9 @@ mod tests {
 
     #[test]
     fn the_pause_grows_from_nothing_to_its_limit() {
-        let got: Vec<u128> = (1..=12).map(|ends| pause(ends).as_millis()).collect();
+        let got: Vec<u128> = (1..=12)
+            .map(|ends| restart_backoff(ends).as_millis())
+            .collect();
         assert_eq!(
             got,
             [

@@ -23,7 +23,7 @@ use crate::record::{ProofRecord, Rejoined};
 use crate::time::elapsed;
 
 /// How often the account is saved: as often as a store syncs its append-only file.
-const PAUSE: Duration = Duration::from_secs(1);
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state that is needed between two saved accounts.
 #[derive(Clone, Debug, Default)]
@@ -71,7 +71,7 @@ impl Prover {
         if !is_logged {
             return self.track_memory(cx, proof);
         }
-        if elapsed(cx.now, self.accounting.looked_at) < PAUSE {
+        if elapsed(cx.now, self.accounting.looked_at) < SAVE_INTERVAL {
             return;
         }
         self.accounting.looked_at = cx.now;
@@ -94,7 +94,7 @@ impl Prover {
     /// restarts.
     fn track_memory(&mut self, cx: &Context, proof: &ProofRecord) {
         let known = self.accounting.in_memory.as_ref();
-        if known.is_none_or(|(_, it)| elapsed(cx.now, it.at) >= PAUSE)
+        if known.is_none_or(|(_, it)| elapsed(cx.now, it.at) >= SAVE_INTERVAL)
             && cx.desired.store_has(Ability::RedisReplication)
             && let Some(account) = observed_account(cx, proof.since)
         {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use dynomite_api::contract::{EngineState, Grant, ProofKind, StoreRole};
 use jiff::Timestamp;
 
-use super::opening::{OpeningCause, RESUME_LIMIT};
+use super::opening::{OpeningCause, RESUME_TIMEOUT};
 use super::{Next, Prover, new_proof};
 use crate::context::Context;
 use crate::durability;
@@ -20,7 +20,7 @@ use crate::record::Record;
 use crate::time::after;
 
 /// The backoff after a store has failed to remove its items.
-const EMPTY_PAUSE: Duration = Duration::from_secs(1);
+const EMPTY_STORE_BACKOFF: Duration = Duration::from_secs(1);
 
 impl Prover {
     /// Proves the data by a grant, once store and engine have answered and the store is prepared.
@@ -124,7 +124,7 @@ fn continuation(cx: &Context, grant: &Grant) -> Option<OpeningCause> {
         until: if has_files {
             Timestamp::MAX
         } else {
-            after(cx.now, RESUME_LIMIT)
+            after(cx.now, RESUME_TIMEOUT)
         },
         is_asked: false,
     })
@@ -143,5 +143,5 @@ fn empty_cache(cx: &mut Context) -> bool {
 
 pub(crate) fn cache_not_emptied(why: &str) -> Next {
     let message = format!("the store's old items could not be removed: {why}");
-    Next::Backoff(EMPTY_PAUSE, reason::STORE_UNRESPONSIVE, message)
+    Next::Backoff(EMPTY_STORE_BACKOFF, reason::STORE_UNRESPONSIVE, message)
 }

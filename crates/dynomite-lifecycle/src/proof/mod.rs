@@ -26,15 +26,15 @@ pub(crate) use account::{end_account, handle_files_found, last_account};
 pub(crate) use grants::{
     cache_not_emptied, command_spent_bootstrap, spent_bootstrap, unused_grant, usable_grant,
 };
-pub(crate) use opening::{Opening, OpeningCause, RESUME_LIMIT, Rejoin};
+pub(crate) use opening::{Opening, OpeningCause, RESUME_TIMEOUT, Rejoin};
 pub(crate) use validity::{Remembered, breach, check_open_engine, remembered};
 
 /// The backoff after a proof could not be saved. It doubles, because each attempt may take a full
 /// copy from a donor.
-const UNSAVED_PAUSE: Duration = Duration::from_secs(1);
+const UNSAVED_BACKOFF: Duration = Duration::from_secs(1);
 /// The cap on that backoff. It limits how long the node waits needlessly once the volume has space
 /// again.
-const UNSAVED_PAUSE_LIMIT: Duration = Duration::from_secs(15);
+const MAX_UNSAVED_BACKOFF: Duration = Duration::from_secs(15);
 
 /// The state change that a component asks for. A component that waits for another event returns
 /// `None`.
@@ -112,20 +112,20 @@ impl Prover {
 
     pub(crate) fn handle_not_saved(&mut self, cx: &mut Context, message: String) -> Next {
         cx.record.refund_grant();
-        let pause = doubled(UNSAVED_PAUSE, self.unsaved, UNSAVED_PAUSE_LIMIT);
+        let pause = doubled(UNSAVED_BACKOFF, self.unsaved, MAX_UNSAVED_BACKOFF);
         self.unsaved = self.unsaved.saturating_add(1);
         Next::Backoff(pause, reason::RECORD_FAILED, message)
     }
 
     /// Fences the store, and removes the proof from the record.
-    pub(crate) fn revoke(&mut self, cx: &mut Context, pause: Duration, why: Why) {
+    pub(crate) fn revoke(&mut self, cx: &mut Context, backoff: Duration, why: Why) {
         cx.outbox.withdraw();
         cx.outbox.open_stream();
         cx.outbox.abandon();
         cx.record.end_proof(&mut cx.outbox);
         cx.warn(why.0, why.1.clone());
         self.failure = Some(why);
-        self.retry_at = after(cx.now, pause);
+        self.retry_at = after(cx.now, backoff);
     }
 
     pub(crate) fn failure(&self) -> Option<&Why> {

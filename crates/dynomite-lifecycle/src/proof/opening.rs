@@ -24,7 +24,7 @@ use crate::record::{ProofRecord, Rejoined};
 use crate::settings::Settings;
 
 /// How long a running engine may take to begin a resumption. It needs its peers first.
-pub(crate) const RESUME_LIMIT: Duration = Duration::from_secs(10);
+pub(crate) const RESUME_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How a node reached the state `Opening`. That decides which engine states are acceptable.
 #[derive(Clone, Debug, PartialEq, Eq)]

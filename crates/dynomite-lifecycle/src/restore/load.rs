@@ -19,7 +19,7 @@ use crate::time::elapsed;
 
 /// A load without progress for this long has failed. A store first flushes its data, and may not
 /// answer during that time.
-const STALL_LIMIT: Duration = Duration::from_mins(2);
+const STALL_TIMEOUT: Duration = Duration::from_mins(2);
 /// How many times a store may restart the transfer. A store that has too little space for the data,
 /// or cannot read it, would retry for ever.
 const COPIES: u64 = 2;
@@ -141,8 +141,8 @@ impl Load {
 
     /// Watches the store load the data.
     fn watch_copy(&mut self, cx: &Context) -> Result<(), Fault> {
-        if elapsed(cx.now, self.progress.at) >= STALL_LIMIT {
-            let why = format!("no progress for {} s", STALL_LIMIT.as_secs());
+        if elapsed(cx.now, self.progress.at) >= STALL_TIMEOUT {
+            let why = format!("no progress for {} s", STALL_TIMEOUT.as_secs());
             return Err(Fault::new(reason::LOAD_STALLED, why));
         }
         let Some(info) = cx.store.fresh() else {

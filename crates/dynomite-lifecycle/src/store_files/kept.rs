@@ -30,9 +30,9 @@ use crate::proof::Prover;
 use crate::reason;
 use crate::time::after;
 
-const STORE_GRACE: Duration = Duration::from_secs(20);
+const STORE_GRACE_PERIOD: Duration = Duration::from_secs(20);
 /// How long the store stays down after a failed move. Each attempt restarts the store.
-const PAUSE: Duration = Duration::from_secs(30);
+const FAILED_MOVE_BACKOFF: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum KeepAside {
@@ -104,7 +104,7 @@ impl StoreFiles {
         if self.keep_aside != KeepAside::Moves {
             return self.failed_move.is_some();
         }
-        if cx.stop(ProcessName::Store, STORE_GRACE) && cx.store_process.is_down() {
+        if cx.stop(ProcessName::Store, STORE_GRACE_PERIOD) && cx.store_process.is_down() {
             cx.command(Command::KeepFiles);
         }
         true
@@ -130,7 +130,7 @@ impl StoreFiles {
              aside ({why}): check the data volume"
         );
         cx.warn(reason::FILES_KEPT, message.clone());
-        self.failed_move = Some((message, after(cx.now, PAUSE)));
+        self.failed_move = Some((message, after(cx.now, FAILED_MOVE_BACKOFF)));
     }
 
     pub(crate) fn failed_move_why(&self) -> Option<Why> {

@@ -20,9 +20,9 @@ use crate::volume::DataVolume;
 
 /// The backoff after a rewrite has begun. It doubles as long as a rewrite is still needed, because
 /// each rewrite costs a fork.
-const PAUSE: Duration = Duration::from_secs(3);
-const PAUSE_LIMIT: Duration = Duration::from_mins(1);
-const SECOND: Duration = Duration::from_secs(1);
+const REWRITE_BACKOFF: Duration = Duration::from_secs(3);
+const MAX_REWRITE_BACKOFF: Duration = Duration::from_mins(1);
+const GROWTH_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The least number of bytes that a rewrite must be expected to free.
 const LEAST_GAIN: u64 = 1 << 20;
 
@@ -42,7 +42,7 @@ impl Growth {
     fn note(&mut self, now: Timestamp, bytes: u64) -> u64 {
         let (sizes, next) = self.0.get_or_insert(([bytes; 2], now));
         if *next <= now {
-            (*sizes, *next) = ([sizes[1], bytes], after(now, SECOND));
+            (*sizes, *next) = ([sizes[1], bytes], after(now, GROWTH_SAMPLE_INTERVAL));
         }
         bytes.saturating_sub(sizes[0])
     }
@@ -81,11 +81,11 @@ impl StoreFiles {
             // file needs its next rewrite soon, even if this rewrite succeeds.
             let (pause, tries) = if is_due(&cx.volume) {
                 (
-                    doubled(PAUSE, rewrites.tries, PAUSE_LIMIT),
+                    doubled(REWRITE_BACKOFF, rewrites.tries, MAX_REWRITE_BACKOFF),
                     rewrites.tries.saturating_add(1),
                 )
             } else {
-                (SECOND, 0)
+                (GROWTH_SAMPLE_INTERVAL, 0)
             };
             *rewrites = Rewrites {
                 tries,

@@ -19,7 +19,7 @@ use crate::time::after;
 use crate::volume::mebibytes;
 
 /// The backoff before a failed move is retried.
-const PAUSE: std::time::Duration = std::time::Duration::from_secs(30);
+const FAILED_MOVE_BACKOFF: std::time::Duration = std::time::Duration::from_secs(30);
 
 const LAST_RESORTS: &str = "restore a backup, which loses the later writes, or remove the files from \
                             the data volume, which loses all their keys";
@@ -114,7 +114,7 @@ impl StoreFiles {
     pub(crate) fn handle_not_set_aside(&mut self, cx: &Context, why: &str) {
         if let Some(files) = &mut self.unloadable {
             files.stuck = Some(why.to_owned());
-            files.retry_at = after(cx.now, PAUSE);
+            files.retry_at = after(cx.now, FAILED_MOVE_BACKOFF);
         }
     }
 

@@ -43,7 +43,7 @@ pub(crate) struct WarmUp {
     /// or seen starting another full sync after the link had been up.
     pub(super) copies_before: Option<u64>,
     /// The timeout for a copy without progress. It is longer after the store has stopped answering.
-    pub(super) patience: Duration,
+    pub(super) stall_timeout: Duration,
     /// When the donor or its stream was last seen.
     pub(super) donor_seen: Timestamp,
     /// Whether the replication link has been up, so that it can resume after a break.

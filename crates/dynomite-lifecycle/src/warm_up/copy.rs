@@ -9,7 +9,7 @@ use jiff::Timestamp;
 
 use super::Outcome;
 use super::attempt::{Step, WarmUp, ask};
-use super::cut::IN_FLIGHT_WAIT;
+use super::cut::IN_FLIGHT_DELAY;
 use super::fill::FillStep;
 use crate::context::Context;
 use crate::durability::{Standing, followers_elect, shares_history, standing};
@@ -22,17 +22,17 @@ use crate::store_files::StoreFiles;
 use crate::time::{after, elapsed};
 
 /// How often the donor is queried while the store follows its stream.
-const FOLLOW_PAUSE: Duration = Duration::from_millis(100);
+const DONOR_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A copy without progress for this long is aborted.
-pub(super) const STALL_LIMIT: Duration = Duration::from_secs(30);
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The stall timeout while the store does not answer. A store with data first flushes it, and some
 /// stores are unresponsive during that time. With a shorter timeout, every attempt would fail at
 /// that point.
-const SILENCE_LIMIT: Duration = Duration::from_mins(2);
+const UNRESPONSIVE_STALL_TIMEOUT: Duration = Duration::from_mins(2);
 /// How long a broken stream gets to resume. Resuming costs the donor nothing, whereas the next
 /// donor would have to send everything.
-const LINK_PATIENCE: Duration = Duration::from_secs(5);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many times a store may restart the full sync in one attempt. A store with too little space
 /// for the copy would retry for ever.
 const COPIES: u64 = 2;
@@ -45,7 +45,7 @@ const NEAR_BYTES: u64 = 1 << 20;
 const RECORD_BYTES: u64 = 512;
 /// After following for this long, the cut is tried at any lag. Under constant writes, some lag
 /// always remains.
-const FOLLOW_LIMIT: Duration = Duration::from_secs(20);
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl WarmUp {
     /// The donor's store has answered.
@@ -119,7 +119,7 @@ impl WarmUp {
             Step::Follow { since, .. } => self.cut_if_near(cx, donor, since),
             Step::First { until, held_at } => Outcome::Advance(Step::Second {
                 until,
-                read_at: after(held_at, IN_FLIGHT_WAIT),
+                read_at: after(held_at, IN_FLIGHT_DELAY),
             }),
             Step::Second { until, .. } => Outcome::Advance(Step::Reach {
                 until,
@@ -132,10 +132,10 @@ impl WarmUp {
     pub(super) fn watch_copy(&mut self, cx: &mut Context) -> Outcome {
         track_replaced_files(cx);
         if cx.store.is_slow(&cx.desired.health()) {
-            self.patience = SILENCE_LIMIT;
+            self.stall_timeout = UNRESPONSIVE_STALL_TIMEOUT;
         }
-        if elapsed(cx.now, self.progress.at) >= self.patience {
-            let why = format!("no progress for {} s", self.patience.as_secs());
+        if elapsed(cx.now, self.progress.at) >= self.stall_timeout {
+            let why = format!("no progress for {} s", self.stall_timeout.as_secs());
             return Outcome::Fail(reason::COPY_STALLED, why);
         }
         let Some(info) = cx.store.fresh() else {
@@ -162,7 +162,7 @@ impl WarmUp {
         let seen = (link.bytes_done, link.offset, memory, link.up);
         if self.progress.seen != seen {
             self.progress = CopyProgress { seen, at: cx.now };
-            self.patience = STALL_LIMIT;
+            self.stall_timeout = STALL_TIMEOUT;
         }
         if link.up && !link.copying && !info.facts.loading {
             self.followed = true;
@@ -171,11 +171,11 @@ impl WarmUp {
             return Outcome::Loaded;
         }
         let broken = self.followed && !link.up && !link.copying && !info.facts.loading;
-        let silent = self.patience == SILENCE_LIMIT;
+        let silent = self.stall_timeout == UNRESPONSIVE_STALL_TIMEOUT;
         if broken && !silent && !self.has_just_seen_donor(cx) {
             let why = format!(
                 "the replication stream broke and did not resume within {} s",
-                LINK_PATIENCE.as_secs()
+                RECONNECT_TIMEOUT.as_secs()
             );
             return Outcome::Fail(reason::COPY_STALLED, why);
         }
@@ -199,7 +199,7 @@ impl WarmUp {
     }
 
     pub(super) fn has_just_seen_donor(&self, cx: &Context) -> bool {
-        elapsed(cx.now, self.donor_seen) < LINK_PATIENCE
+        elapsed(cx.now, self.donor_seen) < RECONNECT_TIMEOUT
     }
 
     /// The donor's sidecar refused or was unreachable.
@@ -234,7 +234,7 @@ impl WarmUp {
             }
         }
         self.lag = Some(lag);
-        let near = lag <= NEAR_BYTES || elapsed(cx.now, since) >= FOLLOW_LIMIT;
+        let near = lag <= NEAR_BYTES || elapsed(cx.now, since) >= FOLLOW_TIMEOUT;
         let engine_waits =
             cx.engine_process.is_up() && cx.engine_state() == Some(EngineState::Standby);
         if !near || !engine_waits {
@@ -280,7 +280,7 @@ impl WarmUp {
 
 /// Keeps following the stream, and queries the donor again after an interval.
 pub(super) fn follow_on(cx: &Context, since: Timestamp) -> Outcome {
-    Outcome::Advance(Step::follow(since, after(cx.now, FOLLOW_PAUSE)))
+    Outcome::Advance(Step::follow(since, after(cx.now, DONOR_POLL_INTERVAL)))
 }
 
 /// Whether the store already replicates this donor's history, as ordered before a sidecar

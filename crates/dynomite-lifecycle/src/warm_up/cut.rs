@@ -49,37 +49,37 @@ use crate::time::{after, elapsed};
 
 /// The delay between starting to buffer writes and the last query of the donor. By then, the donor
 /// has every write that this node refused before it started buffering.
-pub(super) const IN_FLIGHT_WAIT: Duration = Duration::from_millis(200);
+pub(super) const IN_FLIGHT_DELAY: Duration = Duration::from_millis(200);
 /// The delay before the donor is asked for a later cut point. Coordinators send their latest
 /// sequence number ten times a second while a node is not NORMAL.
-const AGAIN_PAUSE: Duration = Duration::from_millis(50);
+const LATER_CUT_DELAY: Duration = Duration::from_millis(50);
 /// The extra time that the engine gets to resume after the cut. That is safe, because the engine
 /// either keeps the buffered writes, or reports their loss.
-const COMMIT_LIMIT: Duration = Duration::from_secs(5);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The timeout of a cut with a donor in another datacenter, which takes several round trips. No
 /// client waits for it: the writes after the cut come from the home's log.
-const REMOTE_CUT_LIMIT: Duration = Duration::from_secs(8);
+const REMOTE_CUT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// How many cuts use the shortest timeout before longer timeouts are tried. The first cuts may have
 /// failed only because of a brief load spike.
 const SHORT_CUTS: u32 = 5;
 /// How long Netflix's engine may take to reconnect to the store. It tries once a second, and
 /// buffers no writes while it is not connected.
-const CONNECTS: Duration = Duration::from_millis(1500);
+const RECONNECT_DELAY: Duration = Duration::from_millis(1500);
 /// The most cuts with one donor if they only time out. The last cut gets the longest timeout.
 const CUTS_LIMIT: u32 = SHORT_CUTS + 3;
 /// The most cuts if they fail for a cause that another donor would not fix.
 const TROUBLED_CUTS_LIMIT: u32 = 30;
 /// The backoff after a failed cut. It doubles while the cause persists.
-const CUT_PAUSE: Duration = Duration::from_secs(1);
+const CUT_BACKOFF: Duration = Duration::from_secs(1);
 /// The backoff after a cut with the shortest timeout. All of these short cuts together take no
 /// longer than one normal backoff and one long cut.
-const SHORT_CUT_PAUSE: Duration = Duration::from_millis(100);
-const CUT_PAUSE_LIMIT: Duration = Duration::from_secs(10);
+const SHORT_CUT_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_CUT_BACKOFF: Duration = Duration::from_secs(10);
 /// This long after its timeout, an engine without numbered writes has certainly dropped the writes
 /// that it buffered in a failed cut.
-const DROPPED: Duration = Duration::from_secs(1);
+const DROP_MARGIN: Duration = Duration::from_secs(1);
 
 /// This many attempts fail because the store rejected a replicated command. After that the copy is
 /// accepted anyway, because clients may be sending that command all the time. The comparison of
@@ -88,17 +88,17 @@ const REJECTED_COPIES: u32 = 3;
 
 /// How long engines without numbered writes get to learn this node's address. Netflix's engines
 /// read their seeds every 30 s.
-const INTRODUCE_LIMIT: Duration = Duration::from_secs(45);
+const INTRODUCE_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The interval between checks of whether the peers know this node's address.
-const INTRODUCE_PAUSE: Duration = Duration::from_secs(1);
+const INTRODUCE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl WarmUp {
     /// The next step of a copy that is close enough to its donor for the cut.
     pub(super) fn begin_cut(&self, cx: &Context) -> Step {
         if self.donor.remote.is_some() {
             return Step::Hold {
-                until: after(cx.now, REMOTE_CUT_LIMIT),
+                until: after(cx.now, REMOTE_CUT_TIMEOUT),
             };
         }
         let exact = cx.numbers_writes() && !self.plain;
@@ -146,7 +146,7 @@ impl WarmUp {
             return ask(cx, Command::Expose);
         }
         let exposed_at = *self.exposed_at.get_or_insert(cx.now);
-        if !cx.numbers_writes() && elapsed(cx.now, exposed_at) < CONNECTS {
+        if !cx.numbers_writes() && elapsed(cx.now, exposed_at) < RECONNECT_DELAY {
             return Outcome::Stay;
         }
         match cx.engine_state() {
@@ -216,7 +216,11 @@ impl WarmUp {
             return Outcome::Fail(reason::COPY_DIFFERS, why);
         }
         let (resume_by, commit, is_exact) = match cut {
-            Some(cut) => (after(until, COMMIT_LIMIT), Some(cut.received.into()), true),
+            Some(cut) => (
+                after(until, COMMIT_TIMEOUT),
+                Some(cut.received.into()),
+                true,
+            ),
             None => (until, None, false),
         };
         Outcome::Copied(OpeningCause::Copy { resume_by, commit }, is_exact)
@@ -260,7 +264,7 @@ impl WarmUp {
     ) -> Outcome {
         self.trouble = Some(why);
         cx.outbox.open_stream();
-        let at = after(cx.now, AGAIN_PAUSE);
+        let at = after(cx.now, LATER_CUT_DELAY);
         Outcome::Advance(Step::Again { until, at })
     }
 
@@ -283,11 +287,11 @@ impl WarmUp {
         let detached = matches!(self.step, Step::Detach { .. });
         let (cuts, trouble) = (self.cuts, self.trouble.clone());
         let (limit, pause) = match &trouble {
-            _ if cuts < SHORT_CUTS => (CUTS_LIMIT, SHORT_CUT_PAUSE),
-            None => (CUTS_LIMIT, CUT_PAUSE),
+            _ if cuts < SHORT_CUTS => (CUTS_LIMIT, SHORT_CUT_BACKOFF),
+            None => (CUTS_LIMIT, CUT_BACKOFF),
             Some(_) => (
                 TROUBLED_CUTS_LIMIT,
-                doubled(CUT_PAUSE, cuts - SHORT_CUTS, CUT_PAUSE_LIMIT),
+                doubled(CUT_BACKOFF, cuts - SHORT_CUTS, MAX_CUT_BACKOFF),
             ),
         };
         let pause = if cx.numbers_writes() {
@@ -296,7 +300,7 @@ impl WarmUp {
             // An engine without numbered writes keeps the buffered writes until its timeout. Wait
             // for that, or it would apply them over newer writes after the next cut.
             let timeout = cx.desired.get().map_or(0, |d| d.engine.timeout_ms);
-            Duration::from_millis(timeout.into()) + DROPPED
+            Duration::from_millis(timeout.into()) + DROP_MARGIN
         };
         self.step = Step::follow(cx.now, after(cx.now, pause));
         if !detached && cuts < limit {
@@ -314,7 +318,7 @@ impl WarmUp {
         let Step::Introduce { since, .. } = self.step else {
             return Outcome::Stay;
         };
-        self.introduced = unaware.is_empty() || elapsed(cx.now, since) >= INTRODUCE_LIMIT;
+        self.introduced = unaware.is_empty() || elapsed(cx.now, since) >= INTRODUCE_TIMEOUT;
         self.unaware = unaware;
         if !self.introduced {
             return ask_peers_later(cx, since);
@@ -324,7 +328,7 @@ impl WarmUp {
             let message = format!(
                 "{names} did not learn this node's address within {} s; \
                  their writes during that time may be missing here",
-                INTRODUCE_LIMIT.as_secs()
+                INTRODUCE_TIMEOUT.as_secs()
             );
             cx.warn(reason::NOT_INTRODUCED, message);
         }
@@ -334,7 +338,7 @@ impl WarmUp {
 }
 
 pub(super) fn ask_peers_later(cx: &Context, since: Timestamp) -> Outcome {
-    let ask_at = after(cx.now, INTRODUCE_PAUSE);
+    let ask_at = after(cx.now, INTRODUCE_POLL_INTERVAL);
     Outcome::Advance(Step::Introduce { since, ask_at })
 }
 
@@ -378,7 +382,7 @@ fn hold_for_cut(cx: &Context, cuts: u32, exact: bool) -> Duration {
         let long_cuts = (cuts + 1).saturating_sub(SHORT_CUTS);
         hold_limit(cx, long_cuts + u32::from(!exact))
     } else {
-        CONNECTS + hold_limit(cx, u32::MAX)
+        RECONNECT_DELAY + hold_limit(cx, u32::MAX)
     }
 }
 
@@ -389,10 +393,11 @@ fn hold_for_cut(cx: &Context, cuts: u32, exact: bool) -> Duration {
 /// because the engine drops buffered writes after that `timeout`. This maximum is kept between 0.5
 /// s and 2 s.
 fn hold_limit(cx: &Context, doublings: u32) -> Duration {
-    const FIRST: Duration = Duration::from_millis(250);
-    const LONGEST: Duration = Duration::from_secs(2);
-    const SHORTEST: Duration = Duration::from_millis(500);
+    const FIRST_HOLD_TIMEOUT: Duration = Duration::from_millis(250);
+    const HIGHEST_MAX_HOLD_TIMEOUT: Duration = Duration::from_secs(2);
+    const LOWEST_MAX_HOLD_TIMEOUT: Duration = Duration::from_millis(500);
     let timeout_ms = cx.desired.get().map_or(0, |it| it.engine.timeout_ms);
-    let most = Duration::from_millis(u64::from(timeout_ms) / 2).clamp(SHORTEST, LONGEST);
-    doubled(FIRST, doublings, most)
+    let most = Duration::from_millis(u64::from(timeout_ms) / 2)
+        .clamp(LOWEST_MAX_HOLD_TIMEOUT, HIGHEST_MAX_HOLD_TIMEOUT);
+    doubled(FIRST_HOLD_TIMEOUT, doublings, most)
 }

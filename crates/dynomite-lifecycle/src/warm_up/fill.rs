@@ -13,7 +13,7 @@ use dynomite_protocol::store::Ability;
 
 use super::Outcome;
 use super::attempt::{Step, WarmUp, ask};
-use super::copy::STALL_LIMIT;
+use super::copy::STALL_TIMEOUT;
 use crate::context::Context;
 use crate::effect::Command;
 use crate::event::{CommandId, FillProgress};
@@ -55,8 +55,8 @@ impl WarmUp {
     }
 
     pub(super) fn advance_fill(&self, cx: &mut Context, step: FillStep) -> Outcome {
-        if elapsed(cx.now, self.progress.at) >= STALL_LIMIT {
-            let why = format!("no progress for {} s", STALL_LIMIT.as_secs());
+        if elapsed(cx.now, self.progress.at) >= STALL_TIMEOUT {
+            let why = format!("no progress for {} s", STALL_TIMEOUT.as_secs());
             return Outcome::Fail(reason::COPY_STALLED, why);
         }
         let Some(engine) = cx.engine.fresh().map(|info| &info.facts) else {

@@ -25,14 +25,14 @@ use dynomite_protocol::backoff::doubled;
 use jiff::Timestamp;
 
 use crate::context::Context;
-use crate::donor_search::round_pause;
+use crate::donor_search::round_backoff;
 use crate::process::CopyProgress;
 use crate::proof::{Next, OpeningCause, Prover, Rejoin, new_proof, usable_grant};
 use crate::reason;
 use crate::record::ProofRecord;
 use crate::time::elapsed;
 use attempt::Step;
-use copy::STALL_LIMIT;
+use copy::STALL_TIMEOUT;
 use rejoin::{RenewalOrder, account_to_protect};
 use resumption::{resuming_why, source_of_resumption};
 
@@ -43,18 +43,18 @@ pub(crate) use resumption::{check_resumable, track_resumable};
 
 /// The backoff after an attempt in which the store kept restarting the full sync, which cost the
 /// donor several forks. It doubles each time.
-const NOT_TAKEN_PAUSE: Duration = Duration::from_secs(10);
+const NOT_TAKEN_BACKOFF: Duration = Duration::from_secs(10);
 /// The cap on that backoff. It limits how long the node waits needlessly once there is enough
 /// space.
-const NOT_TAKEN_PAUSE_LIMIT: Duration = Duration::from_mins(2);
+const MAX_NOT_TAKEN_BACKOFF: Duration = Duration::from_mins(2);
 
 /// The delay before a lagging donor is checked again. A donor reports its position about this
 /// often.
-const LAG_PAUSE: Duration = Duration::from_secs(1);
+const LAGGING_DONOR_BACKOFF: Duration = Duration::from_secs(1);
 
 /// How long a former leader waits for its followers to elect a new leader. After that it resumes
 /// from its own files, and the other replicas must copy it.
-const ELECTION_LIMIT: Duration = Duration::from_secs(10);
+const ELECTION_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What an event means for an attempt.
 pub(crate) enum Outcome {
@@ -142,7 +142,7 @@ impl WarmUps {
             donor_bytes: 0,
             copies_since: None,
             copies_before: None,
-            patience: STALL_LIMIT,
+            stall_timeout: STALL_TIMEOUT,
             donor_seen: cx.now,
             followed: false,
             exposed_at: None,
@@ -187,14 +187,14 @@ impl WarmUps {
                     "the copy begins when {} has all writes of this node's files",
                     attempt.donor.name
                 );
-                Next::Backoff(LAG_PAUSE, reason::COPYING, message)
+                Next::Backoff(LAGGING_DONOR_BACKOFF, reason::COPYING, message)
             }
             Outcome::FollowersElect => {
                 let since = *self.awaits_election_since.get_or_insert(cx.now);
-                if elapsed(cx.now, since) < ELECTION_LIMIT {
+                if elapsed(cx.now, since) < ELECTION_WAIT_TIMEOUT {
                     let message = "the node was the leader, so it copies once its followers have elected a new leader";
                     return Some(Next::Backoff(
-                        LAG_PAUSE,
+                        LAGGING_DONOR_BACKOFF,
                         reason::COPYING,
                         message.to_owned(),
                     ));
@@ -270,10 +270,10 @@ impl WarmUps {
         } else if reason == reason::COPY_NOT_TAKEN {
             // Another donor would fail in the same way.
             self.not_taken = self.not_taken.saturating_add(1);
-            doubled(NOT_TAKEN_PAUSE, self.not_taken - 1, NOT_TAKEN_PAUSE_LIMIT)
+            doubled(NOT_TAKEN_BACKOFF, self.not_taken - 1, MAX_NOT_TAKEN_BACKOFF)
         } else if self.failed.is_multiple_of(donors) {
             let rounds = (self.failed / donors).min(10);
-            round_pause(rounds)
+            round_backoff(rounds)
         } else {
             Duration::ZERO
         };

@@ -43,7 +43,7 @@ use crate::record::Rejoined;
 use crate::time::elapsed;
 
 /// How long a write may take to reach a donor.
-const IN_FLIGHT: Duration = Duration::from_secs(1);
+const IN_FLIGHT_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// The state on which the operator based its order to renew (resync) this node.
 #[derive(Clone, Debug)]
@@ -116,7 +116,7 @@ impl WarmUp {
             // Wait briefly for writes in flight, but no longer. The donor's engine may still expect
             // writes from a coordinator that is cut off, because it notices that only after
             // seconds.
-            if prover.unproven_for(cx.now) < IN_FLIGHT {
+            if prover.unproven_for(cx.now) < IN_FLIGHT_GRACE_PERIOD {
                 return Some(Outcome::DonorLags);
             }
         }

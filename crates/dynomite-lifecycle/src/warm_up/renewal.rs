@@ -39,7 +39,7 @@ use crate::time::elapsed;
 
 /// After this long, the node drops its proof even if the engine is not on standby. Dropping the
 /// proof fences the store from the engine.
-const STANDBY_LIMIT: Duration = Duration::from_secs(1);
+const STANDBY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The progress of a serving node that is dropping its proof in order to resync.
 #[derive(Clone, Debug, Default)]
@@ -131,7 +131,7 @@ impl Renewal {
                 false
             }
             RenewalStep::Standby { since } => {
-                let is_over = cx.stands_by() || elapsed(cx.now, *since) >= STANDBY_LIMIT;
+                let is_over = cx.stands_by() || elapsed(cx.now, *since) >= STANDBY_TIMEOUT;
                 if !is_over {
                     cx.command_standby();
                 }

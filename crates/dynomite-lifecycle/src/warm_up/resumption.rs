@@ -17,7 +17,7 @@ use crate::context::Context;
 use crate::durability;
 use crate::effect::{Command, Why};
 use crate::event::StoreInfo;
-use crate::proof::RESUME_LIMIT;
+use crate::proof::RESUME_TIMEOUT;
 use crate::reason;
 use crate::time::elapsed;
 
@@ -41,7 +41,7 @@ impl WarmUp {
                 Outcome::NotResumed("its ring no longer has leaders".to_owned())
             }
             Some(Resumption::Running { .. }) => Outcome::Stay,
-            None if elapsed(cx.now, self.progress.at) < RESUME_LIMIT => ask(cx, Command::Resume),
+            None if elapsed(cx.now, self.progress.at) < RESUME_TIMEOUT => ask(cx, Command::Resume),
             None => Outcome::NotResumed("its engine has not begun to resume".to_owned()),
         }
     }

@@ -11,7 +11,7 @@ const WRITTEN_EVENTS_MAX: usize = 64;
 
 /// How long the operator remembers that somebody changed one of its fields. A field that was
 /// changed so often that the operator has stopped setting it is remembered without a limit.
-const CONTEST_KEPT: SignedDuration = SignedDuration::from_mins(10);
+const CONTESTED_FIELD_RETENTION: SignedDuration = SignedDuration::from_mins(10);
 
 /// The API server's answers, kept between reconciles.
 #[derive(Default)]
@@ -36,7 +36,8 @@ impl ApiReplies {
         evictions.retain(|name, refused| is(name, &refused.pod_uid));
         for fields in replies.contested.values_mut() {
             fields.retain(|_, contest| {
-                contest.times >= CONTEST_LOST || now.duration_since(contest.at) < CONTEST_KEPT
+                contest.times >= CONTEST_LOST
+                    || now.duration_since(contest.at) < CONTESTED_FIELD_RETENTION
             });
         }
         replies.contested.retain(|_, fields| !fields.is_empty());

@@ -27,9 +27,9 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
 /// How long a CA is valid, years.
-pub(crate) const CA_YEARS: i64 = 10;
+pub(crate) const CA_VALIDITY_YEARS: i64 = 10;
 /// How long a leaf certificate is valid, days.
-const LEAF_DAYS: i64 = 365;
+const LEAF_VALIDITY_DAYS: i64 = 365;
 /// How many CAs `ca.crt` holds at most, the newest included.
 const TRUSTED_CAS_MAX: usize = 3;
 
@@ -76,7 +76,7 @@ pub fn new_ca(
     now: Timestamp,
 ) -> Result<SecretData, CertificateError> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-    let mut params = validity(CertificateParams::default(), now, 366 * CA_YEARS)?;
+    let mut params = validity(CertificateParams::default(), now, 366 * CA_VALIDITY_YEARS)?;
     params.distinguished_name.push(
         DnType::CommonName,
         format!("dynomite CA of {cluster}, {now:.0}"),
@@ -185,7 +185,7 @@ fn leaf(
     now: Timestamp,
 ) -> Result<Pair, CertificateError> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-    let mut params = validity(CertificateParams::new(dns_names)?, now, LEAF_DAYS)?;
+    let mut params = validity(CertificateParams::new(dns_names)?, now, LEAF_VALIDITY_DAYS)?;
     params
         .distinguished_name
         .push(DnType::CommonName, common_name);

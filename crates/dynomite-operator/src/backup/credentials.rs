@@ -20,12 +20,12 @@ use tokio::time::Instant;
 use crate::context::Context;
 
 /// How often the Secrets are read again while a backup or a restore needs them.
-const FRESH: Duration = Duration::from_secs(10);
+const CREDENTIALS_POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// How often they are read again while only the log archive needs them. The archive needs them all
 /// the time.
-const FRESH_FOR_ARCHIVE: Duration = Duration::from_secs(30);
+const ARCHIVE_CREDENTIALS_POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// How often a missing Secret is checked while nothing needs it.
-const CLOSED: Duration = Duration::from_secs(30);
+const UNREADABLE_SECRET_POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// The length of an encryption key, bytes.
 const KEY_BYTES: usize = 32;
 
@@ -76,9 +76,9 @@ pub async fn look_at_stores(
         return BTreeMap::new();
     };
     let fresh = if needed || backups_need_stores(cluster, backups) {
-        FRESH
+        CREDENTIALS_POLL_INTERVAL
     } else if spec.log.is_some() {
-        FRESH_FOR_ARCHIVE
+        ARCHIVE_CREDENTIALS_POLL_INTERVAL
     } else {
         cache.held = None;
         return check(ctx, cache, cluster, spec, now).await;
@@ -107,7 +107,8 @@ async fn check(
     let generation = cluster.generation;
     if let Some(checked) = &cache.checked
         && checked.generation == generation
-        && (checked.closed.is_empty() || now.duration_since(checked.at) < CLOSED)
+        && (checked.closed.is_empty()
+            || now.duration_since(checked.at) < UNREADABLE_SECRET_POLL_INTERVAL)
     {
         return checked.closed.clone();
     }

@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::status::recorder::write_event;
 
 /// The retry delay for writes to the resources of a deleted cluster.
-const AGAIN: Duration = Duration::from_secs(5);
+const WRITE_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Removes the finalizers from the resources of a deleted cluster, so that they never block the
 /// deletion of their namespace or CRD. If the cluster exists but cannot be decoded, its resources
@@ -41,7 +41,7 @@ pub async fn release_orphaned<K: Dependent>(ctx: &Context, cluster: &ClusterKey)
         let done = set_finalizer::<K>(ctx, &cluster.namespace, &name, &uid, false, None).await;
         if let Err(error) = done {
             tracing::warn!(%cluster, kind = %K::kind(&()), name, %error, "could not remove the finalizer");
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(WRITE_BACKOFF).await;
             ctx.watches.wake(Some(cluster.clone()));
         }
     }
@@ -67,7 +67,7 @@ pub async fn fail_orphaned<K: Dependent>(ctx: &Context, cluster: &ClusterKey) ->
                 let seen = AsSeen::of(held.meta());
                 if let Err(error) = write::<K>(ctx, &cluster.namespace, &seen, &status).await {
                     tracing::warn!(%cluster, name = seen.name, %error, "could not mark an orphaned object as failed");
-                    pauses.push(AGAIN);
+                    pauses.push(WRITE_BACKOFF);
                 }
             }
         }

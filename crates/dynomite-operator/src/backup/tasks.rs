@@ -18,18 +18,18 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::{Instant, timeout};
 
 use crate::leadership::Leadership;
-use crate::nodes::client::{BUCKET_DEADLINE, NodeClient, Target};
+use crate::nodes::client::{BUCKET_TIMEOUT, NodeClient, Target};
 
 /// How many tasks of one cluster run at once. The others queue.
 pub(crate) const RUNNING_MAX: usize = 32;
 /// How long one attempt may take.
-const TASK_DEADLINE: Duration = Duration::from_hours(1);
+const TASK_TIMEOUT: Duration = Duration::from_hours(1);
 /// How long a node may take for a read or a small write. Its machine may be gone without having
 /// closed the connection.
-const SMALL_DEADLINE: Duration = Duration::from_mins(5);
+const SMALL_REQUEST_TIMEOUT: Duration = Duration::from_mins(5);
 /// How long a deletion waits for a reconcile to confirm it. After that the task reads the bucket
 /// again.
-const CONFIRM_DEADLINE: Duration = Duration::from_mins(2);
+const CONFIRM_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The tasks of one cluster. Dropping them stops them.
 pub struct BucketTasks {
@@ -122,7 +122,7 @@ impl BucketTasks {
         tokio::spawn(async move {
             let work = async move {
                 let _slot = slots.acquire().await;
-                timeout(TASK_DEADLINE, task.run(&mut guarded, &known)).await
+                timeout(TASK_TIMEOUT, task.run(&mut guarded, &known)).await
             };
             let result = tokio::select! {
                 biased;
@@ -160,7 +160,7 @@ impl<B: TaskBucket, W: Fn() + Send> TaskBucket for Guarded<B, W> {
             let now = Some(Instant::now());
             (self.wake)();
             let confirmed = self.confirmations.wait_for(|began| *began >= now);
-            if !matches!(timeout(CONFIRM_DEADLINE, confirmed).await, Ok(Ok(_))) {
+            if !matches!(timeout(CONFIRM_TIMEOUT, confirmed).await, Ok(Ok(_))) {
                 return Err(NoAnswer(
                     "no reconcile has confirmed the deletion".to_owned(),
                 ));
@@ -186,8 +186,8 @@ impl TaskBucket for NodeBucket {
             BucketAction::Load { .. }
             | BucketAction::Replay { .. }
             | BucketAction::Delete { .. }
-            | BucketAction::Expire { .. } => BUCKET_DEADLINE,
-            _ => SMALL_DEADLINE,
+            | BucketAction::Expire { .. } => BUCKET_TIMEOUT,
+            _ => SMALL_REQUEST_TIMEOUT,
         };
         let place = self.place.clone();
         let request = BucketRequest { place, action };
@@ -335,7 +335,7 @@ mod tests {
         for number in 0..=RUNNING_MAX {
             let mut trace = start(&mut bucket_tasks, &number.to_string(), &leadership, true);
             assert_eq!(trace.recv().await, Some(Trace::Called));
-            assert_eq!(began.elapsed() >= TASK_DEADLINE, number == RUNNING_MAX);
+            assert_eq!(began.elapsed() >= TASK_TIMEOUT, number == RUNNING_MAX);
             traces.push(trace);
         }
     }

@@ -32,14 +32,14 @@ use crate::context::Context;
 use crate::nodes::client::NodeClient;
 
 /// How often the Secrets are read again, to notice edits.
-const EDITED: Duration = Duration::from_hours(1);
+const GUARDED_POLL_INTERVAL: Duration = Duration::from_hours(1);
 /// How often the Secrets are read while no `ConfigMap` signals their deletion, or the CA is damaged.
-const UNGUARDED: Duration = Duration::from_mins(1);
+const UNGUARDED_POLL_INTERVAL: Duration = Duration::from_mins(1);
 /// The retry delay after a failed read, or after a read that disagrees with the `ConfigMap`'s
 /// owners.
-const AGAIN: Duration = Duration::from_secs(2);
+const READ_BACKOFF: Duration = Duration::from_secs(2);
 /// The retry delay after the API server has refused the write of the `ConfigMap`.
-const REFUSED: Duration = Duration::from_mins(10);
+const GUARD_REFUSED_BACKOFF: Duration = Duration::from_mins(10);
 
 /// A Secret with its facts, cached because parsing certificates takes longer than a
 /// whole plan.
@@ -178,13 +178,13 @@ fn guard_of(ctx: &Context, cluster: &Cluster, secrets: &Secrets) -> Guard {
 pub async fn look(ctx: &Context, cache: &mut CertificateCache, cluster: &Cluster, now: Instant) {
     if let Some(held) = cache.secrets.as_ref().filter(|held| !held.is_expired) {
         let pause = match guard_of(ctx, cluster, held) {
-            _ if held.all().iter().any(|read| read.is_err()) => AGAIN,
-            _ if held.has_foreign(cluster) && !cluster.paused() => AGAIN,
-            Guard::Stands if held.has_damaged_ca() => UNGUARDED,
-            Guard::Stands => EDITED,
-            _ if cache.guard_refused.is_some() => REFUSED,
-            Guard::Differs if !cluster.paused() => AGAIN,
-            Guard::Missing | Guard::Differs => UNGUARDED,
+            _ if held.all().iter().any(|read| read.is_err()) => READ_BACKOFF,
+            _ if held.has_foreign(cluster) && !cluster.paused() => READ_BACKOFF,
+            Guard::Stands if held.has_damaged_ca() => UNGUARDED_POLL_INTERVAL,
+            Guard::Stands => GUARDED_POLL_INTERVAL,
+            _ if cache.guard_refused.is_some() => GUARD_REFUSED_BACKOFF,
+            Guard::Differs if !cluster.paused() => READ_BACKOFF,
+            Guard::Missing | Guard::Differs => UNGUARDED_POLL_INTERVAL,
         };
         if now.duration_since(held.at) < pause {
             return;
@@ -235,11 +235,11 @@ pub async fn guard(
     let whole = secrets.held().count() == secrets.all().len();
     let refused = cache
         .guard_refused
-        .is_some_and(|at| now.duration_since(at) < REFUSED);
+        .is_some_and(|at| now.duration_since(at) < GUARD_REFUSED_BACKOFF);
     let idle = cluster.deleting || cluster.paused() || refused;
     // A missing owner is the only sign of a deleted Secret, so read the Secrets before
     // rewriting the owners.
-    let fresh = now.duration_since(secrets.at) < AGAIN;
+    let fresh = now.duration_since(secrets.at) < READ_BACKOFF;
     match guard_of(ctx, cluster, secrets) {
         Guard::Stands => return,
         _ if !whole || idle => return,

@@ -26,20 +26,20 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 
-use super::patience::{EXTRA_MAX, Patience};
+use super::adaptive_timeouts::{AdaptiveTimeouts, MAX_EXTRA_TIMEOUT};
 use crate::authority::{self, KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 use crate::locks::lock;
 
 /// The timeout for a node's report, including the time to connect.
-pub const REPORT_DEADLINE: Duration = Duration::from_secs(1);
+pub const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node may take to put a desired document onto its disk.
-pub const ASSIGN_DEADLINE: Duration = Duration::from_secs(3);
+pub const ASSIGN_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout for a request to a backup store through a node, which may have to read a
 /// whole file.
-pub const BUCKET_DEADLINE: Duration = Duration::from_mins(30);
+pub const BUCKET_TIMEOUT: Duration = Duration::from_mins(30);
 /// How long after a renewal the previous certificates are still tried. The kubelet delivers a new
 /// CA to the nodes within two minutes.
-const EARLIER: Duration = Duration::from_mins(10);
+const OLD_CERTIFICATE_GRACE_PERIOD: Duration = Duration::from_mins(10);
 /// The largest answer a node may give, in bytes. It fits a small bucket object that is encoded as
 /// JSON.
 const ANSWER_MAX: usize = 2 * MAX_SMALL_OBJECT + (1 << 20);
@@ -102,7 +102,7 @@ pub struct NodeClient {
     port: u16,
     /// Open connections by pod UID, each with the address it leads to.
     open: Mutex<HashMap<String, (IpAddr, Sender)>>,
-    patience: Mutex<Patience>,
+    timeouts: Mutex<AdaptiveTimeouts>,
 }
 
 type Sender = SendRequest<Full<Bytes>>;
@@ -139,7 +139,7 @@ impl NodeClient {
             earlier: None,
             port,
             open: Mutex::new(HashMap::new()),
-            patience: Mutex::default(),
+            timeouts: Mutex::default(),
         })
     }
 
@@ -158,21 +158,22 @@ impl NodeClient {
         let (client, asked) = (Arc::clone(self), target.clone());
         let request = tokio::spawn(async move { client.read_report(&asked).await });
         let answer = async { request.await.unwrap_or(Err(NodeError::Broken)) };
-        self.patiently(target, REPORT_DEADLINE, answer).await
+        self.with_adaptive_timeout(target, REPORT_TIMEOUT, answer)
+            .await
     }
 
     /// Like [`within`], but a node that is known to be slow gets a longer timeout.
-    async fn patiently<T>(
+    async fn with_adaptive_timeout<T>(
         &self,
         target: &Target,
         deadline: Duration,
         work: impl Future<Output = Result<T, NodeError>>,
     ) -> Result<T, NodeError> {
         let begun = Instant::now();
-        let extra = lock(&self.patience).extra(&target.pod_uid, begun);
+        let extra = lock(&self.timeouts).extra(&target.pod_uid, begun);
         match within(deadline + extra, work).await {
             Err(NodeError::Deadline(_)) => {
-                lock(&self.patience).note_timeout(&target.pod_uid, begun);
+                lock(&self.timeouts).note_timeout(&target.pod_uid, begun);
                 Err(NodeError::Deadline(deadline))
             }
             outcome => outcome,
@@ -182,8 +183,8 @@ impl NodeClient {
     async fn read_report(&self, target: &Target) -> Result<NodeReport, NodeError> {
         let begun = Instant::now();
         let request = self.send(target, Method::GET, PATH_REPORT, Bytes::new());
-        let (status, body) = within(REPORT_DEADLINE + EXTRA_MAX, request).await?;
-        lock(&self.patience).note_answer(&target.pod_uid, begun.elapsed(), Instant::now());
+        let (status, body) = within(REPORT_TIMEOUT + MAX_EXTRA_TIMEOUT, request).await?;
+        lock(&self.timeouts).note_answer(&target.pod_uid, begun.elapsed(), Instant::now());
         if status != StatusCode::OK {
             return Err(NodeError::Status(status, first_line(&body)));
         }
@@ -200,7 +201,9 @@ impl NodeClient {
         desired: &NodeDesired,
     ) -> Result<Assigned, NodeError> {
         let request = self.send(target, Method::PUT, PATH_DESIRED, json(desired)?);
-        let (status, body) = self.patiently(target, ASSIGN_DEADLINE, request).await?;
+        let (status, body) = self
+            .with_adaptive_timeout(target, ASSIGN_TIMEOUT, request)
+            .await?;
         match status {
             StatusCode::CONFLICT => Ok(Assigned::Conflict(words(&body))),
             status if status.is_success() => Ok(Assigned::Accepted),
@@ -214,7 +217,10 @@ impl NodeClient {
         credentials: &Credentials,
     ) -> Result<(), NodeError> {
         let request = self.send(target, Method::PUT, PATH_CREDENTIALS, json(credentials)?);
-        match self.patiently(target, ASSIGN_DEADLINE, request).await? {
+        match self
+            .with_adaptive_timeout(target, ASSIGN_TIMEOUT, request)
+            .await?
+        {
             (status, _) if status.is_success() => Ok(()),
             // The body may echo the credentials.
             (status, _) => Err(NodeError::Status(status, "the credentials".to_owned())),
@@ -223,7 +229,10 @@ impl NodeClient {
 
     pub async fn answer_call(&self, target: &Target, answer: &CallAnswer) -> Result<(), NodeError> {
         let request = self.send(target, Method::PUT, PATH_CALLS, json(answer)?);
-        match self.patiently(target, ASSIGN_DEADLINE, request).await? {
+        match self
+            .with_adaptive_timeout(target, ASSIGN_TIMEOUT, request)
+            .await?
+        {
             (status, _) if status.is_success() => Ok(()),
             (status, body) => Err(NodeError::Status(status, words(&body))),
         }
@@ -236,7 +245,7 @@ impl NodeClient {
         request: &BucketRequest,
     ) -> Result<BucketAnswer, NodeError> {
         let request = self.send(target, Method::POST, PATH_BUCKET, json(request)?);
-        let (status, body) = within(BUCKET_DEADLINE, request).await?;
+        let (status, body) = within(BUCKET_TIMEOUT, request).await?;
         if !status.is_success() {
             return Err(NodeError::Status(status, words(&body)));
         }
@@ -275,7 +284,7 @@ impl NodeClient {
         let request = || request(target, &method, path, &body);
         let answer = self.begin(&self.tls, target, request()?).await;
         let earlier = self.earlier.as_ref();
-        let earlier = earlier.filter(|(_, since)| since.elapsed() < EARLIER);
+        let earlier = earlier.filter(|(_, since)| since.elapsed() < OLD_CERTIFICATE_GRACE_PERIOD);
         match (&answer, earlier) {
             // Either side may lack the other's new CA.
             (Err(NodeError::Handshake(_) | NodeError::Broken), Some((tls, _))) => {

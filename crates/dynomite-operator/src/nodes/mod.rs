@@ -1,6 +1,6 @@
 //! The operator's calls to the sidecars of a ring.
 
+mod adaptive_timeouts;
 pub mod client;
-mod patience;
 pub mod polling;
 pub mod refusals;

@@ -11,9 +11,9 @@ use dynomite_protocol::backoff::doubled;
 use tokio::time::Instant;
 
 /// The backoff after a node's first timeout.
-pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(250);
+pub(crate) const MIN_POLL_BACKOFF: Duration = Duration::from_millis(250);
 /// The longest backoff.
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const MAX_POLL_BACKOFF: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub enum Answer {
@@ -27,7 +27,7 @@ pub enum Answer {
 
 /// The backoff of nodes that time out, by pod UID.
 #[derive(Default)]
-pub struct Pauses {
+pub struct PollBackoffs {
     silent: HashMap<String, Silence>,
 }
 
@@ -38,7 +38,7 @@ struct Silence {
     until: Instant,
 }
 
-impl Pauses {
+impl PollBackoffs {
     /// The node's last error, if its backoff has not ended.
     pub fn reason(&self, pod_uid: &str, address: IpAddr, now: Instant) -> Option<String> {
         let silence = self.silent.get(pod_uid)?;
@@ -73,7 +73,7 @@ impl Pauses {
             address,
             why: why.clone(),
             tries: tries.saturating_add(1),
-            until: now + pause(tries),
+            until: now + poll_backoff(tries),
         };
         self.silent.insert(pod_uid.to_owned(), silence);
         Seen::Unknown(why)
@@ -86,8 +86,8 @@ impl Pauses {
 }
 
 /// The backoff after `tries` earlier failures: doubled each time, with a limit.
-pub fn pause(tries: u32) -> Duration {
-    doubled(PAUSE_MIN, tries, PAUSE_MAX)
+pub fn poll_backoff(tries: u32) -> Duration {
+    doubled(MIN_POLL_BACKOFF, tries, MAX_POLL_BACKOFF)
 }
 
 #[cfg(test)]
@@ -97,14 +97,14 @@ mod tests {
     use super::*;
     use crate::pace::interval::Crowd;
     use crate::pace::interval::next_look;
-    use crate::pace::interval::{LOOK_STUCK, LOOKS_A_SECOND};
+    use crate::pace::interval::{LOOKS_A_SECOND, STUCK_RESYNC_INTERVAL};
     use crate::queue::Priority;
 
     const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
     #[tokio::test(start_paused = true)]
     async fn a_silent_node_is_asked_ever_more_rarely_and_a_new_address_at_once() {
-        let mut pauses = Pauses::default();
+        let mut pauses = PollBackoffs::default();
         let mut now = Instant::now();
         let mut asked = 0;
         let end = now + Duration::from_mins(1);
@@ -139,9 +139,9 @@ mod tests {
 
     #[test]
     fn pauses_grow_and_never_pass_the_limit() {
-        let all: Vec<Duration> = (0..40).map(pause).collect();
+        let all: Vec<Duration> = (0..40).map(poll_backoff).collect();
         assert!(all.windows(2).all(|pair| pair[0] <= pair[1]));
-        assert_eq!((all[0], all[39]), (PAUSE_MIN, PAUSE_MAX));
+        assert_eq!((all[0], all[39]), (MIN_POLL_BACKOFF, MAX_POLL_BACKOFF));
     }
 
     #[test]
@@ -176,6 +176,9 @@ mod tests {
         }
         // One unhealthy ring among thousands of healthy rings is reconciled as often as if it were
         // alone.
-        assert_eq!(next_look(false, long, crowd(5000, 1, true)), LOOK_STUCK);
+        assert_eq!(
+            next_look(false, long, crowd(5000, 1, true)),
+            STUCK_RESYNC_INTERVAL
+        );
     }
 }

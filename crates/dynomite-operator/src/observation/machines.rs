@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::memory::Memory;
 
 /// How often a volume is read again.
-pub(crate) const VOLUMES: Duration = Duration::from_secs(30);
+pub(crate) const VOLUME_POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// The volumes of unschedulable pods, by claim name. Empty if the operator may not read
 /// Kubernetes nodes, because the facts would be useless.
 pub async fn look_at_volumes(
@@ -35,7 +35,9 @@ pub async fn look_at_volumes(
             continue;
         };
         let (at, facts) = match held.get(&volume) {
-            Some((at, facts)) if now.duration_since(*at) < VOLUMES => (*at, facts.clone()),
+            Some((at, facts)) if now.duration_since(*at) < VOLUME_POLL_INTERVAL => {
+                (*at, facts.clone())
+            }
             _ => (now, read(ctx, &api, &volume).await),
         };
         memory.volumes.insert(volume, (at, facts.clone()));

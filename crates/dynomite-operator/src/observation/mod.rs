@@ -170,7 +170,7 @@ async fn ask_all(
         .iter()
         .map(|(_, target)| target.pod_uid.as_str())
         .collect();
-    memory.pauses.keep_only(|uid| there.contains(uid));
+    memory.poll_backoffs.keep_only(|uid| there.contains(uid));
     let client = match memory.certificates.node_client() {
         Ok(client) => client,
         Err(why) => {
@@ -182,7 +182,10 @@ async fn ask_all(
     let mut reports = BTreeMap::new();
     let mut asked = Vec::new();
     for (name, target) in targets {
-        match memory.pauses.reason(&target.pod_uid, target.address, now) {
+        match memory
+            .poll_backoffs
+            .reason(&target.pod_uid, target.address, now)
+        {
             Some(why) => {
                 reports.insert(name, Seen::Unknown(why));
             }
@@ -203,7 +206,7 @@ async fn ask_all(
     for (name, target, answer) in answers {
         let now = Instant::now();
         let report = memory
-            .pauses
+            .poll_backoffs
             .note(&target.pod_uid, target.address, answer, now);
         reports.insert(name, report);
     }

@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::memory::Memory;
 
 /// How often an unlabelled object with one of our names is read again.
-const STRANGERS: Duration = Duration::from_secs(10);
+const FOREIGN_OBJECT_POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The kinds of objects that are named after the ring or its racks.
 const NAMED: [ObjectKind; 4] = [
     ObjectKind::StatefulSet,
@@ -166,7 +166,7 @@ async fn look_again(ctx: &Context, memory: &mut Memory, namespace: &str, now: In
     let due: Vec<(ObjectKind, String)> = memory
         .strangers
         .iter()
-        .filter(|(_, (at, _))| now.duration_since(*at) >= STRANGERS)
+        .filter(|(_, (at, _))| now.duration_since(*at) >= FOREIGN_OBJECT_POLL_INTERVAL)
         .map(|(key, _)| key.clone())
         .collect();
     for (kind, name) in due {

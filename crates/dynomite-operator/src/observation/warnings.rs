@@ -15,10 +15,10 @@ use crate::context::Context;
 use crate::memory::Memory;
 
 /// The shortest interval between two reads of the Events.
-const PAUSE: Duration = Duration::from_secs(10);
-const PAUSE_MAX: Duration = Duration::from_mins(5);
+const MIN_EVENT_POLL_INTERVAL: Duration = Duration::from_secs(10);
+const MAX_EVENT_POLL_INTERVAL: Duration = Duration::from_mins(5);
 /// The age from which a pod without volumes or a network counts as stuck.
-const SETUP: SignedDuration = SignedDuration::from_secs(15);
+const POD_SETUP_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(15);
 /// The most stuck pods and claims of a ring whose Events are read at a time. Any further ones have
 /// the same cause.
 const STUCK_MAX: usize = 16;
@@ -48,11 +48,13 @@ pub async fn look(
     }
     // The longer the status is unchanged, the longer the polling interval.
     let unchanged = memory.pace.unchanged_for(now);
-    let pause = (unchanged / 4).clamp(PAUSE, PAUSE_MAX);
+    let pause = (unchanged / 4).clamp(MIN_EVENT_POLL_INTERVAL, MAX_EVENT_POLL_INTERVAL);
     match &memory.warnings {
         Some((at, held)) if now.duration_since(*at) < pause => return held.clone(),
         // A new StatefulSet lacks pods for a moment, which is normal.
-        None if stuck.is_empty() && unchanged < PAUSE / 2 => return BTreeMap::new(),
+        None if stuck.is_empty() && unchanged < MIN_EVENT_POLL_INTERVAL / 2 => {
+            return BTreeMap::new();
+        }
         _ => {}
     }
     let mut found = BTreeMap::new();
@@ -96,7 +98,7 @@ fn lacks_pods(set: &StatefulSet) -> bool {
 fn stuck(observed: &Observed, now: Timestamp) -> Vec<String> {
     let is_late = |pod: &&Pod| {
         pod.creation_timestamp()
-            .is_some_and(|made| now.duration_since(made.0) >= SETUP)
+            .is_some_and(|made| now.duration_since(made.0) >= POD_SETUP_GRACE_PERIOD)
     };
     let uid = |pod: &Pod| {
         if pod_status::awaits_setup(pod) {

@@ -6,19 +6,19 @@ use std::time::Duration;
 use crate::queue::Priority;
 
 /// The reconcile interval of a cluster that is changing.
-const LOOK_MOVING: Duration = Duration::from_millis(300);
+const CHANGING_RESYNC_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The reconcile interval of a cluster that does not match its spec, and whose status has not
-/// changed for [`PATIENCE`].
-pub(crate) const LOOK_STUCK: Duration = Duration::from_secs(2);
+/// changed for [`STUCK_THRESHOLD`].
+pub(crate) const STUCK_RESYNC_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The reconcile interval of a settled cluster, for which the plan has nothing to do or to wait
 /// for.
-const LOOK_SETTLED: Duration = Duration::from_secs(5);
+const SETTLED_RESYNC_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The reconcile interval of a cluster without a node to poll. The watches report all
 /// other changes.
-const LOOK_UNHEARD: Duration = Duration::from_secs(20);
+const NO_NODES_RESYNC_INTERVAL: Duration = Duration::from_secs(20);
 
 /// The limit on periodic reconciles per second. With more clusters the intervals grow, so the idle
 /// cost stays constant.
@@ -30,7 +30,7 @@ pub(crate) const LOOKS_A_SECOND: u32 = 10;
 const CONNECTED_RINGS_MAX: usize = 50;
 
 /// After this long without a change, an unsettled cluster is reconciled less often.
-const PATIENCE: Duration = Duration::from_mins(1);
+const STUCK_THRESHOLD: Duration = Duration::from_mins(1);
 
 /// The operator's load, which stretches a cluster's intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,12 +66,12 @@ fn share(clusters: usize) -> Duration {
 
 /// The delay before a cluster's next periodic reconcile.
 pub fn next_look(settled: bool, unchanged_for: Duration, crowd: Crowd) -> Duration {
-    match (settled, unchanged_for > PATIENCE) {
-        (true, _) => LOOK_SETTLED.max(share(crowd.rings)),
-        (false, _) if !crowd.asks => crowd.pause(LOOK_UNHEARD),
+    match (settled, unchanged_for > STUCK_THRESHOLD) {
+        (true, _) => SETTLED_RESYNC_INTERVAL.max(share(crowd.rings)),
+        (false, _) if !crowd.asks => crowd.pause(NO_NODES_RESYNC_INTERVAL),
         // Poll often while a node copies or starts, but limit the CPU cost when many clusters do
         // so.
-        (false, false) => LOOK_MOVING.max(share(crowd.in_need) / 4),
-        (false, true) => crowd.pause(LOOK_STUCK),
+        (false, false) => CHANGING_RESYNC_INTERVAL.max(share(crowd.in_need) / 4),
+        (false, true) => crowd.pause(STUCK_RESYNC_INTERVAL),
     }
 }

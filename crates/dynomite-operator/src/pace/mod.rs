@@ -14,14 +14,14 @@ use self::interval::{Crowd, next_look};
 pub(crate) const HURRIED_MAX: u32 = 12;
 
 /// The requeue delay after a reconcile that carried out actions.
-const HURRY: Duration = Duration::from_millis(20);
+const AFTER_ACTION_REQUEUE_DELAY: Duration = Duration::from_millis(20);
 
 /// The longest backoff of a cluster that cannot be reconciled at all.
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const MAX_ERROR_BACKOFF: Duration = Duration::from_secs(30);
 
 /// The longest backoff after a failed or repeated action. Nodes are polled at least this often,
 /// even if the API server rejects writes.
-const FAILED_MAX: Duration = Duration::from_secs(5);
+const MAX_ACTION_BACKOFF: Duration = Duration::from_secs(5);
 
 /// The outcome of a reconcile, which decides when the next reconcile runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,10 +68,12 @@ impl Pace {
             _ => 0,
         };
         match went {
-            Went::Failed => crowd.pause(backoff(self.failures - 1).min(FAILED_MAX)),
-            Went::Acted | Went::Compared if self.hurried <= HURRIED_MAX => HURRY,
+            Went::Failed => crowd.pause(backoff(self.failures - 1).min(MAX_ACTION_BACKOFF)),
+            Went::Acted | Went::Compared if self.hurried <= HURRIED_MAX => {
+                AFTER_ACTION_REQUEUE_DELAY
+            }
             Went::Acted | Went::Compared => {
-                backoff(self.hurried - HURRIED_MAX).min(crowd.pause(FAILED_MAX))
+                backoff(self.hurried - HURRIED_MAX).min(crowd.pause(MAX_ACTION_BACKOFF))
             }
             Went::Waited | Went::Settled => next_look(self.settled, self.unchanged_for(now), crowd),
         }
@@ -90,7 +92,7 @@ impl Pace {
 
 /// The backoff after `tries` earlier failures: doubled each time, with a limit.
 pub fn backoff(tries: u32) -> Duration {
-    doubled(Duration::from_millis(250), tries, PAUSE_MAX)
+    doubled(Duration::from_millis(250), tries, MAX_ERROR_BACKOFF)
 }
 
 #[cfg(test)]
@@ -109,17 +111,23 @@ mod tests {
         let pauses: Vec<Duration> = (0..40)
             .map(|_| pace.next(Went::Acted, false, ALONE, now))
             .collect();
-        assert_eq!(pauses[0], HURRY);
+        assert_eq!(pauses[0], AFTER_ACTION_REQUEUE_DELAY);
         assert!(pauses.windows(2).all(|pair| pair[0] <= pair[1]));
-        assert_eq!(pauses[39], FAILED_MAX);
+        assert_eq!(pauses[39], MAX_ACTION_BACKOFF);
         pace.next(Went::Settled, false, ALONE, now);
-        assert_eq!(pace.next(Went::Acted, false, ALONE, now), HURRY);
+        assert_eq!(
+            pace.next(Went::Acted, false, ALONE, now),
+            AFTER_ACTION_REQUEUE_DELAY
+        );
     }
 
     #[test]
     fn a_comparison_leaves_a_ring_settled() {
         let (mut pace, now) = (Pace::default(), Instant::now());
-        assert_eq!(pace.next(Went::Compared, false, ALONE, now), HURRY);
+        assert_eq!(
+            pace.next(Went::Compared, false, ALONE, now),
+            AFTER_ACTION_REQUEUE_DELAY
+        );
         assert!(pace.is_settled());
     }
 
@@ -130,7 +138,7 @@ mod tests {
             .map(|_| pace.next(Went::Failed, false, ALONE, now))
             .collect();
         assert!(pauses.windows(2).all(|pair| pair[0] <= pair[1]));
-        assert_eq!((pauses[0], pauses[19]), (backoff(0), FAILED_MAX));
+        assert_eq!((pauses[0], pauses[19]), (backoff(0), MAX_ACTION_BACKOFF));
         pace.next(Went::Waited, false, ALONE, now);
         assert_eq!(pace.next(Went::Failed, false, ALONE, now), backoff(0));
     }

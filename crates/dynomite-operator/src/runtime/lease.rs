@@ -25,16 +25,16 @@ use crate::api::errors::{describe, is_conflict};
 use crate::leadership::Leadership;
 
 /// How long a lease lasts without a renewal.
-const LEASE: Duration = Duration::from_secs(15);
-/// How long the holder may write after it has sent a renewal. The rest of [`LEASE`] is a margin for
+const LEASE_DURATION: Duration = Duration::from_secs(15);
+/// How long the holder may write after it has sent a renewal. The rest of [`LEASE_DURATION`] is a margin for
 /// writes that are still in flight.
-const VALIDITY: Duration = Duration::from_secs(10);
+const RENEW_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval between two renewals.
-const RENEW_EVERY: Duration = Duration::from_secs(3);
+const RENEW_INTERVAL: Duration = Duration::from_secs(3);
 /// The polling interval while another operator holds the lease, or after a failure.
-const RETRY_EVERY: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long one call may take.
-const CALL_DEADLINE: Duration = Duration::from_secs(3);
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Takes part in the leader election until it is stopped, then releases the lease.
 pub struct Election {
@@ -94,7 +94,7 @@ impl Election {
     /// One attempt to acquire or renew the lease, with at most one read and one write. Returns the
     /// delay before the next attempt.
     async fn round(&mut self) -> Duration {
-        let why = match timeout(CALL_DEADLINE, self.try_round()).await {
+        let why = match timeout(CALL_TIMEOUT, self.try_round()).await {
             Ok(Ok(pause)) => {
                 if std::mem::take(&mut self.failing) {
                     tracing::info!("the leader lease is reachable again");
@@ -118,7 +118,7 @@ impl Election {
         {
             tracing::warn!(%why, "could not read or write the leader lease; retrying every second");
         }
-        RETRY_EVERY
+        RETRY_INTERVAL
     }
 
     async fn try_round(&mut self) -> Result<Duration, kube::Error> {
@@ -134,7 +134,7 @@ impl Election {
         let written = match step {
             LeaseAction::Leave => {
                 self.leadership.end();
-                return Ok(RETRY_EVERY);
+                return Ok(RETRY_INTERVAL);
             }
             LeaseAction::Create => {
                 let lease = self.lease(None);
@@ -152,8 +152,8 @@ impl Election {
             tracing::info!(holder = %self.me, "acquired the leader lease");
         }
         self.note(Some(written));
-        self.leadership.extend(asked_at, VALIDITY);
-        Ok(RENEW_EVERY)
+        self.leadership.extend(asked_at, RENEW_TIMEOUT);
+        Ok(RENEW_INTERVAL)
     }
 
     fn note(&mut self, found: Option<Lease>) {
@@ -180,7 +180,7 @@ impl Election {
             },
             spec: Some(LeaseSpec {
                 holder_identity: Some(self.me.clone()),
-                lease_duration_seconds: i32::try_from(LEASE.as_secs()).ok(),
+                lease_duration_seconds: i32::try_from(LEASE_DURATION.as_secs()).ok(),
                 acquire_time: if kept {
                     spec.acquire_time
                 } else {
@@ -206,7 +206,7 @@ impl Election {
         }
         let parameters = PostParams::default();
         let call = self.api.replace(&self.name, &parameters, &lease);
-        match timeout(CALL_DEADLINE, call).await {
+        match timeout(CALL_TIMEOUT, call).await {
             Ok(Ok(_)) => tracing::info!("released the leader lease"),
             Ok(Err(error)) => tracing::warn!(%error, "could not release the leader lease"),
             Err(_) => tracing::warn!("timed out releasing the leader lease"),
@@ -230,7 +230,7 @@ fn step(seen: Option<&SeenLease>, me: &str, now: Instant) -> LeaseAction {
     let seconds = spec.and_then(|spec| spec.lease_duration_seconds);
     let duration = seconds
         .and_then(|seconds| u64::try_from(seconds).ok())
-        .map_or(LEASE, Duration::from_secs);
+        .map_or(LEASE_DURATION, Duration::from_secs);
     match holder(&seen.lease) {
         "" => LeaseAction::Take,
         holder if holder == me => LeaseAction::Renew,
@@ -275,8 +275,8 @@ mod tests {
     #[test]
     fn the_holder_stops_writing_before_another_may_take_over() {
         // A write that was checked at the last moment has this long to arrive.
-        assert!(VALIDITY + CALL_DEADLINE < LEASE);
+        assert!(RENEW_TIMEOUT + CALL_TIMEOUT < LEASE_DURATION);
         // One renewal may hang and the next still comes in time.
-        assert!(RENEW_EVERY + CALL_DEADLINE + RETRY_EVERY < VALIDITY);
+        assert!(RENEW_INTERVAL + CALL_TIMEOUT + RETRY_INTERVAL < RENEW_TIMEOUT);
     }
 }

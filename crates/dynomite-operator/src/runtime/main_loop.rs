@@ -28,7 +28,7 @@ use crate::watch::cache::Scope;
 /// The name of the operator in Events.
 const NAME: &str = "dynomite-operator";
 /// The timeout for connecting and writing to the API server, and for the request for its version.
-const API_DEADLINE: Duration = Duration::from_secs(20);
+const API_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
@@ -77,7 +77,7 @@ pub async fn run(options: Options) -> Result<(), RunError> {
     );
     let serving = tokio::spawn(serving);
     let mut watching = tokio::spawn(join_all(running));
-    let asking = server_version::knows_same_zone(&client, API_DEADLINE);
+    let asking = server_version::knows_same_zone(&client, API_TIMEOUT);
     let Some(knows_same_zone) = stop.run_until_cancelled(asking).await else {
         return Ok(());
     };
@@ -183,8 +183,8 @@ async fn client() -> Result<Client, RunError> {
         .await
         .map_err(|error| RunError::Config(error.to_string()))?;
     // Set no read timeout: it limits the time without data, so it would cut off idle watches.
-    config.write_timeout = Some(API_DEADLINE);
-    config.connect_timeout = Some(API_DEADLINE);
+    config.write_timeout = Some(API_TIMEOUT);
+    config.connect_timeout = Some(API_TIMEOUT);
     // Turn off the client's own retries: they would skip the leadership check, and the lease may
     // have been lost meanwhile. The next reconcile retries instead.
     config.default_retry = false;

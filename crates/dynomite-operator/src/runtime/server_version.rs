@@ -5,7 +5,7 @@ use std::time::Duration;
 use kube::Client;
 use tokio::time::{sleep, timeout};
 
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Whether the API server supports `PreferSameZone`. Retries until the server answers, because a
 /// wrong guess would change the Service of every ring. A server that refuses to report its version
@@ -21,7 +21,7 @@ pub(super) async fn knows_same_zone(client: &Client, deadline: Duration) -> bool
             Ok(Err(error)) => tracing::warn!(%error, "asking the API server for its version again"),
             Err(error) => tracing::warn!(%error, "asking the API server for its version again"),
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_BACKOFF).await;
     }
 }
 
@@ -63,7 +63,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_a_refusal_counts_as_an_old_server() {
         let troubled = server(&[Some(500), Some(429), None, Some(401), Some(200)]);
-        assert!(knows_same_zone(&troubled, PAUSE).await);
-        assert!(!knows_same_zone(&server(&[Some(403)]), PAUSE).await);
+        assert!(knows_same_zone(&troubled, RETRY_BACKOFF).await);
+        assert!(!knows_same_zone(&server(&[Some(403)]), RETRY_BACKOFF).await);
     }
 }

@@ -38,7 +38,7 @@ pub enum PublishError {
 
 /// The least time between minor status updates. While a ring starts, every reconcile
 /// changes something, and each write costs the API server and the reconcile.
-const SMALL_NEWS: Duration = Duration::from_secs(1);
+const MINOR_STATUS_UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Writes `status` if it differs from the resource's; returns whether it wrote.
 ///
@@ -58,7 +58,8 @@ pub async fn publish(
         return Ok(false);
     }
     let now = Instant::now();
-    let just_written = written.is_some_and(|at| now.duration_since(at) < SMALL_NEWS);
+    let just_written =
+        written.is_some_and(|at| now.duration_since(at) < MINOR_STATUS_UPDATE_INTERVAL);
     if just_written && !is_urgent(&old, status) {
         return Ok(false);
     }

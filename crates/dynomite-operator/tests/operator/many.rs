@@ -15,7 +15,7 @@ const RINGS_LONG: usize = 1000;
 /// The API calls for one ring at the start: its five Secrets, and whether it has a network policy.
 const CALLS: usize = 6;
 /// CPU time for the first reconcile of one ring, in an unoptimised build.
-const LOOK: Duration = Duration::from_millis(100);
+const MAX_RECONCILE_CPU_DURATION: Duration = Duration::from_millis(100);
 /// Memory for one ring, and for what other tests of this process do meanwhile, bytes.
 const HELD: usize = 256 << 10;
 const OTHERS: usize = 64 << 20;
@@ -76,6 +76,6 @@ async fn an_operator_that_starts_among_many_rings_is_ready_in_bounded_time_and_m
     assert_eq!(server.writes(), before, "all is as it should be");
     assert_eq!(asked, CALLS * rings);
     let looks = u32::try_from(rings).expect("few");
-    assert!(took < LOOK * looks, "{took:?}");
+    assert!(took < MAX_RECONCILE_CPU_DURATION * looks, "{took:?}");
     assert!(held < HELD * rings + OTHERS, "{held} bytes");
 }

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use super::*;
 
 /// Longer than an operator needs to create a ring, and longer than the backoff of its watches.
-const WHILE: Duration = Duration::from_mins(2);
+const SETTLE_DELAY: Duration = Duration::from_mins(2);
 
 /// Runs a freshly started operator for these namespaces during a test.
 async fn operate(ctx: &Operator, namespaces: &[&str], test: impl Future<Output = ()>) {
@@ -68,7 +68,7 @@ async fn an_object_that_cannot_be_read_stops_no_other_ring_and_loses_nothing() {
     let before = named_like(&server, "db", "broken");
     assert_eq!(before.len(), 3);
     let ctx = operator(&server, Leadership::unlimited());
-    operate(&ctx, &["db"], sleep(WHILE)).await;
+    operate(&ctx, &["db"], sleep(SETTLE_DELAY)).await;
     assert!(has_racks(&server, "db"), "the healthy ring is made");
     assert_eq!(named_like(&server, "db", "broken"), before);
     let mut counts = ctx.watches.unreadable();
@@ -87,7 +87,7 @@ async fn a_ring_with_an_unreadable_running_restore_stays_unchanged() {
     server.put("dynomiterestores", restore);
     let before = named_like(&server, "db", "ring");
     let ctx = operator(&server, Leadership::unlimited());
-    operate(&ctx, &["db"], sleep(WHILE)).await;
+    operate(&ctx, &["db"], sleep(SETTLE_DELAY)).await;
     assert_eq!(named_like(&server, "db", "ring"), before);
 }
 
@@ -106,12 +106,12 @@ async fn a_namespace_that_may_not_be_read_keeps_no_other_waiting() {
     })));
     let ctx = operator(&server, Leadership::unlimited());
     operate(&ctx, &["db", "forbidden"], async {
-        sleep(WHILE).await;
+        sleep(SETTLE_DELAY).await;
         assert!(ctx.watches.is_synced(), "it is ready");
         assert!(has_racks(&server, "db"), "the other ring is made");
         assert_eq!(named_like(&server, "forbidden", ""), before);
         server.fail(None);
-        sleep(WHILE).await;
+        sleep(SETTLE_DELAY).await;
         assert!(has_racks(&server, "forbidden"), "the right is back");
     })
     .await;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use dynomite_protocol::order::Rejections;
 
-use crate::limits::SILENT;
+use crate::limits::HEARTBEAT_TIMEOUT_TICKS;
 use crate::log::{Log, Span};
 use crate::rejection;
 use crate::store::EffectFormat;
@@ -80,7 +80,7 @@ impl Damage {
     pub(super) fn take_due_request(&mut self) -> bool {
         let is_due = self.stage == Stage::Asking(0);
         if is_due {
-            self.stage = Stage::Asking(SILENT);
+            self.stage = Stage::Asking(HEARTBEAT_TIMEOUT_TICKS);
         }
         is_due
     }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use dynomite_protocol::order::{LogIndex, Term};
 
-use crate::limits::{FEED_BYTES, FEED_PAUSE, INFALLIBLE_RUN, OVERDUE_STORE, UNAPPLIED_BYTES};
+use crate::limits::{APPLY_TIMEOUT, FEED_BYTES, FEED_INTERVAL, INFALLIBLE_RUN, UNAPPLIED_BYTES};
 use crate::log::{Entry, Log};
 use crate::store::EffectFormat;
 
@@ -85,11 +85,11 @@ impl Receipts {
         }
         self.confirmed = Some(log.last());
         self.deadline
-            .get_or_insert((log.last(), now + OVERDUE_STORE));
+            .get_or_insert((log.last(), now + APPLY_TIMEOUT));
         if log.has_effects_after(fed) {
             self.is_collecting = now < self.next_feed && log.bytes_after(fed) < FEED_BYTES;
             if !self.is_collecting {
-                self.next_feed = now + FEED_PAUSE;
+                self.next_feed = now + FEED_INTERVAL;
             }
         }
     }

@@ -14,7 +14,7 @@ use crate::log::{Log, Span};
 use crate::rejection::shortcut;
 use crate::store::{DumpLimit, EffectFormat, Marking, Store};
 
-const BETWEEN_WARNINGS: Duration = Duration::from_secs(5);
+const REJECTION_WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The driver's state for effects that the store has rejected.
 #[derive(Debug, Clone, Default)]
@@ -41,7 +41,7 @@ impl Recovery {
         let damage = Damage::new(format, log, span)?;
         // A client may send the same command thousands of times in a second.
         if now.since_start >= self.quiet_until {
-            self.quiet_until = now.since_start + BETWEEN_WARNINGS;
+            self.quiet_until = now.since_start + REJECTION_WARNING_INTERVAL;
             tracing::warn!(
                 commands = self.counts.commands.join(" "),
                 keys = damage.keys().len(),

@@ -1,20 +1,20 @@
 //! Exponential backoff for repeated elections. On an overloaded machine every leader seems
 //! unresponsive, and each election adds load, because all pending requests are sent again.
 
-use crate::limits::{MOST_PATIENCE, SECOND, SILENT};
+use crate::limits::{HEARTBEAT_TIMEOUT_TICKS, MAX_HEARTBEAT_TIMEOUT_TICKS, SECOND};
 
 /// After this many ticks without an election, the backoff goes down by one step.
-const FORGOTTEN: u32 = 10 * SECOND;
+const BACKOFF_DECAY_INTERVAL_TICKS: u32 = 10 * SECOND;
 /// Indexed by the number of recent elections: the minimum ticks between two elections, and the
 /// heartbeat timeout in ticks.
 const STEPS: [(u32, u32); 7] = [
-    (0, SILENT),
-    (0, SILENT),
-    (1, SILENT),
-    (2, SILENT),
-    (4, 2 * SILENT),
-    (8, 3 * SILENT),
-    (16, MOST_PATIENCE),
+    (0, HEARTBEAT_TIMEOUT_TICKS),
+    (0, HEARTBEAT_TIMEOUT_TICKS),
+    (1, HEARTBEAT_TIMEOUT_TICKS),
+    (2, HEARTBEAT_TIMEOUT_TICKS),
+    (4, 2 * HEARTBEAT_TIMEOUT_TICKS),
+    (8, 3 * HEARTBEAT_TIMEOUT_TICKS),
+    (16, MAX_HEARTBEAT_TIMEOUT_TICKS),
 ];
 
 #[derive(Debug, Clone, Default)]
@@ -35,7 +35,7 @@ impl ElectionBackoff {
 
     pub(super) fn tick(&mut self) {
         self.calm = self.calm.saturating_add(1);
-        if self.calm.is_multiple_of(FORGOTTEN) {
+        if self.calm.is_multiple_of(BACKOFF_DECAY_INTERVAL_TICKS) {
             self.recent = self.recent.saturating_sub(1);
         }
     }
@@ -44,7 +44,7 @@ impl ElectionBackoff {
         self.calm >= STEPS[self.recent].0
     }
 
-    pub(super) fn patience(&self) -> u32 {
+    pub(super) fn heartbeat_timeout_ticks(&self) -> u32 {
         STEPS[self.recent].1
     }
 }
@@ -64,10 +64,13 @@ mod tests {
             }
             backoff.tick();
         }
-        assert_eq!((elections, backoff.patience()), (11, MOST_PATIENCE));
+        assert_eq!(
+            (elections, backoff.heartbeat_timeout_ticks()),
+            (11, MAX_HEARTBEAT_TIMEOUT_TICKS)
+        );
         (0..60 * SECOND).for_each(|_| backoff.tick());
         backoff.note_term(elections + 1);
         assert!(backoff.allows_election());
-        assert_eq!(backoff.patience(), SILENT);
+        assert_eq!(backoff.heartbeat_timeout_ticks(), HEARTBEAT_TIMEOUT_TICKS);
     }
 }

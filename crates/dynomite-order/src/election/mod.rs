@@ -6,7 +6,7 @@ use dynomite_protocol::order::Term;
 
 use self::backoff::ElectionBackoff;
 use crate::interface::{NodeId, streak};
-use crate::limits::SILENT;
+use crate::limits::HEARTBEAT_TIMEOUT_TICKS;
 
 /// A replica's promised term, its candidacy, and its election timers.
 #[derive(Debug, Clone, Default)]
@@ -95,8 +95,8 @@ impl Election {
         self.backoff.allows_election()
     }
 
-    pub(crate) fn patience(&self) -> u32 {
-        self.backoff.patience()
+    pub(crate) fn heartbeat_timeout_ticks(&self) -> u32 {
+        self.backoff.heartbeat_timeout_ticks()
     }
 
     /// The replica to which this replica transfers leadership, or [`NodeId::NONE`].
@@ -105,7 +105,7 @@ impl Election {
     }
 
     pub(crate) fn name_successor(&mut self, id: Option<NodeId>) {
-        self.successor = id.map(|id| (id, SILENT));
+        self.successor = id.map(|id| (id, HEARTBEAT_TIMEOUT_TICKS));
     }
 
     pub(crate) fn ticks_electable(&self) -> u32 {

@@ -8,7 +8,7 @@ use dynomite_protocol::order::OrderPosition;
 
 use crate::group::{Group, Peer};
 use crate::interface::PeerId;
-use crate::limits::FETCH;
+use crate::limits::FETCH_TIMEOUT_TICKS;
 use crate::log::Log;
 use crate::message::Body;
 use crate::output::Outbox;
@@ -70,7 +70,7 @@ impl Backfill {
 
     pub(crate) fn tick(&mut self) {
         match self.asked {
-            Some((peer, FETCH..)) => self.note_answer(peer, false),
+            Some((peer, FETCH_TIMEOUT_TICKS..)) => self.note_answer(peer, false),
             asked => self.asked = asked.map(|(peer, ticks)| (peer, ticks + 1)),
         }
     }

@@ -7,7 +7,7 @@ use dynomite_protocol::order::{EntryId, Term};
 
 use super::backfill::Backfill;
 use crate::interface::Now;
-use crate::limits::LAGGING;
+use crate::limits::LAG_THRESHOLD;
 
 /// Why a replica cannot follow the leaders that it can reach.
 #[derive(Debug, Clone, Copy, Default)]
@@ -98,7 +98,7 @@ impl Lag {
 
     /// Whether a follower is close enough to its leader to answer reads.
     pub(crate) fn is_in_sync(&self, now: Now) -> bool {
-        self.was_in_sync_within(now, LAGGING)
+        self.was_in_sync_within(now, LAG_THRESHOLD)
     }
 
     pub(crate) fn was_in_sync_within(&self, now: Now, time: Duration) -> bool {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::interface::{Now, millis};
-use crate::limits::{CLOCK_TOLERANCE_MS, LATE_CLOCK_MS};
+use crate::limits::{CLOCK_TOLERANCE_MS, LATE_CLOCK_THRESHOLD_MS};
 use crate::message::Status;
 
 /// A round trip of up to this many milliseconds gives a precise enough measurement of a peer's
@@ -31,9 +31,9 @@ impl Skew {
     }
 
     /// Whether the clocks agree: expiry times need no shift, and our clock is at most
-    /// `LATE_CLOCK_MS` behind the peer's.
+    /// `LATE_CLOCK_THRESHOLD_MS` behind the peer's.
     pub(super) fn is_small(self) -> bool {
-        self.shift() == 0 && self.ahead >= -LATE_CLOCK_MS
+        self.shift() == 0 && self.ahead >= -LATE_CLOCK_THRESHOLD_MS
     }
 
     /// By how much the peer's clock may be ahead of ours, after the shift of its expiry times.

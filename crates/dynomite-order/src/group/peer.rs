@@ -11,7 +11,9 @@ use crate::interface::{
     CallerId, Config, Member, NodeId, Now, PeerId, Protection, Protections, Uptime, WallTime,
     identify_bytes, streak,
 };
-use crate::limits::{RECENTLY_HEARD, SILENT, SLOW_VOTE, TICK};
+use crate::limits::{
+    HEARTBEAT_TIMEOUT_TICKS, MAX_ELECTION_TIMEOUT_TICKS, MAX_HEARTBEAT_ECHO_AGE, TICK,
+};
 use crate::log::Log;
 use crate::message::{PeerState, Status};
 use crate::volume::PeerSerial;
@@ -34,7 +36,7 @@ pub(crate) struct Peer {
     /// Ticks since the last bytes from the peer, and the heartbeat timeout in ticks, after which
     /// the peer counts as unreachable.
     silent: u32,
-    patience: u32,
+    heartbeat_timeout_ticks: u32,
     /// Consecutive ticks for which the peer has been unreachable, has been saving the same hard
     /// state, or has had a hung store.
     missing: u32,
@@ -60,7 +62,7 @@ impl Peer {
                 status_at,
                 id: member.id,
                 rack: member.rack,
-                patience: SILENT,
+                heartbeat_timeout_ticks: HEARTBEAT_TIMEOUT_TICKS,
                 is_owed_status: true,
                 ..Self::default()
             });
@@ -75,7 +77,7 @@ impl Peer {
         Self {
             connected: true,
             caller: Some(channel),
-            patience: SILENT,
+            heartbeat_timeout_ticks: HEARTBEAT_TIMEOUT_TICKS,
             is_owed_status: true,
             ..Self::default()
         }
@@ -148,10 +150,10 @@ impl Peer {
         self.status_at
     }
 
-    pub(crate) fn tick(&mut self, patience: u32, protections: Protections) {
+    pub(crate) fn tick(&mut self, heartbeat_timeout_ticks: u32, protections: Protections) {
         // A longer timeout must not make a peer that has already timed out look reachable again.
-        if self.silent < self.patience {
-            self.patience = patience;
+        if self.silent < self.heartbeat_timeout_ticks {
+            self.heartbeat_timeout_ticks = heartbeat_timeout_ticks;
         }
         self.silent = self.silent.saturating_add(1);
         let is_useless = |it: &Status| it.state.volume.saving || it.state.store.hangs;
@@ -162,7 +164,8 @@ impl Peer {
 
     /// The peer's last heartbeat, if the peer is reachable in both directions.
     pub(crate) fn heard(&self) -> Option<&Status> {
-        let is_heard = self.connected && self.caller.is_some() && self.silent < self.patience;
+        let is_heard =
+            self.connected && self.caller.is_some() && self.silent < self.heartbeat_timeout_ticks;
         (self.status.as_ref()).filter(|it| is_heard && !it.misses_recipient)
     }
 
@@ -182,7 +185,7 @@ impl Peer {
     /// For how many ticks the peer has been *missing*: it is unreachable, or its volume or its
     /// store has been unresponsive for a long time. `None` if it is not missing.
     pub(crate) fn missing_ticks(&self) -> Option<u32> {
-        let is_missing = self.heard().is_none() || self.missing >= SLOW_VOTE;
+        let is_missing = self.heard().is_none() || self.missing >= MAX_ELECTION_TIMEOUT_TICKS;
         is_missing.then_some(self.missing.max(self.silent))
     }
 
@@ -236,7 +239,7 @@ impl Peer {
 
     /// Whether the peer has answered a heartbeat that this replica has sent recently.
     pub(crate) fn has_heard_recently(&self, now: Now) -> bool {
-        now.uptime().since(self.echo) <= RECENTLY_HEARD
+        now.uptime().since(self.echo) <= MAX_HEARTBEAT_ECHO_AGE
     }
 
     pub(crate) fn note_echo(&mut self, echo: Uptime) {
@@ -294,7 +297,7 @@ impl Peer {
             repairs_rejections: true,
             knows_receipts: true,
             merges_entries: true,
-            misses_recipient: self.status.is_some() && self.silent >= self.patience,
+            misses_recipient: self.status.is_some() && self.silent >= self.heartbeat_timeout_ticks,
             ..Status::default()
         })
     }

@@ -21,7 +21,7 @@ use crate::group::{Group, Peer};
 use crate::interface::{
     Attempt, NodeId, Now, Operation, PeerId, Protection, Protections, Recipient, Uptime, streak,
 };
-use crate::limits::{ALONE, FETCH, LARGE_BYTES, SECOND, WINDOW_BYTES};
+use crate::limits::{FETCH_TIMEOUT_TICKS, LARGE_BYTES, SECOND, STALL_TIMEOUT_TICKS, WINDOW_BYTES};
 use crate::log::{Log, RequestId};
 use crate::message::{Body, DirectAnswer, RepairRequest};
 use crate::output::Outbox;
@@ -101,7 +101,7 @@ impl Leader {
         let unheard = match before {
             Some(before) => before.unheard,
             None if term.is_elected() => 0,
-            None => ALONE,
+            None => STALL_TIMEOUT_TICKS,
         };
         Self {
             term,
@@ -163,7 +163,8 @@ impl Leader {
     /// Whether to ask a follower for earlier entries now. Returns false while the reply to the last
     /// such request may still arrive.
     pub(crate) fn begin_loan(&mut self) -> bool {
-        self.borrowed_at.take_if(|at| self.age >= *at + FETCH);
+        self.borrowed_at
+            .take_if(|at| self.age >= *at + FETCH_TIMEOUT_TICKS);
         let is_due = self.borrowed_at.is_none();
         self.borrowed_at.get_or_insert(self.age);
         is_due
@@ -201,10 +202,10 @@ impl Leader {
     /// confirmation.
     ///
     /// A leader pauses if no majority has acknowledged its recent heartbeats, because it may just
-    /// have been deposed. It continues after [`ALONE`] such ticks, or if all peers are down, so
+    /// have been deposed. It continues after [`STALL_TIMEOUT_TICKS`] such ticks, or if all peers are down, so
     /// that `DC_ONE` works in a minority.
     pub(crate) fn may_execute(&self, now: Now, group: &Group) -> bool {
-        self.unheard >= ALONE
+        self.unheard >= STALL_TIMEOUT_TICKS
             || self.is_recently_heard(now, group)
             || group.peers().all(Peer::is_away)
     }

@@ -1,11 +1,11 @@
 //! Raft's `nextIndex` and `matchIndex` of one follower, with a sliding window for flow control.
 
-use dynomite_protocol::limits::ENDLESS_SCRIPT;
+use dynomite_protocol::limits::ENDLESS_SCRIPT_THRESHOLD;
 use dynomite_protocol::order::LogIndex;
 
 use crate::group::Peer;
 use crate::interface::{Attempt, PeerId, streak};
-use crate::limits::{ALONE, TICK, WINDOW_BYTES};
+use crate::limits::{STALL_TIMEOUT_TICKS, TICK, WINDOW_BYTES};
 use crate::log::{Entry, Log, Span};
 use crate::message::{Append, Body};
 use crate::output::Outbox;
@@ -96,7 +96,8 @@ impl Progress {
         peer.heard()
             .filter(|it| !it.state.is_away())
             .is_some_and(|it| {
-                self.stalled < ALONE || it.state.store.fit && TICK * self.stalled < ENDLESS_SCRIPT
+                self.stalled < STALL_TIMEOUT_TICKS
+                    || it.state.store.fit && TICK * self.stalled < ENDLESS_SCRIPT_THRESHOLD
             })
     }
 

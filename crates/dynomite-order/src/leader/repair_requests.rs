@@ -6,7 +6,7 @@ use bytes::Bytes;
 use dynomite_protocol::order::LogIndex;
 
 use crate::interface::{Incarnation, Now, Recipient};
-use crate::limits::{LONGEST_REPAIR_REST, REPAIR_REST};
+use crate::limits::{MAX_REPAIR_BACKOFF, REPAIR_BACKOFF_FACTOR};
 use crate::log::{Entry, Log, Span};
 use crate::message::{Body, RepairRequest};
 use crate::output::Outbox;
@@ -30,7 +30,7 @@ pub(super) struct RepairRequests {
     waiting: Vec<(Recipient, RepairRequest)>,
     dump: Option<Dump>,
     /// Until this time, a repair starts only if a commit waits for it.
-    pause_until: Duration,
+    backoff_until: Duration,
     /// The values for the entries after this index were too large. Requests that reach back as far
     /// are refused without another read.
     too_large_after: Option<LogIndex>,
@@ -58,7 +58,7 @@ impl RepairRequests {
         self.waiting
             .retain(|(_, it)| log.repair_of(it.span()).is_none());
         let is_due = |(_, it): &(_, RepairRequest)| {
-            now.since_start >= self.pause_until || log.committed() < it.last
+            now.since_start >= self.backoff_until || log.committed() < it.last
         };
         while self.dump.is_none()
             && let Some(next) = self.waiting.iter().position(is_due)
@@ -110,8 +110,8 @@ impl RepairRequests {
         out: &mut Outbox,
     ) -> Option<Entry> {
         let dump = self.dump.take()?;
-        let rest = now.since_start.saturating_sub(dump.since) * REPAIR_REST;
-        self.pause_until = now.since_start + rest.min(LONGEST_REPAIR_REST);
+        let rest = now.since_start.saturating_sub(dump.since) * REPAIR_BACKOFF_FACTOR;
+        self.backoff_until = now.since_start + rest.min(MAX_REPAIR_BACKOFF);
         let Some(values) = values else {
             self.too_large_after = Some(dump.request.span().after);
             out.send_to(dump.sender, Body::RepairRefused(dump.request));

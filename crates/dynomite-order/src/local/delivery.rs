@@ -13,8 +13,8 @@ use crate::log::Cursor;
 
 /// A key with a shorter TTL may expire between the home's read of its expiry time and the
 /// transaction. The first limit is the likely case, and the second the worst case.
-const EXPIRES_NOW_MS: u64 = 50;
-const EXPIRES_SOON_MS: u64 = 60_000;
+const LIKELY_EXPIRY_MARGIN_MS: u64 = 50;
+const WORST_CASE_EXPIRY_MARGIN_MS: u64 = 60_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Delivery {
@@ -66,7 +66,8 @@ impl Item {
     }
 
     pub(super) fn is_late(&self, unix_millis: u64) -> bool {
-        self.deadline.has_passed(unix_millis + EXPIRES_NOW_MS)
+        self.deadline
+            .has_passed(unix_millis + LIKELY_EXPIRY_MARGIN_MS)
     }
 
     /// Whether this write extends the TTL of a key that has already expired at the home, and no
@@ -101,7 +102,7 @@ impl Item {
         let set = |time| Step::SetExpiry(write.key.clone(), time);
         // A key that is gone before its expiry time was emptied, for example by a pop, and must not
         // be recreated.
-        let soon = unix_millis + EXPIRES_NOW_MS;
+        let soon = unix_millis + LIKELY_EXPIRY_MARGIN_MS;
         let is_ending = expiry.has_passed(soon)
             && (concurrent.has_expired || concurrent.expiry.has_passed(soon));
         let creates = match write.kind {
@@ -143,7 +144,9 @@ impl Item {
         }
         // If the key has expired since its expiry time was read, the change recreates it without a
         // TTL. So set the time again.
-        if creates && until != Expiry::NEVER || expiry.has_passed(unix_millis + EXPIRES_SOON_MS) {
+        if creates && until != Expiry::NEVER
+            || expiry.has_passed(unix_millis + WORST_CASE_EXPIRY_MARGIN_MS)
+        {
             steps.push(set(*expiry));
         } else if *expiry != Expiry::NEVER && until != Expiry::NEVER {
             // The key may still be gone: evicted, emptied by an earlier write, or not restored by

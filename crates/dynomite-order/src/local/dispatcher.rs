@@ -15,7 +15,7 @@ use super::store::Expiry;
 use super::versions::VersionVector;
 use super::write::WriteId;
 use crate::interface::Recipient;
-use crate::limits::{DELIVERED_WRITES, MESSAGE_BYTES, REDELIVERY, RESCUE_AHEAD_MS};
+use crate::limits::{DELIVERED_WRITES, MESSAGE_BYTES, REDELIVERY_TIMEOUT_TICKS, RESCUE_MARGIN_MS};
 use crate::rules::reading;
 use crate::state::Role;
 use crate::view::View;
@@ -81,7 +81,7 @@ impl Dispatcher {
             .open
             .front()
             .map_or(0, |(_, bytes)| bytes / MESSAGE_BYTES as u64);
-        if u64::from(self.waited) >= u64::from(REDELIVERY) * (1 + messages) {
+        if u64::from(self.waited) >= u64::from(REDELIVERY_TIMEOUT_TICKS) * (1 + messages) {
             (self.sent, self.open, self.waited) = Default::default();
         }
     }
@@ -101,12 +101,12 @@ impl Dispatcher {
             )
         });
         let silence = "the home is reachable, but accepts no pending writes: its engines and stores must be at least as new as those in this datacenter";
-        refusal.or((self.stalled >= 10 * REDELIVERY).then(|| silence.to_owned()))
+        refusal.or((self.stalled >= 10 * REDELIVERY_TIMEOUT_TICKS).then(|| silence.to_owned()))
     }
 
     /// The home's leader, if this replica should send deliveries now.
     pub(super) fn recipient(&self, view: &View, is_awaited: bool) -> Option<Recipient> {
-        let steps_in = is_awaited || self.stalled >= REDELIVERY;
+        let steps_in = is_awaited || self.stalled >= REDELIVERY_TIMEOUT_TICKS;
         self.leader
             .filter(|_| steps_in || is_preferred(view))
             .map(|(it, _)| it)
@@ -132,12 +132,12 @@ impl Dispatcher {
         for write in journal.next_pending(&self.sent, DELIVERED_WRITES) {
             let chain = journal.chain(&write.key)?;
             let is_at_risk = chain.needs_rescue(write);
-            let is_near = write.before.has_passed(unix_millis + RESCUE_AHEAD_MS / 2);
+            let is_near = write.before.has_passed(unix_millis + RESCUE_MARGIN_MS / 2);
             // Wait for the rescue only for a limited time, because the key may be gone, or too
             // large for the journal.
             let awaits_rescue = is_at_risk
                 && is_near
-                && unix_millis < write.before.0.saturating_add(RESCUE_AHEAD_MS);
+                && unix_millis < write.before.0.saturating_add(RESCUE_MARGIN_MS);
             if awaits_rescue
                 || bytes >= MESSAGE_BYTES as u64
                 || end.is_some_and(|it| write.id >= it)

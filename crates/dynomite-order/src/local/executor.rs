@@ -19,7 +19,7 @@ use super::versions::VersionVector;
 use super::write::{LocalWrite, OVERHEAD, WriteId};
 use crate::driver::Feed;
 use crate::interface::{NodeId, Now};
-use crate::limits::{LOCAL_TRANSACTIONS, RESCUE_AHEAD_MS};
+use crate::limits::{LOCAL_TRANSACTIONS, RESCUE_MARGIN_MS};
 use crate::store::{Outcome, Outcomes};
 
 /// The purpose of one part of a transaction.
@@ -359,7 +359,7 @@ impl Executor {
                     journal.insert(&write, NodeId::NONE);
                     // Rescue the key at once: by the next tick it may have expired, and its overlay
                     // could not be rebuilt.
-                    let soon = write.id.unix_millis() + RESCUE_AHEAD_MS / 4;
+                    let soon = write.id.unix_millis() + RESCUE_MARGIN_MS / 4;
                     if write.is_extension()
                         && write.before.has_passed(soon)
                         && journal

@@ -13,7 +13,7 @@ use super::store::{KeyWrite, WriteKind};
 use super::versions::VersionVector;
 use super::write::{Author, LocalWrite, WriteId};
 use crate::interface::NodeId;
-use crate::limits::{LOG_BYTES, MESSAGE_BYTES, RESCUE_AHEAD_MS, UNSAVED_SECONDS};
+use crate::limits::{LOG_BYTES, MESSAGE_BYTES, RESCUE_MARGIN_MS, UNSAVED_WINDOW_SECONDS};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct JournalRecord {
@@ -242,7 +242,7 @@ impl Journal {
     pub(super) fn age(&mut self, kept: usize) {
         self.chains.shrink_to(4 * self.chains.len());
         self.delivered.push_back(self.versions.clone());
-        if let Some(saved) = self.delivered.iter().nth_back(UNSAVED_SECONDS) {
+        if let Some(saved) = self.delivered.iter().nth_back(UNSAVED_WINDOW_SECONDS) {
             self.extensions.retain(|(_, id), _| !saved.has(*id));
         }
         if self.delivered.len() > kept
@@ -393,11 +393,11 @@ impl Journal {
         unix_millis: u64,
         hears_home: bool,
     ) -> BTreeSet<Bytes> {
-        let near = ..(unix_millis + RESCUE_AHEAD_MS, WriteId::default());
+        let near = ..(unix_millis + RESCUE_MARGIN_MS, WriteId::default());
         let is_due = |(time, id): &(u64, WriteId)| {
             id.author == own
-                || unix_millis + RESCUE_AHEAD_MS / 2
-                    >= (*time).max(id.unix_millis() + RESCUE_AHEAD_MS)
+                || unix_millis + RESCUE_MARGIN_MS / 2
+                    >= (*time).max(id.unix_millis() + RESCUE_MARGIN_MS)
         };
         self.extensions
             .extract_if(near, |at, write| {

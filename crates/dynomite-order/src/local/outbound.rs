@@ -21,7 +21,9 @@ use crate::driver::Feed;
 use crate::extension::Context;
 use crate::group::Group;
 use crate::interface::{PeerId, Protection, Recipient};
-use crate::limits::{DELIVERED_KEPT_SECONDS, REDELIVERY, RESCUE_AHEAD_MS, SECOND};
+use crate::limits::{
+    DELIVERED_RETENTION_SECONDS, REDELIVERY_TIMEOUT_TICKS, RESCUE_MARGIN_MS, SECOND,
+};
 use crate::request::Submission;
 use crate::rules::epoch;
 use crate::store::{Dialect, Outcomes, StorePhase, Ticket};
@@ -170,7 +172,7 @@ impl Outbound {
                 // whether the write came before or after the expiry.
                 let is_settled = !write
                     .before
-                    .has_passed(view.now.unix_millis + RESCUE_AHEAD_MS / 10);
+                    .has_passed(view.now.unix_millis + RESCUE_MARGIN_MS / 10);
                 let step = step_for(&write.key, write.kind, &write.command, Some(write.after))
                     .filter(|_| is_settled);
                 let (overlays, chain) =
@@ -182,7 +184,7 @@ impl Outbound {
 
     pub(super) fn handle_journal_event(&mut self, event: JournalEvent, group: &Group) {
         if matches!(&event, JournalEvent::Loaded(files) if !files.is_empty()) {
-            self.first_delivery = self.ticks.saturating_add(REDELIVERY);
+            self.first_delivery = self.ticks.saturating_add(REDELIVERY_TIMEOUT_TICKS);
         }
         self.files.handle_event(event, &mut self.journal);
         self.sharing.repeat(group);
@@ -219,7 +221,7 @@ impl Outbound {
             self.sharing.repeat(view.group);
             self.files.note_second();
             if hears_home && self.observer.position().is_some() {
-                self.journal.age(DELIVERED_KEPT_SECONDS);
+                self.journal.age(DELIVERED_RETENTION_SECONDS);
             }
         }
     }

@@ -17,11 +17,11 @@ const MICROS_PER_WRITE: u64 = 2;
 const BYTES_PER_MICRO: u64 = 100;
 /// An overlay that costs less than this to build is rebuilt after each write that it has missed,
 /// instead of being patched.
-const CHEAP: Duration = Duration::from_micros(20);
+const CHEAP_BUILD_THRESHOLD: Duration = Duration::from_micros(20);
 /// A patched overlay is used for this many times its build cost before it is rebuilt. That limits
 /// the share of the store's time that rebuilds take.
 const LASTS: u32 = 50;
-const UNUSED: Duration = Duration::from_secs(1);
+const OVERLAY_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Default)]
 struct Overlay {
@@ -163,7 +163,7 @@ impl Overlays {
             return;
         };
         // An overlay of unknown size may be large, so it must not be rebuilt for each write.
-        let is_costly = overlay.bytes.is_none() || overlay.cost(chain) > CHEAP;
+        let is_costly = overlay.bytes.is_none() || overlay.cost(chain) > CHEAP_BUILD_THRESHOLD;
         let Some(step) = step.filter(|_| is_costly && overlay.unsent.is_none()) else {
             overlay.is_stale = true;
             return;
@@ -185,7 +185,7 @@ impl Overlays {
         self.by_key.retain(|key, it| {
             let idle = now.since_start.saturating_sub(it.used_at);
             let stays = it.open > 0
-                || idle < UNUSED
+                || idle < OVERLAY_IDLE_TIMEOUT
                 || !it.is_stale && idle < it.cost(journal.chain(key)) * LASTS;
             if !stays && it.is_stored {
                 stored.push(key.clone());

@@ -13,7 +13,7 @@ use super::store::{LocalFormat, WriteKind};
 use super::write::WriteId;
 use crate::group::Group;
 use crate::interface::{Protection, Reply, Waiter, streak};
-use crate::limits::SILENT;
+use crate::limits::HEARTBEAT_TIMEOUT_TICKS;
 use crate::output::{Outbox, Output};
 use crate::request::Submission;
 use crate::store::{Dialect, Failure};
@@ -194,7 +194,7 @@ impl Queues {
     }
 
     fn lacks_majority(&self, group: &Group) -> bool {
-        self.ticks_without_majority >= SILENT && !hears_majority(group)
+        self.ticks_without_majority >= HEARTBEAT_TIMEOUT_TICKS && !hears_majority(group)
     }
 
     fn answer(&mut self, request: &Request, answer: Bytes) {

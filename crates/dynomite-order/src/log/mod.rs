@@ -15,7 +15,9 @@ pub(crate) use self::entry::{Entry, answers_in, put_answer};
 pub(crate) use self::reader::Run;
 pub use self::reader::{Cursor, LogReader, ReadError};
 pub(crate) use self::writes::{KeyHash, RequestId, Source, Writes};
-use crate::limits::{ENTRY_KEPT, LARGE_BYTES, MESSAGE_BYTES, ORIGIN_KEPT, SPARE_LOG_BYTES};
+use crate::limits::{
+    ENTRY_RETENTION, LARGE_BYTES, MESSAGE_BYTES, REQUEST_ID_RETENTION, SPARE_LOG_BYTES,
+};
 
 /// Bytes of memory that an entry uses in addition to its contents.
 const OVERHEAD: u64 = 200;
@@ -505,7 +507,8 @@ impl Log {
         let largest = self.large.iter().map(|(_, bytes)| *bytes).max();
         let capacity = capacity.saturating_add(largest.unwrap_or(0));
         self.trim(now, |number, age, bytes| {
-            let is_spare = number <= everywhere && (age >= ENTRY_KEPT || bytes > SPARE_LOG_BYTES);
+            let is_spare =
+                number <= everywhere && (age >= ENTRY_RETENTION || bytes > SPARE_LOG_BYTES);
             number <= needed && (is_spare || bytes > capacity)
         });
     }
@@ -539,7 +542,7 @@ impl Log {
 
     pub(crate) fn forget_origins(&mut self, now: Duration) {
         self.dropped_ids.retain(|origin, (id, at)| {
-            let is_old = now.saturating_sub(*at) >= ORIGIN_KEPT;
+            let is_old = now.saturating_sub(*at) >= REQUEST_ID_RETENTION;
             if is_old && self.last_ids.get(origin) == Some(id) {
                 self.last_ids.remove(origin);
             }

@@ -115,7 +115,7 @@ mod tests {
     use dynomite_protocol::order::EntryId;
 
     use super::*;
-    use crate::limits::{ENTRY_KEPT, LOG_BYTES};
+    use crate::limits::{ENTRY_RETENTION, LOG_BYTES};
     use crate::log::tests::{id, log};
 
     fn read(log: &Log, entry: EntryId) -> Result<Vec<EntryId>, ReadError> {
@@ -149,7 +149,7 @@ mod tests {
         let mut log = log(&[1, 1, 1]);
         log.commit(LogIndex(3));
 
-        log.compact(ENTRY_KEPT, LogIndex::MAX, LogIndex(2), LOG_BYTES);
+        log.compact(ENTRY_RETENTION, LogIndex::MAX, LogIndex(2), LOG_BYTES);
         assert_eq!(read(&log, id(1, 1)), Err(ReadError::Trimmed));
         assert_eq!(read(&log, id(1, 2)), Ok(vec![id(1, 3)]));
 
@@ -162,7 +162,7 @@ mod tests {
             };
             log.append(Duration::ZERO, entry);
         }
-        log.compact(ENTRY_KEPT, LogIndex::MAX, LogIndex(2), LOG_BYTES);
+        log.compact(ENTRY_RETENTION, LogIndex::MAX, LogIndex(2), LOG_BYTES);
         assert_eq!(read(&log, id(1, 2)), Err(ReadError::Trimmed));
     }
 }

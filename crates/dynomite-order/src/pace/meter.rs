@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use crate::interface::{Delays, ProcessorUse};
-use crate::limits::{LARGE_BYTES, NOTABLE_DELAY, TICK};
+use crate::limits::{LARGE_BYTES, SLOWNESS_THRESHOLD, TICK};
 
 /// The minimum time that one reading covers. It is not counted in ticks, because a slow engine gets
 /// fewer ticks.
-const PERIOD: Duration = Duration::from_secs(1);
+const READING_INTERVAL: Duration = Duration::from_secs(1);
 /// A host may delay a tick by up to this time, to combine it with another wake-up.
-const TICK_SLACK: Duration = Duration::from_millis(10);
+const TICK_MARGIN: Duration = Duration::from_millis(10);
 /// Ticks that are late by less than this are normal jitter on a busy machine.
-const LATE_TICK: Duration = Duration::from_millis(25);
+const LATE_TICK_THRESHOLD: Duration = Duration::from_millis(25);
 /// From this CPU usage on, in percent of one core, a process counts as loaded and not as starved of
 /// CPU.
 const LOADED_ENGINE: u32 = 20;
@@ -37,7 +37,7 @@ struct Period {
     has_heavy_work: bool,
     sent_bytes: usize,
     /// A *silence* is a wait for the store's reply. These are the sums of all silences, of their
-    /// squares in seconds, and of those of at least `NOTABLE_DELAY`.
+    /// squares in seconds, and of those of at least `SLOWNESS_THRESHOLD`.
     silence: Duration,
     squares: f64,
     notable_silence: Duration,
@@ -47,7 +47,7 @@ impl Period {
     fn note_silence(&mut self, silence: Duration) {
         self.silence += silence;
         self.squares += silence.as_secs_f64() * silence.as_secs_f64();
-        if silence >= NOTABLE_DELAY {
+        if silence >= SLOWNESS_THRESHOLD {
             self.notable_silence += silence;
         }
     }
@@ -89,7 +89,7 @@ impl Meter {
         period.ticks += 1;
         period.has_heavy_work |= has_heavy_work;
         let length = now.saturating_sub(period.start);
-        if length < PERIOD {
+        if length < READING_INTERVAL {
             return None;
         }
         // A starved store may take many periods for one answer.
@@ -103,7 +103,7 @@ impl Meter {
         // each wait by its length.
         let silence = period.squares / period.silence.as_secs_f64();
         let delays = Delays {
-            engine: (length / period.ticks).saturating_sub(TICK + TICK_SLACK),
+            engine: (length / period.ticks).saturating_sub(TICK + TICK_MARGIN),
             store: Duration::try_from_secs_f64(silence).unwrap_or_default(),
             network: round_trip,
         };
@@ -140,7 +140,10 @@ impl Meter {
         let store_stalls = used.store.is_some() && period.notable_silence >= length / 2;
         let is_light = !period.has_heavy_work;
         Delays {
-            engine: rest_if(is_light && delays.engine >= LATE_TICK, delays.engine),
+            engine: rest_if(
+                is_light && delays.engine >= LATE_TICK_THRESHOLD,
+                delays.engine,
+            ),
             store: rest_if(
                 store_stalls && (is_light || self.is_store_starved()),
                 delays.store,
@@ -182,7 +185,9 @@ mod tests {
             meter.set_processor_use(ProcessorUse { engine: 0, store });
             meter.watch_store(Duration::ZERO, Some(1));
             for second in 1..=3 {
-                let reading = meter.tick(second * PERIOD, true, PERIOD).unwrap();
+                let reading = meter
+                    .tick(second * READING_INTERVAL, true, READING_INTERVAL)
+                    .unwrap();
                 let found = Bottleneck::ALL.map(|it| reading.unexplained.of(it).as_secs());
                 assert_eq!(found, [0, seconds, 0], "{store:?}");
             }

@@ -10,7 +10,7 @@ use dynomite_protocol::backoff;
 
 pub(crate) use self::meter::{Meter, Reading};
 use crate::interface::Bottleneck;
-use crate::limits::{HAND_BACK, TICK};
+use crate::limits::{HAND_BACK_DELAY_TICKS, TICK};
 
 /// The score from which a slow leader transfers its leadership, and the score from which it does so
 /// even if the transfer is costly.
@@ -18,13 +18,13 @@ const SUSTAINED: u32 = 5;
 const PERSISTENT: u32 = 10;
 /// The backoff after a leadership transfer, and the *ban*: for how long the former leader counts as
 /// slow. Both double with each transfer.
-const FIRST_PAUSE: Duration = Duration::from_secs(5);
-const FIRST_BAN: Duration = Duration::from_mins(1);
-const LONGEST_PAUSE: Duration = Duration::from_mins(10);
-const LONGEST_BAN: Duration = Duration::from_hours(1);
+const INITIAL_HANDOVER_BACKOFF: Duration = Duration::from_secs(5);
+const INITIAL_BAN_DURATION: Duration = Duration::from_mins(1);
+const MAX_HANDOVER_BACKOFF: Duration = Duration::from_mins(10);
+const MAX_BAN_DURATION: Duration = Duration::from_hours(1);
 /// After this time without a leadership transfer, the backoff and the ban return to their initial
 /// lengths.
-const FORGOTTEN: Duration = Duration::from_hours(2);
+const BACKOFF_RESET_DELAY: Duration = Duration::from_hours(2);
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Pace {
@@ -73,7 +73,7 @@ impl Pace {
                     "this replica is slow, so it leads only if no other can"
                 );
             }
-            self.extend_ban(part, now + TICK * HAND_BACK);
+            self.extend_ban(part, now + TICK * HAND_BACK_DELAY_TICKS);
         } else if self.ban.take_if(|(_, until)| *until <= now).is_some() {
             tracing::info!("this replica no longer counts as slow");
         }
@@ -90,8 +90,9 @@ impl Pace {
     }
 
     pub(crate) fn allows_handover(&self, now: Duration, is_costly: bool) -> bool {
-        let has_paused =
-            |(at, earlier)| now >= at + backoff::doubled(FIRST_PAUSE, earlier, LONGEST_PAUSE);
+        let has_paused = |(at, earlier)| {
+            now >= at + backoff::doubled(INITIAL_HANDOVER_BACKOFF, earlier, MAX_HANDOVER_BACKOFF)
+        };
         self.score >= if is_costly { PERSISTENT } else { SUSTAINED }
             && self.last_handover.is_none_or(has_paused)
     }
@@ -100,8 +101,10 @@ impl Pace {
     /// heartbeats report the same transfer, which counts once.
     pub(crate) fn note_handover(&mut self, now: Duration) {
         self.last_handover = Some(match self.last_handover {
-            Some((at, earlier)) if now < at + FIRST_PAUSE => (at, earlier),
-            Some((at, earlier)) if now < at + FORGOTTEN => (now, earlier.saturating_add(1)),
+            Some((at, earlier)) if now < at + INITIAL_HANDOVER_BACKOFF => (at, earlier),
+            Some((at, earlier)) if now < at + BACKOFF_RESET_DELAY => {
+                (now, earlier.saturating_add(1))
+            }
             _ => (now, 0),
         });
     }
@@ -114,7 +117,7 @@ impl Pace {
         let earlier = self.last_handover.map_or(0, |(_, it)| it);
         self.extend_ban(
             part,
-            now + backoff::doubled(FIRST_BAN, earlier, LONGEST_BAN),
+            now + backoff::doubled(INITIAL_BAN_DURATION, earlier, MAX_BAN_DURATION),
         );
     }
 }

@@ -7,7 +7,9 @@ use dynomite_protocol::order::{LogIndex, OrderPosition, Term};
 use super::stream::Stream;
 use crate::group::Peer;
 use crate::interface::{Attempt, CallerId, NodeId, Now, Protections};
-use crate::limits::{BEACON, DEAD_CHANNEL, MESSAGE_BYTES, SILENT_CHANNEL};
+use crate::limits::{
+    BEACON_INTERVAL_TICKS, BEACON_TIMEOUT_TICKS, CHANNEL_TIMEOUT_TICKS, MESSAGE_BYTES,
+};
 use crate::log::{Log, Run};
 use crate::message::{Beacon, Body, LayoutNote, PeerState, Status, Subscribe};
 use crate::output::Outbox;
@@ -83,7 +85,7 @@ impl Channel {
     }
 
     pub(super) fn is_dead(&self) -> bool {
-        self.peer.silent_ticks() >= DEAD_CHANNEL
+        self.peer.silent_ticks() >= CHANNEL_TIMEOUT_TICKS
     }
 
     pub(crate) fn note_bytes(&mut self) {
@@ -91,9 +93,9 @@ impl Channel {
     }
 
     pub(crate) fn tick(&mut self, ticks: u32) {
-        self.peer.tick(SILENT_CHANNEL, Protections::default());
+        self.peer.tick(BEACON_TIMEOUT_TICKS, Protections::default());
         self.stream.iter_mut().for_each(Stream::tick);
-        if ticks.is_multiple_of(BEACON) {
+        if ticks.is_multiple_of(BEACON_INTERVAL_TICKS) {
             self.peer.owe_status();
         }
     }

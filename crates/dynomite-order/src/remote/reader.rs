@@ -9,7 +9,7 @@ use dynomite_protocol::order::{EntryId, LogIndex};
 use super::channel::Channel;
 use crate::follower::Lag;
 use crate::interface::{Attempt, CallerId, Now, Operation, Uptime, in_messages, streak};
-use crate::limits::DEAD_CHANNEL;
+use crate::limits::CHANNEL_TIMEOUT_TICKS;
 use crate::log::{Cursor, Log, Run};
 use crate::message::{Body, Subscribe};
 use crate::output::Outbox;
@@ -148,7 +148,7 @@ impl Reader {
 
     /// Whether the home has been unavailable for so long that stale reads are better than no reads.
     pub(crate) fn has_waited_for_home(&self) -> bool {
-        self.without_home >= DEAD_CHANNEL
+        self.without_home >= CHANNEL_TIMEOUT_TICKS
     }
 
     /// The source, once it has confirmed that this replica's log is a prefix of its log.

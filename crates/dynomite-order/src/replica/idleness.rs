@@ -5,12 +5,12 @@ use dynomite_protocol::order::LogIndex;
 use super::Replica;
 use crate::extension::Extension;
 use crate::group::RoundTrips;
-use crate::limits::NOTABLE_DELAY;
+use crate::limits::SLOWNESS_THRESHOLD;
 use crate::store::Store;
 
 /// The most ticks between two heartbeats of a healthy peer. It sends one at least every second
 /// tick, and may postpone that tick.
-const USUAL_SILENCE: u32 = 3;
+const MAX_HEARTBEAT_INTERVAL_TICKS: u32 = 3;
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
     /// The last log index, while all replicas are reachable and admitted, and have a leader with a
@@ -34,7 +34,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let mut peers = self.group.peers();
         self.steady_end().is_some()
             && self.store().awaited_answer().is_none()
-            && peers.all(|peer| peer.silent_ticks() <= USUAL_SILENCE)
-            && self.group.round_trip_to_majority(RoundTrips::median) < NOTABLE_DELAY
+            && peers.all(|peer| peer.silent_ticks() <= MAX_HEARTBEAT_INTERVAL_TICKS)
+            && self.group.round_trip_to_majority(RoundTrips::median) < SLOWNESS_THRESHOLD
     }
 }

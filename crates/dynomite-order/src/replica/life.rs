@@ -6,7 +6,7 @@ use super::Replica;
 use crate::extension::{Event, Extension};
 use crate::group::Peer;
 use crate::interface::{Beginning, Config, identify};
-use crate::limits::ALONE;
+use crate::limits::STALL_TIMEOUT_TICKS;
 use crate::log::Log;
 use crate::output::{Ending, Output};
 use crate::remote::Channel;
@@ -216,7 +216,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             .role
             .leader()
             .is_none_or(|it| it.followers_have(&self.group, log.last()));
-        let is_done = is_safe && is_spread || log.ended_ticks() >= ALONE;
+        let is_done = is_safe && is_spread || log.ended_ticks() >= STALL_TIMEOUT_TICKS;
         if self.driver.applied() < log.last() || !is_done {
             return;
         }

@@ -571,9 +571,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
 
         let beats = self.config.desired.is_some() || self.life.log().is_some();
         let is_beat = self.role.leader().is_some() || self.ticks.is_multiple_of(2);
-        let patience = self.view().patience();
+        let heartbeat_timeout_ticks = self.view().heartbeat_timeout_ticks();
         for peer in self.group.peers_mut() {
-            peer.tick(patience, self.protections);
+            peer.tick(heartbeat_timeout_ticks, self.protections);
             if beats && is_beat {
                 peer.owe_status();
             }

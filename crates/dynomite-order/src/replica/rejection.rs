@@ -10,7 +10,7 @@ use crate::driver::{Damage, Stage};
 use crate::extension::{Event, Extension};
 use crate::group::Peer;
 use crate::interface::{Attempt, Protection, Recipient};
-use crate::limits::ALONE;
+use crate::limits::STALL_TIMEOUT_TICKS;
 use crate::log::{Entry, Log, last_ids};
 use crate::message::{Body, PeerState, RepairRequest, Status};
 use crate::request::answers;
@@ -152,7 +152,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             status.is_some_and(|it| it.state.volume.files_of.is_none())
                 || peer.is_given_up(&self.config)
         };
-        self.election.ticks_leaderless() >= 2 * ALONE && self.group.peers().all(is_spent)
+        self.election.ticks_leaderless() >= 2 * STALL_TIMEOUT_TICKS
+            && self.group.peers().all(is_spent)
     }
 
     /// The leader to ask for a repair: the leader that this replica has joined, or the home's

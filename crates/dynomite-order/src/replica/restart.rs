@@ -8,7 +8,7 @@ use super::Replica;
 use crate::backlog::Finding;
 use crate::extension::{Event, Extension};
 use crate::interface::{PeerId, Protection, Recipient};
-use crate::limits::NEW_SERIAL;
+use crate::limits::NEW_SERIAL_INTERVAL_TICKS;
 use crate::log::{Cursor, Entry, Log, Run};
 use crate::message::Body;
 use crate::output::VolumeEvent;
@@ -104,7 +104,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if desired.is_durable && self.protections.has(Protection::SavedSerials) {
             let last = self
                 .ticks
-                .is_multiple_of(NEW_SERIAL)
+                .is_multiple_of(NEW_SERIAL_INTERVAL_TICKS)
                 .then(|| self.life.last());
             volume.renew_serials(self.group.serials(), last);
         } else {

@@ -8,7 +8,7 @@ pub(crate) use self::datacenters::Observations;
 use crate::driver::Driver;
 use crate::group::{Group, Peer};
 use crate::interface::PeerId;
-use crate::limits::{SECOND, SLOW_VOTE};
+use crate::limits::{MAX_ELECTION_TIMEOUT_TICKS, SECOND};
 use crate::losses::Losses;
 use crate::rules::{durability, following, merging, resume};
 use crate::state::Role;
@@ -18,7 +18,7 @@ use crate::view::View;
 /// Ticks without a message after which a peer that still answers our requests must have removed
 /// this node from its peers. Otherwise it would send something: an engine probes its token's
 /// replicas every second.
-const DROPPED: u32 = 5 * SECOND;
+const DROPPED_THRESHOLD_TICKS: u32 = 5 * SECOND;
 
 pub(crate) fn facts(
     view: &View,
@@ -96,7 +96,7 @@ fn voting_racks(view: &View, own: &str) -> Option<Vec<String>> {
 
 fn volume_failure(view: &View) -> Option<String> {
     let volume = view.volume?;
-    let hangs = volume.saving_ticks() >= SLOW_VOTE;
+    let hangs = volume.saving_ticks() >= MAX_ELECTION_TIMEOUT_TICKS;
     let hang = || hangs.then(|| "the votes cannot be saved".to_owned());
     volume.condition().failure.clone().or_else(hang)
 }
@@ -111,7 +111,8 @@ fn unheard_seconds(group: &Group) -> Option<u64> {
 /// each other, and the replicas of a token are never all dropped.
 pub(crate) fn is_dropped(view: &View, answers: impl Fn(PeerId) -> bool) -> bool {
     let voters = || view.group.voters();
-    let ignores =
-        |peer: &&Peer| peer.is_connected() && answers(peer.id()) && peer.silent_ticks() >= DROPPED;
+    let ignores = |peer: &&Peer| {
+        peer.is_connected() && answers(peer.id()) && peer.silent_ticks() >= DROPPED_THRESHOLD_TICKS
+    };
     !view.has_quorum() && 2 * voters().filter(ignores).count() > voters().count()
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use dynomite_protocol::order::LogIndex;
 
 use crate::interface::{Now, identify_bytes};
-use crate::limits::RECENT_WRITE;
+use crate::limits::RECENT_WRITE_WINDOW;
 use crate::log::Log;
 use crate::store::EffectFormat;
 
@@ -51,10 +51,10 @@ impl RecentWrites {
         format: &dyn EffectFormat,
     ) {
         let (next, due) = self.next_old;
-        let has_paused = now.since_start >= due + RECENT_WRITE;
+        let has_paused = now.since_start >= due + RECENT_WRITE_WINDOW;
         if now.since_start >= due {
             self.old = if has_paused { applied } else { next };
-            self.next_old = (applied, now.since_start + RECENT_WRITE);
+            self.next_old = (applied, now.since_start + RECENT_WRITE_WINDOW);
         }
         if has_paused && !is_open && self.examined < applied || self.examined < log.first() {
             (self.all, self.old, self.examined) = (applied, applied, applied);

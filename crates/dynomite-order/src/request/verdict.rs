@@ -28,7 +28,7 @@ use bytes::Bytes;
 use dynomite_protocol::order::LogIndex;
 
 use crate::interface::{Operation, Reply};
-use crate::limits::{ALONE, TICK};
+use crate::limits::{STALL_TIMEOUT_TICKS, TICK};
 use crate::report::Observations;
 use crate::rules::reading;
 use crate::state::{Life, Role};
@@ -86,7 +86,7 @@ pub(crate) struct Situation {
     may_overtake: bool,
     is_available: bool,
     /// How long operations wait for the order to begin, before they are handed back.
-    patience: Duration,
+    order_start_timeout: Duration,
 }
 
 impl Situation {
@@ -123,10 +123,10 @@ impl Situation {
                 || !view.is_available()
                 || view.health.is_stuck,
             is_available: view.is_available(),
-            patience: if stays_off {
+            order_start_timeout: if stays_off {
                 Duration::ZERO
             } else {
-                TICK * ALONE
+                TICK * STALL_TIMEOUT_TICKS
             },
         }
     }
@@ -190,7 +190,8 @@ impl Situation {
         if !self.is_available {
             return Some(Reply::Refused);
         }
-        (!self.is_ordered() && waited >= self.patience).then_some(Reply::Returned(last_id))
+        (!self.is_ordered() && waited >= self.order_start_timeout)
+            .then_some(Reply::Returned(last_id))
     }
 }
 
@@ -242,7 +243,7 @@ mod tests {
                 answers_tentatively: true,
                 may_overtake: prospect == NoMajority,
                 is_available: true,
-                patience: Duration::ZERO,
+                order_start_timeout: Duration::ZERO,
             };
             let outcome = entry.map(|number| (LogIndex(number), reply.clone()));
             let verdicts = [true, false].map(|quorum| {

@@ -29,7 +29,7 @@ use super::durability;
 use crate::group::Peer;
 use crate::interface::Protection;
 use crate::leader::Leader;
-use crate::limits::ALONE;
+use crate::limits::STALL_TIMEOUT_TICKS;
 use crate::message::Status;
 use crate::state::Admission;
 use crate::view::View;
@@ -105,7 +105,7 @@ pub(crate) fn verdict(view: &View, leader: &Leader, applicant: &Peer, number: Lo
         }
     // Wait a second first, because the voters that a new leader admits at once may not have
     // reported their admission yet.
-    } else if leader.age() >= ALONE && view.group.is_majority(has) {
+    } else if leader.age() >= STALL_TIMEOUT_TICKS && view.group.is_majority(has) {
         Verdict::Elect
     } else {
         Verdict::Wait

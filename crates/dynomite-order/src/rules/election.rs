@@ -33,7 +33,10 @@ use super::{admission, announcement, durability, epoch, merging};
 use crate::election::Outlook;
 use crate::group::Peer;
 use crate::interface::{NodeId, Protection};
-use crate::limits::{ALONE, MERGE, OLD_HEARTBEATS, SILENT, SLOW_VOTE, TAKEOVER};
+use crate::limits::{
+    HEARTBEAT_TIMEOUT_TICKS, MAX_ELECTION_TIMEOUT_TICKS, MERGE_TIMEOUT_TICKS,
+    STALE_HEARTBEAT_DELAY_TICKS, STALL_TIMEOUT_TICKS, TAKEOVER,
+};
 use crate::log::Log;
 use crate::message::{Majority, PeerState};
 use crate::state::{Role, Source};
@@ -200,7 +203,7 @@ fn would_elect(view: &View, agrees: impl Fn(&Peer) -> bool) -> bool {
 }
 
 /// The term in which this replica becomes a candidate now. In place of Raft's random timeouts, the best
-/// replica goes first, and any other only after it could have won for [`SILENT`] ticks.
+/// replica goes first, and any other only after it could have won for [`HEARTBEAT_TIMEOUT_TICKS`] ticks.
 pub(crate) fn candidacy(view: &View) -> Option<Term> {
     let election = view.election;
     let is_chosen =
@@ -210,13 +213,13 @@ pub(crate) fn candidacy(view: &View) -> Option<Term> {
         return None;
     }
     let wait = if !is_best(view, Peer::votes) {
-        SILENT
+        HEARTBEAT_TIMEOUT_TICKS
     } else if view.group.is_majority(|it| it.has_heard_recently(view.now)) {
         0
     } else {
         // A process that was frozen first reads stale heartbeats. The election that they show may
         // have a winner by now.
-        OLD_HEARTBEATS
+        STALE_HEARTBEAT_DELAY_TICKS
     };
     if election.ticks_electable() < wait {
         return None;
@@ -239,7 +242,11 @@ fn could_win(view: &View) -> bool {
     };
     // A win would admit this replica before its copy is on disk. And a candidate that cannot save
     // its own vote would only keep the others from winning.
-    if durability::awaits_files(view) || view.volume.is_some_and(|it| it.saving_ticks() >= ALONE) {
+    if durability::awaits_files(view)
+        || view
+            .volume
+            .is_some_and(|it| it.saving_ticks() >= STALL_TIMEOUT_TICKS)
+    {
         return false;
     }
     let is_elected = view.role.elected_leader().is_some();
@@ -271,7 +278,7 @@ pub(crate) fn outlook(view: &View) -> Outlook {
         is_leaderless: view.role.is_waiting(),
         has_quorum: view.has_quorum(),
         vote_ticks: if awaits_volume {
-            SLOW_VOTE
+            MAX_ELECTION_TIMEOUT_TICKS
         } else {
             view.election_ticks()
         },
@@ -320,19 +327,20 @@ pub(crate) fn leads_unelected(view: &View) -> bool {
         return false;
     }
     let awaits_merge = merging::is_unmergeable(view) && view.config.desired.is_some();
-    if awaits_merge && waited < MERGE && !group.peers().all(Peer::is_away) {
+    if awaits_merge && waited < MERGE_TIMEOUT_TICKS && !group.peers().all(Peer::is_away) {
         return false;
     }
-    let patience = if is_best(view, |_| true) {
-        ALONE
+    let election_delay = if is_best(view, |_| true) {
+        STALL_TIMEOUT_TICKS
     } else {
-        ALONE + SILENT
+        STALL_TIMEOUT_TICKS + HEARTBEAT_TIMEOUT_TICKS
     };
     // With two racks, no other leader can be elected. So the time since the leader's last message
     // already counts towards the wait.
-    let is_silent = |peer: &Peer| peer.silent_ticks() >= ALONE - 2;
-    let is_left = group.size() == 2 && waited >= SILENT - 2 && group.peers().all(is_silent);
-    waited >= patience || is_left || group.peers().all(Peer::is_away)
+    let is_silent = |peer: &Peer| peer.silent_ticks() >= STALL_TIMEOUT_TICKS - 2;
+    let is_left =
+        group.size() == 2 && waited >= HEARTBEAT_TIMEOUT_TICKS - 2 && group.peers().all(is_silent);
+    waited >= election_delay || is_left || group.peers().all(Peer::is_away)
 }
 
 /// Whether a replica whose store is lost has waited in vain for a donor: every peer has no log, or
@@ -342,7 +350,7 @@ pub(crate) fn is_last_with_data(view: &View) -> bool {
     // A new history would invalidate the files of a durable ring. Such a node resumes from its
     // files instead.
     let has_files = view.recovers_from_disk() && view.saved_data_id() != 0;
-    view.election.ticks_leaderless() >= ALONE
+    view.election.ticks_leaderless() >= STALL_TIMEOUT_TICKS
         && !has_files
         && epoch::mandate(view).is_some()
         && view

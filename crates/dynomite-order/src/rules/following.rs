@@ -6,7 +6,7 @@ use super::{epoch, merging, reading};
 use crate::follower::Gap;
 use crate::interface::{PeerId, Protection};
 use crate::leader::Leader;
-use crate::limits::{ALONE, SILENT};
+use crate::limits::{HEARTBEAT_TIMEOUT_TICKS, STALL_TIMEOUT_TICKS};
 use crate::log::Log;
 use crate::message::Status;
 use crate::view::View;
@@ -129,6 +129,7 @@ pub(crate) fn needs_copy(view: &View) -> bool {
 /// Whether the order is ending, and its final entry cannot reach this replica. A non-voter never
 /// leads, so it cannot append that entry itself.
 pub(crate) fn misses_end(view: &View) -> bool {
-    let is_left = view.role.is_waiting() && view.election.ticks_leaderless() >= ALONE + SILENT;
+    let is_left = view.role.is_waiting()
+        && view.election.ticks_leaderless() >= STALL_TIMEOUT_TICKS + HEARTBEAT_TIMEOUT_TICKS;
     view.lag.is_too_far() || is_left && !view.group.votes()
 }

@@ -1,12 +1,12 @@
 //! Raft's leadership transfer: when a leader hands over, and to which follower. The successor still needs an ordinary election.
 
-use dynomite_protocol::limits::ENDLESS_SCRIPT;
+use dynomite_protocol::limits::ENDLESS_SCRIPT_THRESHOLD;
 
 use super::{epoch, slowness};
 use crate::group::Peer;
 use crate::interface::{Bottleneck, NodeId};
 use crate::leader::{Leader, Progress};
-use crate::limits::{ALONE, HAND_BACK, TICK};
+use crate::limits::{HAND_BACK_DELAY_TICKS, STALL_TIMEOUT_TICKS, TICK};
 use crate::store::StorePhase;
 use crate::view::View;
 
@@ -26,7 +26,8 @@ fn best_successor(view: &View, leader: &Leader) -> Option<Successor> {
     let base = view.life.log()?.base();
     let candidates = view.group.voters().filter_map(|peer| {
         let (follower, (state, at)) = (leader.moving(peer)?, peer.with_log()?);
-        let is_calm = follower.age() >= HAND_BACK && !state.keeps_leader && !view.keeps_leader();
+        let is_calm =
+            follower.age() >= HAND_BACK_DELAY_TICKS && !state.keeps_leader && !view.keeps_leader();
         // A store of an older version may not understand this store's effects, so its replica takes
         // over the leadership at once.
         let is_older = state.store_rank() < view.health.rank && follower.confirmed().is_some();
@@ -76,7 +77,7 @@ pub(crate) fn quicker_successor(view: &View) -> Option<(NodeId, Bottleneck)> {
 /// about to join it and take over.
 pub(crate) fn awaits_older_store(view: &View, leader: &Leader) -> bool {
     let mut voters = view.group.voters().filter_map(Peer::with_log);
-    leader.age() < ALONE
+    leader.age() < STALL_TIMEOUT_TICKS
         && voters.any(|(it, _)| it.can_lead() && it.store_rank() < view.health.rank)
 }
 
@@ -90,7 +91,7 @@ fn has_majority_of_followers(view: &View, leader: &Leader) -> bool {
 /// and a store that is not `fit` is better than a store that hangs. The extra second lets a peer
 /// whose store has stalled at the same time report that.
 fn has_working_replica(view: &View, leader: &Leader) -> bool {
-    let hangs = TICK * view.health.silent_ticks >= view.config.timeout + TICK * ALONE;
+    let hangs = TICK * view.health.silent_ticks >= view.config.timeout + TICK * STALL_TIMEOUT_TICKS;
     view.group.voters().any(|peer| {
         let is_damaged = (leader.progress(peer.id())).is_some_and(Progress::awaits_repair);
         peer.with_log().is_some_and(|(it, _)| {
@@ -113,7 +114,7 @@ pub(crate) fn is_due(view: &View) -> bool {
     // Without this store, a successor would have no majority either. And undoing a large write may
     // need a full copy.
     let is_needed = view.health.has_heavy_work
-        && TICK * silent < ENDLESS_SCRIPT
+        && TICK * silent < ENDLESS_SCRIPT_THRESHOLD
         && !has_majority_of_followers(view, leader);
     let is_unfit =
         !view.is_fit() && (had_time && !is_needed || !view.health.is_stuck) || !view.group.votes();
@@ -150,7 +151,7 @@ pub(crate) fn is_complete(view: &View) -> bool {
     let is_drained = matches!(view.phase, StorePhase::Following | StorePhase::Attaching);
     leader.ticks_resigning().is_some_and(|ticks| {
         is_drained && leader.followers_have(view.group, view.life.last())
-            || ticks >= ALONE
+            || ticks >= STALL_TIMEOUT_TICKS
             || view.health.is_stuck
     })
 }

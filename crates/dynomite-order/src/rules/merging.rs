@@ -12,7 +12,7 @@ use crate::follower::Follower;
 use crate::group::Peer;
 use crate::interface::{NodeId, Now, Protection, Uptime};
 use crate::leader::Leader;
-use crate::limits::{ALONE, MERGE, TICK};
+use crate::limits::{MERGE_TIMEOUT_TICKS, STALL_TIMEOUT_TICKS, TICK};
 use crate::log::{Log, Span, last_shared};
 use crate::message::Status;
 use crate::view::View;
@@ -48,7 +48,10 @@ fn is_stranded(view: &View, peer: &Status) -> bool {
 /// expiry times.
 pub(crate) fn lender(view: &View) -> Option<NodeId> {
     let log = view.life.log()?;
-    let has_hope = view.lag.ticks_out_of_reach().is_some_and(|it| it < MERGE)
+    let has_hope = view
+        .lag
+        .ticks_out_of_reach()
+        .is_some_and(|it| it < MERGE_TIMEOUT_TICKS)
         && view.protections.has(Protection::LentEntries)
         && log.unconfirmed() > 0;
     let statuses = view.group.peers().filter_map(Peer::status);
@@ -139,7 +142,7 @@ pub(crate) fn awaits_writes(view: &View) -> bool {
         // the connection.
         let current = peer.heard().filter(|_| peer.has_heard_recently(view.now));
         peer.last_word().is_some_and(|it| !it.state.is_away())
-            && current.map_or(peer.silent_ticks() < MERGE, is_apart)
+            && current.map_or(peer.silent_ticks() < MERGE_TIMEOUT_TICKS, is_apart)
     })
 }
 
@@ -176,7 +179,7 @@ pub(crate) fn loss(view: &View) -> Option<(LossCause, u64)> {
 /// is the first heartbeat of its new process.
 pub(crate) fn has_ended_alone(now: Now, log: Option<&Log>, peer: &Peer, status: &Status) -> bool {
     let silence = now.uptime().since(peer.status_at());
-    let had_time = silence >= TICK * ALONE + status.sent_at.since(Uptime(0));
+    let had_time = silence >= TICK * STALL_TIMEOUT_TICKS + status.sent_at.since(Uptime(0));
     peer.last_word().is_some_and(|last| {
         let has_served = last.state.is_active() && (last.state.leads().is_some() || had_time);
         last.state.id != status.state.id
@@ -188,7 +191,7 @@ pub(crate) fn has_ended_alone(now: Now, log: Option<&Log>, peer: &Peer, status: 
 /// heartbeat.
 pub(crate) fn run_that_is_alone(peer: &Peer) -> Option<NodeId> {
     let last = peer.last_word().filter(|it| it.state.is_active())?;
-    (peer.silent_ticks() >= ALONE).then_some(last.state.id)
+    (peer.silent_ticks() >= STALL_TIMEOUT_TICKS).then_some(last.state.id)
 }
 
 /// Whether different entries have committed in place of a peer's last entries. A peer that has

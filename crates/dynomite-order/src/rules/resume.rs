@@ -9,7 +9,7 @@
 use dynomite_protocol::order::{Resumption, Term};
 
 use super::{admission, epoch, following};
-use crate::limits::{ALONE, NO_MAJORITY, RESUME, TICK};
+use crate::limits::{NO_MAJORITY_TIMEOUT_TICKS, RESUME_TIMEOUT_TICKS, STALL_TIMEOUT_TICKS, TICK};
 use crate::message::PeerState;
 use crate::state::{Admission, Refusal, Resume, Role};
 use crate::store::StorePhase;
@@ -63,7 +63,7 @@ fn has_caught_up(view: &View) -> bool {
                 .filter(|it| it.heard().is_some() && it.counts(own.history));
             // But the others may be unable to reach each other, so serve after all if they elect no
             // leader.
-            let is_needed = view.election.ticks_leaderless() >= NO_MAJORITY
+            let is_needed = view.election.ticks_leaderless() >= NO_MAJORITY_TIMEOUT_TICKS
                 && !view.group.states().any(PeerState::has_majority);
             (others.count() < view.group.majority() || is_needed)
                 && leaders.peek().is_some()
@@ -94,7 +94,7 @@ pub(crate) fn tick(view: &View) -> Resume {
         return view.resume;
     };
     let is_stuck = (following::needs_copy(view) || view.lag.is_apart())
-        && !(stalled < 2 * ALONE && may_help_to_elect(view));
+        && !(stalled < 2 * STALL_TIMEOUT_TICKS && may_help_to_elect(view));
     let moves = view.applied != applied || view.is_busy() || has_caught_up(view);
     if is_stuck
         && view
@@ -105,7 +105,7 @@ pub(crate) fn tick(view: &View) -> Resume {
         Resume::Refused(Refusal::OtherHistory)
     } else if is_stuck {
         Resume::Refused(Refusal::TooFar)
-    } else if stalled >= RESUME {
+    } else if stalled >= RESUME_TIMEOUT_TICKS {
         Resume::Refused(Refusal::NoLeader)
     } else {
         Resume::CatchingUp {

@@ -4,7 +4,7 @@
 
 use crate::group::Peer;
 use crate::interface::{Bottleneck, Delays};
-use crate::limits::NOTABLE_DELAY;
+use crate::limits::SLOWNESS_THRESHOLD;
 use crate::pace::Reading;
 use crate::view::View;
 
@@ -44,7 +44,7 @@ pub(crate) fn beside(view: &View, reading: Reading, peer: &Peer) -> Option<Bottl
             Some(_) => theirs.of(part).saturating_mul(STILL_SLOWER),
             None => longest.saturating_mul(MUCH_SLOWER),
         };
-        own.of(part) >= limit.max(NOTABLE_DELAY)
+        own.of(part) >= limit.max(SLOWNESS_THRESHOLD)
     })
 }
 

@@ -38,7 +38,7 @@ const USER: i64 = 65_532;
 const RUN_SIZE: &str = "64Mi";
 /// The TTL, in seconds, of the service account token for a backup store. The kubelet renews the
 /// token long before it expires.
-const TOKEN_LIFE: i64 = 3600;
+const TOKEN_TTL_SECONDS: i64 = 3600;
 /// How many seconds before the end of the pod's termination grace period the launcher stops waiting
 /// for the sidecar.
 const LAUNCHER_MARGIN: i64 = 5;
@@ -290,7 +290,7 @@ fn tokens(cluster: &Cluster) -> Option<Volume> {
     let sources = opened_by_role(cluster).map(|(store, identity)| VolumeProjection {
         service_account_token: Some(ServiceAccountTokenProjection {
             audience: Some(identity.audience.clone()),
-            expiration_seconds: Some(TOKEN_LIFE),
+            expiration_seconds: Some(TOKEN_TTL_SECONDS),
             path: store.name.clone(),
         }),
         ..VolumeProjection::default()

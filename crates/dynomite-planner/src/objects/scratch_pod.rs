@@ -29,12 +29,12 @@ use crate::spec::{CLAIM, Cluster};
 
 /// The pod's `activeDeadlineSeconds`. It matters only if the operator is not running to delete the
 /// pod.
-const LIFE: i64 = 24 * 3600;
+const POD_TIMEOUT_SECONDS: i64 = 24 * 3600;
 /// The `activeDeadlineSeconds` for deriving a point-in-time backup, which may replay many days of
 /// writes.
-const REPLAY_LIFE: i64 = 7 * LIFE;
+const REPLAY_POD_TIMEOUT_SECONDS: i64 = 7 * POD_TIMEOUT_SECONDS;
 /// The grace period in seconds. The pod has no data to keep.
-const GRACE: i64 = 5;
+const TERMINATION_GRACE_PERIOD_SECONDS: i64 = 5;
 /// Extra bytes on the volume, in addition to the downloaded backup object.
 const SPARE: u64 = 128 << 20;
 /// Annotations that keep autoscalers from evicting the pod. An evicted pod would start again, and a
@@ -83,7 +83,13 @@ pub(crate) fn scratch(
             ..ObjectMeta::default()
         },
         spec: Some(PodSpec {
-            active_deadline_seconds: Some(backup.spec.time.as_ref().map_or(LIFE, |_| REPLAY_LIFE)),
+            active_deadline_seconds: Some(
+                backup
+                    .spec
+                    .time
+                    .as_ref()
+                    .map_or(POD_TIMEOUT_SECONDS, |_| REPLAY_POD_TIMEOUT_SECONDS),
+            ),
             ..spec(cluster, images, modules, bytes)
         }),
         ..Pod::default()
@@ -149,7 +155,7 @@ pub(super) fn placement(cluster: &Cluster) -> PodSpec {
         automount_service_account_token: Some(false),
         service_account_name: identity_of(cluster),
         enable_service_links: Some(false),
-        termination_grace_period_seconds: Some(GRACE),
+        termination_grace_period_seconds: Some(TERMINATION_GRACE_PERIOD_SECONDS),
         node_selector: node_selector.filter(|selector| !selector.is_empty()),
         tolerations: tolerations.filter(|tolerations| !tolerations.is_empty()),
         priority_class_name: wanted.priority_class_name.clone(),

@@ -12,7 +12,7 @@ use crate::spec::DeclaredRack;
 
 /// How often the operator touches a `StatefulSet` that cannot create its pods, to make its
 /// controller retry.
-const TRY_AGAIN: SignedDuration = SignedDuration::from_secs(20);
+const POD_CREATION_RETRY_INTERVAL: SignedDuration = SignedDuration::from_secs(20);
 
 const NO_ADDRESS: &str =
     "its pod is starting, and has no address yet: if this lasts, see the pod's Events";
@@ -207,7 +207,7 @@ pub(crate) fn try_again(observed: &Observed, name: &str, now: Timestamp) -> Opti
     let last = existing.annotations().get(ANNOTATION_TRY_AGAIN);
     let lacking = observed.warnings.contains_key(name);
     let at = last.and_then(|at| at.parse::<Timestamp>().ok());
-    let recent = at.is_some_and(|at| now.duration_since(at).abs() < TRY_AGAIN);
+    let recent = at.is_some_and(|at| now.duration_since(at).abs() < POD_CREATION_RETRY_INTERVAL);
     if lacking && !recent {
         return Some(now.to_string());
     }

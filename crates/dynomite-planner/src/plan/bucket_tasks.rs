@@ -23,10 +23,10 @@ use crate::ring::{Node, Ring};
 use crate::spec::Cluster;
 
 /// The backoff after a transient failure.
-const RETRY: SignedDuration = SignedDuration::from_secs(5);
+const TRANSIENT_FAILURE_BACKOFF: SignedDuration = SignedDuration::from_secs(5);
 /// The backoff after any other failure. It is long enough for an administrator to have fixed the
 /// cause.
-const RETRY_REFUSED: SignedDuration = SignedDuration::from_mins(1);
+const LASTING_FAILURE_BACKOFF: SignedDuration = SignedDuration::from_mins(1);
 
 pub(crate) enum TaskProgress<'a> {
     /// The first attempt has not ended.
@@ -114,9 +114,9 @@ pub(crate) fn order<'a>(
                 progress =
                     TaskProgress::Failing(error.clone(), state.ended_at.duration_since(since));
                 let pause = if error.is_transient() {
-                    RETRY
+                    TRANSIENT_FAILURE_BACKOFF
                 } else {
-                    RETRY_REFUSED
+                    LASTING_FAILURE_BACKOFF
                 };
                 let retry_at = state.ended_at.checked_add(pause).unwrap_or(Timestamp::MAX);
                 if now < retry_at {

@@ -11,19 +11,19 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 pub(crate) const FAILURES_MAX: u32 = 6;
 
 /// The backoff after a failure: 5 s, doubled for each earlier failure, at most 5 min.
-pub(crate) fn pause(earlier_failures: u32) -> SignedDuration {
+pub(crate) fn backoff(earlier_failures: u32) -> SignedDuration {
     let (first, longest) = (Duration::from_secs(5), Duration::from_mins(5));
     let pause = doubled(first, earlier_failures, longest);
     pause.try_into().unwrap_or(SignedDuration::MAX)
 }
 
-pub(crate) fn end_of_pause(earlier_failures: u32, now: Timestamp) -> Time {
-    Time(now.checked_add(pause(earlier_failures)).unwrap_or(now))
+pub(crate) fn end_of_backoff(earlier_failures: u32, now: Timestamp) -> Time {
+    Time(now.checked_add(backoff(earlier_failures)).unwrap_or(now))
 }
 
 /// The end of the current backoff, if it is not over yet. A time so far in the future that a wrong
 /// clock must have written it is ignored.
-pub(crate) fn paused_until(not_before: Option<&Time>, now: Timestamp) -> Option<Timestamp> {
+pub(crate) fn backoff_until(not_before: Option<&Time>, now: Timestamp) -> Option<Timestamp> {
     Some(not_before?.0).filter(|at| *at > now && !is_ahead(*at, now))
 }
 

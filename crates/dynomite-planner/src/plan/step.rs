@@ -19,7 +19,7 @@ use crate::turns::Underway;
 use crate::wait::Wait;
 
 /// How often a running backup, restore, verification or task is checked.
-const POLL: SignedDuration = SignedDuration::from_secs(1);
+const POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(1);
 
 pub(crate) struct Pass<'a> {
     pub(crate) cluster: &'a Cluster,
@@ -194,9 +194,9 @@ impl Step {
         }
     }
 
-    /// Asks for another pass after [`POLL`], to follow work that no watch reports.
+    /// Asks for another pass after [`POLL_INTERVAL`], to follow work that no watch reports.
     pub(crate) fn poll(&mut self, now: Timestamp) {
-        self.wake_all(now.checked_add(POLL).ok());
+        self.wake_all(now.checked_add(POLL_INTERVAL).ok());
     }
 
     /// Plans the deletion of the observed object. With `exact`, its resource version is a

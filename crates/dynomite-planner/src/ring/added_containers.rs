@@ -9,7 +9,7 @@ use crate::spec::pod_names::OWN_CONTAINERS;
 
 /// How long a restarted container must run to count as stable. A container in a crash loop is
 /// briefly ready after each restart.
-const STEADY_AFTER: SignedDuration = SignedDuration::from_mins(1);
+const STABLE_UPTIME_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);
 
 impl Node<'_> {
     fn containers(&self) -> impl Iterator<Item = &ContainerStatus> {
@@ -64,7 +64,7 @@ impl Node<'_> {
             .any(|container| {
                 let running = container.state.as_ref().and_then(|it| it.running.as_ref());
                 let since = running.and_then(|it| it.started_at.as_ref());
-                since.is_some_and(|it| now.duration_since(it.0) < STEADY_AFTER)
+                since.is_some_and(|it| now.duration_since(it.0) < STABLE_UPTIME_THRESHOLD)
             })
     }
 }

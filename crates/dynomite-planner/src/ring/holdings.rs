@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::contract::{NodeReport, Received, Source};
-use dynomite_protocol::received::SOURCE_COMPARED;
+use dynomite_protocol::received::SOURCE_COMPARISON_WINDOW;
 use jiff::Timestamp;
 
 use super::Node;
@@ -25,9 +25,9 @@ use crate::spec::Cluster;
 
 /// How long a coordinator must be disconnected before its last received write counts as its final
 /// write. An engine that restarts reconnects within this time.
-const SILENT_SECONDS: u64 = 5;
+const COORDINATOR_TIMEOUT_SECONDS: u64 = 5;
 /// How far the reported ages of a proof and of a connection may differ.
-const SLACK_SECONDS: u64 = 2;
+const AGE_MARGIN_SECONDS: u64 = 2;
 
 /// The replicas of one token, as input for the data-loss check in `gate`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -73,8 +73,8 @@ impl<'a> Numbered<'a> {
         };
         let since = self.report.proof.since.unwrap_or(self.report.since);
         let proven = self.report.at.duration_since(since).as_secs();
-        closed < SOURCE_COMPARED.as_secs()
-            && closed + SLACK_SECONDS < u64::try_from(proven).unwrap_or(0)
+        closed < SOURCE_COMPARISON_WINDOW.as_secs()
+            && closed + AGE_MARGIN_SECONDS < u64::try_from(proven).unwrap_or(0)
     }
 }
 
@@ -204,7 +204,7 @@ impl Holdings {
             let round = last_round(node).filter(|it| basis(it).is_some())?;
             round.finished_at.map_or(Some(0), |it| age(node, Some(it)))
         });
-        repaired.any(|repaired| proven.is_none_or(|it| it + SLACK_SECONDS > repaired))
+        repaired.any(|repaired| proven.is_none_or(|it| it + AGE_MARGIN_SECONDS > repaired))
     }
 
     /// The proof times of the replicas with approximate sequence numbers, if those replicas alone
@@ -298,9 +298,9 @@ impl Coordinators {
             None => node.pod.is_some_and(may_run),
         };
         let ended_after = if nodes.iter().any(is_unknown) {
-            SILENT_SECONDS.max(cluster.spec.recovery.wait_seconds.into())
+            COORDINATOR_TIMEOUT_SECONDS.max(cluster.spec.recovery.wait_seconds.into())
         } else {
-            SILENT_SECONDS
+            COORDINATOR_TIMEOUT_SECONDS
         };
         Self {
             live: live.collect(),
@@ -328,7 +328,7 @@ impl Coordinators {
             Some(own) if has(own, number) => Hold::Has,
             Some(own) if number <= own.last => Hold::Missed,
             Some(own) if own.closed_seconds.is_none() => Hold::Coming,
-            Some(own) if !is_silent(own, SILENT_SECONDS) => Hold::InDoubt,
+            Some(own) if !is_silent(own, COORDINATOR_TIMEOUT_SECONDS) => Hold::InDoubt,
             // The replica has forgotten that coordinator, and is not known to lack anything.
             None if witnesses.peek().is_none() => Hold::Coming,
             _ if self.live.contains_key(incarnation) => Hold::InDoubt,
@@ -341,7 +341,8 @@ impl Coordinators {
     /// time to connect. `own` is the replica's record of that coordinator.
     fn unheard(&self, incarnation: &str, own: Option<&Source>) -> Option<&str> {
         let (node, age) = self.live.get(incarnation)?;
-        let lasts = *age >= SILENT_SECONDS && own.is_none_or(|it| is_silent(it, SILENT_SECONDS));
+        let lasts = *age >= COORDINATOR_TIMEOUT_SECONDS
+            && own.is_none_or(|it| is_silent(it, COORDINATOR_TIMEOUT_SECONDS));
         lasts.then_some(node)
     }
 }

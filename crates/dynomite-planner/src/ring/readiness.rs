@@ -8,7 +8,7 @@ use crate::observed::pod_blockers::Blocker;
 
 /// How long a node may find no donor before that counts as a failure. After an outage the replicas
 /// start one by one, and their names resolve only seconds later.
-const DONORS_START_WITHIN: SignedDuration = SignedDuration::from_mins(1);
+const NO_DONOR_GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(1);
 
 /// The message of a node that shuts down normally, as in a rolling restart. Its Event is not a
 /// warning.
@@ -45,7 +45,7 @@ impl Node<'_> {
         let since = report.unproven.as_ref()?.since;
         let finds_none =
             report.phase == NodePhase::Failed && report.reason == REASON_DONOR_UNAVAILABLE;
-        (finds_none && report.at.duration_since(since) < DONORS_START_WITHIN).then_some(since)
+        (finds_none && report.at.duration_since(since) < NO_DONOR_GRACE_PERIOD).then_some(since)
     }
 
     /// Why the node is not ready; empty if it is ready.

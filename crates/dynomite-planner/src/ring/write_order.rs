@@ -5,7 +5,7 @@
 
 use dynomite_api::contract::{DesiredLog, DesiredWriteOrder, OrderFacts, OrderRole, Received};
 use dynomite_api::crd::WriteOrder;
-use dynomite_protocol::received::SOURCE_JUST_GONE;
+use dynomite_protocol::received::SOURCE_IN_FLIGHT_WINDOW;
 use dynomite_protocol::store::Ability;
 use dynomite_protocol::token::Token;
 
@@ -96,7 +96,7 @@ fn has_left_early(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let mut others = ring.peers_of(node).filter(|it| !ring.is_leaving(it));
     let lacks = |own: &Received| {
         let age = |it| own.lacks_end_of_order(received(it)?);
-        others.any(|it| age(it).is_some_and(|it| it < SOURCE_JUST_GONE.as_secs()))
+        others.any(|it| age(it).is_some_and(|it| it < SOURCE_IN_FLIGHT_WINDOW.as_secs()))
     };
     received(node).is_some_and(lacks)
 }

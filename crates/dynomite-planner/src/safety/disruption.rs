@@ -16,10 +16,10 @@ use crate::wait::LeaveRefusal;
 
 /// How long a token without a majority waits for a terminating or starting pod before another
 /// replica may copy.
-const RESTART: SignedDuration = SignedDuration::from_mins(1);
+const POD_RESTART_TIMEOUT: SignedDuration = SignedDuration::from_mins(1);
 /// How long a token without a majority waits for an unreachable pod that has left the Services, or
 /// for a node that finds no donor.
-const LEAVING: SignedDuration = SignedDuration::from_secs(10);
+const ABSENT_REPLICA_TIMEOUT: SignedDuration = SignedDuration::from_secs(10);
 
 /// Whether a node may be taken down now.
 ///
@@ -214,9 +214,9 @@ fn is_restarting(node: &Node<'_>, now: Timestamp) -> bool {
             .deletion_timestamp
             .as_ref()
             .or(meta.creation_timestamp.as_ref());
-        since.is_some_and(|it| now.duration_since(it.0) < RESTART)
+        since.is_some_and(|it| now.duration_since(it.0) < POD_RESTART_TIMEOUT)
     });
-    let is_long = |since| now.duration_since(since) >= LEAVING;
+    let is_long = |since| now.duration_since(since) >= ABSENT_REPLICA_TIMEOUT;
     let finds_no_donor = node.awaits_donor_since().is_some_and(is_long);
     let starts = node.address().is_none()
         || node.report.is_ok() && !node.has_proof() && !finds_no_donor && !node.store_is_stuck();
@@ -227,7 +227,7 @@ fn is_restarting(node: &Node<'_>, now: Timestamp) -> bool {
 /// Whether an unreachable node may just have been told to copy a replica. Such a node leaves the
 /// Services at once.
 fn may_have_order(node: &Node<'_>, now: Timestamp) -> bool {
-    let has_just_left = |since| now.duration_since(since) < LEAVING;
+    let has_just_left = |since| now.duration_since(since) < ABSENT_REPLICA_TIMEOUT;
     node.report.is_err() && (node.pod_ready() || node.unready_since().is_some_and(has_just_left))
 }
 

@@ -18,21 +18,21 @@ use crate::wait::{Notice, Wait};
 /// How long a node with a ready pod may be unreachable before the status shows it. The kubelet
 /// needs up to two minutes to deliver a new certificate, and Kubernetes notices a dead machine
 /// within one minute.
-const READY_UNHEARD: SignedDuration = SignedDuration::from_mins(2);
+const UNREACHABLE_GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(2);
 /// How long the containers of a new pod may take to answer.
-const STARTS: SignedDuration = SignedDuration::from_mins(1);
+const STARTUP_GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(1);
 /// How long scheduling a pod and provisioning its volume may take.
-const PLACED: SignedDuration = SignedDuration::from_secs(10);
+const SCHEDULING_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(10);
 /// How long a wait must last before its message suggests a command. The command may lose data that
 /// waiting would bring back.
-const HEALS: SignedDuration = SignedDuration::from_secs(15);
+const RISKY_ADVICE_DELAY: SignedDuration = SignedDuration::from_secs(15);
 /// How long a follower may be out of sync. During a leader change, the replicas briefly name
 /// different leaders.
-const HANDOVER: SignedDuration = SignedDuration::from_secs(2);
+const LEADER_CHANGE_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(2);
 
 /// The disturbances of a ring that are still within their grace period.
 pub(super) struct Calm<'a> {
-    patience: Option<&'a GracePeriods>,
+    grace_periods: Option<&'a GracePeriods>,
     now: Timestamp,
     /// The previous status of nodes that have a ready pod and are briefly unreachable.
     kept: BTreeMap<String, &'a NodeStatus>,
@@ -46,17 +46,17 @@ impl<'a> Calm<'a> {
     pub(super) fn new(
         ring: &Ring<'_>,
         previous: Option<&'a DynomiteClusterStatus>,
-        patience: Option<&'a GracePeriods>,
+        grace_periods: Option<&'a GracePeriods>,
         now: Timestamp,
     ) -> Self {
         let mut calm = Self {
-            patience,
+            grace_periods,
             now,
             kept: BTreeMap::new(),
             starting: Vec::new(),
             unplaced: Vec::new(),
         };
-        let Some(patience) = patience else {
+        let Some(grace_periods) = grace_periods else {
             return calm;
         };
         let racks = previous.into_iter().flat_map(|status| &status.racks);
@@ -72,15 +72,15 @@ impl<'a> Calm<'a> {
             });
             if node.pod_ready() && unheard {
                 if let Some(before) = heard
-                    && patience.is_unheard_briefly(node.pod_uid(), now)
+                    && grace_periods.is_unheard_briefly(node.pod_uid(), now)
                 {
                     calm.kept.insert(node.name.clone(), before);
                 }
             } else if node.external_cause().is_some() {
-                if patience.is_new(&blocked(node), now) {
+                if grace_periods.is_new(&blocked(node), now) {
                     calm.unplaced.push(node.name.clone());
                 }
-            } else if unheard && patience.is_starting(node.pod_uid(), now) {
+            } else if unheard && grace_periods.is_starting(node.pod_uid(), now) {
                 calm.starting.push(node.name.clone());
             }
         }
@@ -118,7 +118,7 @@ impl<'a> Calm<'a> {
     }
 
     fn softened(&self, wait: &Wait) -> Option<Wait> {
-        let is_new = self.patience.is_some_and(|p| p.is_new(wait, self.now));
+        let is_new = self.grace_periods.is_some_and(|p| p.is_new(wait, self.now));
         match wait {
             Wait::ReportUnknown { node, .. } if self.kept.contains_key(node) => None,
             Wait::ReportUnknown { node, .. } if self.starting.contains(node) => {
@@ -185,7 +185,7 @@ impl GracePeriods {
         let unheard = observed.reports.iter().filter_map(|(name, report)| {
             let silent = matches!(report, Seen::Unknown(_));
             let uid = observed.pods.get(name)?.metadata.uid.as_deref()?;
-            silent.then(|| (unheard(uid), READY_UNHEARD))
+            silent.then(|| (unheard(uid), UNREACHABLE_GRACE_PERIOD))
         });
         let waits = plan.waits.iter().filter_map(|waiting| key(&waiting.wait));
         let before = std::mem::take(&mut self.since);
@@ -206,16 +206,16 @@ impl GracePeriods {
 
     /// Whether the node in this pod has just stopped answering.
     pub(crate) fn is_unheard_briefly(&self, pod_uid: &str, now: Timestamp) -> bool {
-        self.is_within(&unheard(pod_uid), READY_UNHEARD, now)
+        self.is_within(&unheard(pod_uid), UNREACHABLE_GRACE_PERIOD, now)
     }
 
     /// Whether the node in this pod is still within the time that it may take to start.
     pub(crate) fn is_starting(&self, pod_uid: &str, now: Timestamp) -> bool {
-        self.is_within(&unheard(pod_uid), STARTS, now)
+        self.is_within(&unheard(pod_uid), STARTUP_GRACE_PERIOD, now)
     }
 
     pub(super) fn is_out_of_step_briefly(&self, node: &str, now: Timestamp) -> bool {
-        self.is_within(&out_of_step(node), HANDOVER, now)
+        self.is_within(&out_of_step(node), LEADER_CHANGE_GRACE_PERIOD, now)
     }
 
     /// Whether a wait is still within its grace period.
@@ -241,19 +241,21 @@ fn out_of_step(node: &str) -> String {
 fn key(wait: &Wait) -> Option<(String, SignedDuration)> {
     let reason = wait.reason();
     match wait {
-        Wait::NoProvenReplica(lost) => Some((format!("{reason} {}", lost.token), HEALS)),
+        Wait::NoProvenReplica(lost) => {
+            Some((format!("{reason} {}", lost.token), RISKY_ADVICE_DELAY))
+        }
         Wait::MayNotReplace { node, .. } | Wait::Silent { node, .. } => {
-            Some((format!("{reason} {node}"), HEALS))
+            Some((format!("{reason} {node}"), RISKY_ADVICE_DELAY))
         }
         Wait::Notice(_) if reason == reason::NODE_CUT_OFF => {
-            Some((out_of_step(wait.wrong_with()?), HANDOVER))
+            Some((out_of_step(wait.wrong_with()?), LEADER_CHANGE_GRACE_PERIOD))
         }
         // Other blockers get no grace period, because they need a change of the spec or of the
         // Kubernetes cluster.
         Wait::Blocked { node, .. }
             if matches!(reason, reason::UNSCHEDULABLE | reason::VOLUME_NOT_BOUND) =>
         {
-            Some((format!("{reason} {node}"), PLACED))
+            Some((format!("{reason} {node}"), SCHEDULING_GRACE_PERIOD))
         }
         _ => None,
     }

@@ -47,7 +47,7 @@ pub fn status(
     now: Timestamp,
 ) -> DynomiteClusterStatus {
     let ring = Ring::new(cluster, observed);
-    let calm = Calm::new(&ring, previous, outcome.patience.as_ref(), now);
+    let calm = Calm::new(&ring, previous, outcome.grace_periods.as_ref(), now);
     let mut view = StatusInput {
         cluster,
         observed,
@@ -251,7 +251,7 @@ pub struct Outcome {
     pub failures: Vec<Failure>,
     /// The grace periods for unreachable nodes and waits. Without them, everything is reported at
     /// once.
-    pub patience: Option<GracePeriods>,
+    pub grace_periods: Option<GracePeriods>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

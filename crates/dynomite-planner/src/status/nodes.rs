@@ -32,7 +32,7 @@ const PASSING: [&str; 5] = [
     "WarmUpFails",
 ];
 /// How long such a finding must last before it is reported.
-const PASSED: SignedDuration = SignedDuration::from_mins(1);
+const TRANSIENT_FINDING_GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(1);
 
 impl StatusInput<'_> {
     pub(super) fn rack(&self, rack: &DeclaredRack) -> RackStatus {
@@ -210,7 +210,7 @@ pub(super) fn percent(copy: &WarmUpProgress) -> Option<u32> {
 /// Whether a finding is of a transient kind and too recent to be reported.
 pub(super) fn passes(finding: &Finding, now: Timestamp) -> bool {
     let age = now.duration_since(finding.since);
-    PASSING.contains(&shown_reason(finding)) && age < PASSED
+    PASSING.contains(&shown_reason(finding)) && age < TRANSIENT_FINDING_GRACE_PERIOD
 }
 
 /// The reason to show for a finding. Sidecars of all releases report every copy instruction as

@@ -11,7 +11,7 @@ use crate::wait::Notice;
 
 /// By how much a new estimate of a wait's end must differ to replace the old one. Estimates jitter,
 /// because reports vary in age.
-const SAME_END: SignedDuration = SignedDuration::from_secs(5);
+const END_ESTIMATE_MARGIN: SignedDuration = SignedDuration::from_secs(5);
 
 impl<'a> StatusInput<'a> {
     /// The cause for a token that is known not to be served.
@@ -147,11 +147,11 @@ impl<'a> StatusInput<'a> {
         if !self.cluster.gives_up_by_timer() || !self.awaits_admission(token) {
             return None;
         }
-        self.end_of_patience(token)
+        self.recovery_deadline(token)
     }
 
     /// When the missing replicas have had `spec.recovery.waitSeconds` to return.
-    fn end_of_patience(&self, token: Token) -> Option<Timestamp> {
+    fn recovery_deadline(&self, token: Token) -> Option<Timestamp> {
         let recovery = &self.cluster.spec.recovery;
         // Older engines do not report how long a replica has been unreachable. Use the proof time
         // of the restarted nodes instead, because the replica was already missing then.
@@ -164,7 +164,8 @@ impl<'a> StatusInput<'a> {
         let before = self
             .previous_token(token)
             .and_then(|it| it.wait_ends_at.as_ref());
-        let kept = before.filter(|before| before.0.duration_since(end).abs() <= SAME_END);
+        let kept =
+            before.filter(|before| before.0.duration_since(end).abs() <= END_ESTIMATE_MARGIN);
         Some(kept.map_or(end, |before| before.0))
     }
 
@@ -182,7 +183,7 @@ impl<'a> StatusInput<'a> {
             "token {token}: quorum requests fail, because {restarted} restarted and may not vote without {missing}, which may have the newest writes. {end}. Bring the missing replica back"
         );
         let is_early = self
-            .end_of_patience(token)
+            .recovery_deadline(token)
             .is_some_and(|end| self.now < end);
         let message = if is_early {
             format!("{message}; if you cannot, see docs/runbooks/unavailable.md")

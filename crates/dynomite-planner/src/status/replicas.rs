@@ -22,7 +22,7 @@ use crate::wait::Wait;
 
 /// How long a node that reports ready waits for the kubelet to mark its pod ready. After that it
 /// counts as running anyway.
-const KUBELET_IS_LATE: SignedDuration = SignedDuration::from_secs(5);
+const POD_READY_TIMEOUT: SignedDuration = SignedDuration::from_secs(5);
 
 impl<'a> StatusInput<'a> {
     /// Whether a replica helps to serve its token at the ring's consistency; `None` if unknown.
@@ -65,7 +65,7 @@ impl<'a> StatusInput<'a> {
         // After an outage, wait a moment for the pod to become ready, so that the racks' Services
         // have endpoints before the ring is reported as available.
         let is_due =
-            self.was_available() || report.at.duration_since(report.since) >= KUBELET_IS_LATE;
+            self.was_available() || report.at.duration_since(report.since) >= POD_READY_TIMEOUT;
         works && (node.pod_ready() || is_due && self.ring.all().any(Node::pod_ready))
     }
 
@@ -194,8 +194,8 @@ impl StatusInput<'_> {
     /// the outage as over.
     fn overlooks(&self, lapse: Lapse, node: &Node<'_>) -> bool {
         let (key, limit) = lapse.period(node.pod_uid());
-        let patience = self.outcome.patience.as_ref();
-        self.was_available() && patience.is_some_and(|it| it.is_within(&key, limit, self.now))
+        let grace_periods = self.outcome.grace_periods.as_ref();
+        self.was_available() && grace_periods.is_some_and(|it| it.is_within(&key, limit, self.now))
     }
 
     fn was_available(&self) -> bool {
@@ -206,9 +206,9 @@ impl StatusInput<'_> {
     }
 
     pub(super) fn lags_briefly(&self, name: &str) -> bool {
-        let patience = self.outcome.patience.as_ref();
+        let grace_periods = self.outcome.grace_periods.as_ref();
         let lags = |node| self.overlooks(Lapse::Lag, node);
-        patience.is_some_and(|it| it.is_out_of_step_briefly(name, self.now))
+        grace_periods.is_some_and(|it| it.is_out_of_step_briefly(name, self.now))
             || self.ring.node(name).is_some_and(lags)
     }
 

@@ -15,7 +15,7 @@ use crate::ring::write_order;
 
 /// The minimum interval between updates of a copy's progress. The numbers differ in every report,
 /// and each change is a write to the API server.
-const FIGURES_HOLD: SignedDuration = SignedDuration::from_secs(5);
+const PROGRESS_UPDATE_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
 
 impl StatusInput<'_> {
     pub(super) fn ranges(&self) -> Vec<RangeStatus> {
@@ -72,7 +72,7 @@ impl StatusInput<'_> {
             let is_recent = old
                 .updated_at
                 .as_ref()
-                .is_some_and(|at| self.now.duration_since(at.0).abs() < FIGURES_HOLD);
+                .is_some_and(|at| self.now.duration_since(at.0).abs() < PROGRESS_UPDATE_INTERVAL);
             let is_same_copy = old.bytes_per_second.is_some() && old.moving == status.moving;
             Figures::of(old) == figures || is_recent && is_same_copy
         });

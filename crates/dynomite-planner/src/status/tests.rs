@@ -285,7 +285,7 @@ fn a_failed_action_is_told() {
             reason: "Forbidden".to_owned(),
             message: "services is forbidden".to_owned(),
         }],
-        patience: None,
+        grace_periods: None,
     };
     let cluster = world.cluster();
     let made = status(&cluster, &world.observed, &plan, None, &outcome, world.now);

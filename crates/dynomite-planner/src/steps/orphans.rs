@@ -12,7 +12,7 @@ use crate::reason;
 use crate::turns::{backups, restores};
 
 /// How long a new object waits for its cluster: tools apply objects in any order.
-const GRACE: SignedDuration = SignedDuration::from_mins(5);
+const CLUSTER_GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(5);
 
 /// The decision about a backup or a restore without a cluster.
 #[derive(Clone, Debug, PartialEq)]
@@ -65,7 +65,7 @@ fn decide<Status>(
         return Orphaned::Fails(fail(reason::CLUSTER_DELETED, &message));
     }
     let created = metadata.creation_timestamp.as_ref().map_or(now, |at| at.0);
-    let until = created.checked_add(GRACE).unwrap_or(now);
+    let until = created.checked_add(CLUSTER_GRACE_PERIOD).unwrap_or(now);
     if now < until {
         return Orphaned::Waits(until);
     }

@@ -17,7 +17,7 @@ use crate::spec::Cluster;
 use crate::turns::{backups, restore_mark};
 
 /// How long a backup or a restore waits for a blocked ring.
-const LIMIT: SignedDuration = SignedDuration::from_hours(1);
+const BLOCKED_RING_TIMEOUT: SignedDuration = SignedDuration::from_hours(1);
 
 /// Whether all steps are skipped. A paused ring is neither changed nor repaired, but it can be
 /// deleted.
@@ -51,7 +51,7 @@ pub fn blocked_by_spec<'a>(
     actions.map(|(action, _)| action).collect()
 }
 
-/// Marks new backups and restores as blocked, and fails them after `LIMIT`. Runs when the ring is
+/// Marks new backups and restores as blocked, and fails them after `BLOCKED_RING_TIMEOUT`. Runs when the ring is
 /// paused, or an earlier step has stopped the pass.
 pub(super) fn block<'a>(
     backups: impl Iterator<Item = &'a DynomiteBackup>,
@@ -110,8 +110,8 @@ pub(super) fn behind_restore(view: &BackupView<'_>, active: &DynomiteRestore) ->
 /// Starts the timer unless it is running. Returns the failure message once the limit has passed.
 fn overdue(since: &mut Option<Time>, why: &str, now: Timestamp) -> Option<String> {
     let waited = now.duration_since(wait_start(since, now));
-    let minutes = LIMIT.as_mins();
-    (waited > LIMIT).then(|| {
+    let minutes = BLOCKED_RING_TIMEOUT.as_mins();
+    (waited > BLOCKED_RING_TIMEOUT).then(|| {
         format!("gave up after {minutes} min: {why}. Correct this, then delete this object and create it again")
     })
 }

@@ -17,7 +17,7 @@ fn first_status(world: &FakeCluster) -> DynomiteClusterStatus {
     let (plan, mut outcome) = (world.plan(), Outcome::default());
     let (seen, previous) = (&world.observed, world.resource.status.as_ref());
     outcome
-        .patience
+        .grace_periods
         .get_or_insert_default()
         .note(seen, &plan, world.now);
     status::status(&world.cluster(), seen, &plan, previous, &outcome, world.now)

@@ -18,7 +18,7 @@ use crate::plan::Action;
 const A: &str = "ring-a-0";
 const B: &str = "ring-b-0";
 const C: &str = "ring-c-0";
-const WAIT: SignedDuration = SignedDuration::from_mins(5);
+const RECOVERY_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 
 fn source(last: u64, missing: &[(u64, u64)], closed_seconds: Option<u64>) -> Source {
     Source {
@@ -251,7 +251,7 @@ fn the_others_are_compared_without_a_leaving_node_that_stays_away() {
         keep_only_a(&mut world);
         assert!(!disrupts(&mut world, |_| ()));
         assert_eq!(compared(&world), [""; 0]);
-        world.now += WAIT;
+        world.now += RECOVERY_TIMEOUT;
         assert!(!disrupts(&mut world, |_| ()));
         assert_eq!(compared(&world), expected);
     }
@@ -366,7 +366,7 @@ fn a_ring_that_asks_gives_up_no_write_of_a_majority() {
     for _ in 0..10 {
         assert!(!disrupts(&mut world, |_| ()));
         world.ends_comparison(A, CompareTally::default(), Some("ReplicaAway"));
-        world.now += WAIT;
+        world.now += RECOVERY_TIMEOUT;
     }
     world.edit(|spec| spec.compare.repair = false);
     assert!(!disrupts(&mut world, |_| ()));

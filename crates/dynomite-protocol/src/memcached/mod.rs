@@ -31,7 +31,7 @@ pub const MAX_TOUCHED_KEYS: usize = 256;
 pub const MAX_OPAQUE: usize = 32;
 
 /// memcached reads an expiry time above this many seconds as a Unix time, not as a TTL.
-pub const MAX_RELATIVE_LIFETIME: u64 = 30 * 24 * 60 * 60;
+pub const MAX_RELATIVE_TTL_SECONDS: u64 = 30 * 24 * 60 * 60;
 
 /// The words of one line, which may include its line end.
 pub fn words(line: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {

@@ -16,11 +16,11 @@ pub const STAT_SOCKET: &str = "launch/store.stat";
 pub const MAX_STAT: usize = 2048;
 
 /// The unit of the times in a `stat` file.
-const CLOCK_TICK: Duration = Duration::from_millis(10);
+const CLOCK_TICK_DURATION: Duration = Duration::from_millis(10);
 
 /// The maximum rounding error of a CPU time: user time and system time are each rounded to a clock
 /// tick.
-pub const ROUNDING: Duration = CLOCK_TICK.saturating_mul(2);
+pub const ROUNDING_MARGIN: Duration = CLOCK_TICK_DURATION.saturating_mul(2);
 
 pub fn stat_path(pid: i32) -> String {
     format!("/proc/{pid}/task/{pid}/stat")
@@ -49,7 +49,7 @@ impl ThreadSample {
         let state = fields.next()?;
         let user: u64 = fields.nth(10)?.parse().ok()?;
         let ticks = user.checked_add(fields.next()?.parse().ok()?)?;
-        let nanoseconds = CLOCK_TICK.as_nanos() * u128::from(ticks);
+        let nanoseconds = CLOCK_TICK_DURATION.as_nanos() * u128::from(ticks);
         Some(Self {
             is_runnable: state == "R",
             is_asleep: state == "S",
@@ -80,8 +80,10 @@ impl ThreadSample {
         let awaits_others = self.is_asleep
             && earlier.is_asleep
             && used.is_zero()
-            && all_threads.is_some_and(|(now, before)| now >= before + ROUNDING);
-        (self.is_runnable && earlier.is_runnable) || used > ROUNDING + age / 4 || awaits_others
+            && all_threads.is_some_and(|(now, before)| now >= before + ROUNDING_MARGIN);
+        (self.is_runnable && earlier.is_runnable)
+            || used > ROUNDING_MARGIN + age / 4
+            || awaits_others
     }
 }
 

@@ -15,7 +15,7 @@ use super::job::KeyJob;
 const LINE_MAX: u64 = 16 << 10;
 /// Timeout for reading or writing a line. A confirmation prompt that nobody answers must not block
 /// the node for other users.
-const PATIENCE: Duration = Duration::from_mins(10);
+const CALLER_TIMEOUT: Duration = Duration::from_mins(10);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct Caller(BufReader<UnixStream>);
@@ -27,7 +27,11 @@ impl Caller {
 
     pub(super) async fn line(&mut self) -> Result<String> {
         let mut line = String::new();
-        let read = timeout(PATIENCE, (&mut self.0).take(LINE_MAX).read_line(&mut line)).await;
+        let read = timeout(
+            CALLER_TIMEOUT,
+            (&mut self.0).take(LINE_MAX).read_line(&mut line),
+        )
+        .await;
         read.ok()
             .context("it has waited too long for your answer")??;
         Ok(line)
@@ -35,7 +39,7 @@ impl Caller {
 
     pub(super) async fn send(&mut self, answer: &KeyAnswer) -> Result<()> {
         let line = serde_json::to_string(answer)? + "\n";
-        Ok(timeout(PATIENCE, self.0.write_all(line.as_bytes())).await??)
+        Ok(timeout(CALLER_TIMEOUT, self.0.write_all(line.as_bytes())).await??)
     }
 
     /// Reports the progress of `work`, and cancels it when the caller closes its input.

@@ -16,12 +16,12 @@ use dynomite_sidecar::snapshot::other_archivers::{OtherArchivers, groups};
 
 pub(super) const MILLISECOND: Duration = Duration::from_millis(1);
 const CHAINS_MAX: usize = 10_000;
-const POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Extra time beyond the upload interval, in which an idle leader logs its next timestamp and the
 /// segment is uploaded.
 const UPLOAD_DELAY: Duration = Duration::from_secs(3);
 /// How long a search waits for the next uploads.
-pub(super) const SEARCH_PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const UPLOAD_WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Coverage {
     /// Each chain with its head, and the time up to which the chain has all writes. In an idle
@@ -38,14 +38,14 @@ impl Coverage {
     pub(super) async fn reaching(
         job: &KeyJob,
         time: Timestamp,
-        patience: Duration,
+        max_wait: Duration,
     ) -> Result<Self> {
         // Wait only until the upload that covers `time` is due. If that upload is already overdue,
         // waiting would not help.
         let age = Timestamp::now().duration_since(time).unsigned_abs();
         let due = (job.upload_interval + UPLOAD_DELAY).saturating_sub(age);
         let (deadline, mut others) = (
-            Instant::now() + patience.min(due),
+            Instant::now() + max_wait.min(due),
             OtherArchivers::new(&job.service),
         );
         loop {
@@ -67,7 +67,7 @@ impl Coverage {
             if coverage.end() >= Some(time) || Instant::now() >= deadline {
                 return Ok(coverage);
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 

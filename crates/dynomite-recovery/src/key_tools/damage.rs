@@ -18,7 +18,7 @@ use dynomite_protocol::database::Database;
 use dynomite_protocol::token::Token;
 use jiff::Timestamp;
 
-use super::coverage::{MILLISECOND, SEARCH_PATIENCE};
+use super::coverage::{MILLISECOND, UPLOAD_WAIT_TIMEOUT};
 use super::job::KeyJob;
 use super::log_scan::scan;
 
@@ -95,7 +95,7 @@ impl Damage {
             job,
             since,
             Some(until),
-            SEARCH_PATIENCE,
+            UPLOAD_WAIT_TIMEOUT,
             |group, time, write| {
                 let Some(mut write) = job.narrow(write).filter(|it| damage.is_mistake(it)) else {
                     return;

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use dynomite_sidecar::site::Site;
 
-const PATIENCE: Duration = Duration::from_mins(1);
+const ENGINE_TIMEOUT: Duration = Duration::from_mins(1);
 const ANSWER_MAX: u64 = 64 << 10;
 const AWAY: &str = "its engine does not answer, so try another --node";
 
@@ -63,7 +63,7 @@ impl EngineClient {
     }
 
     pub(super) async fn write(&mut self, bytes: &[u8]) -> Result<()> {
-        timeout(PATIENCE, self.0.write_all(bytes))
+        timeout(ENGINE_TIMEOUT, self.0.write_all(bytes))
             .await
             .context(AWAY)?
             .context(AWAY)
@@ -78,7 +78,10 @@ impl EngineClient {
                 .read_until(b'\n', &mut line)
                 .await
         };
-        timeout(PATIENCE, read).await.context(AWAY)?.context(AWAY)?;
+        timeout(ENGINE_TIMEOUT, read)
+            .await
+            .context(AWAY)?
+            .context(AWAY)?;
         Ok(String::from_utf8_lossy(line.strip_suffix(b"\r\n").context(AWAY)?).into_owned())
     }
 }

@@ -24,18 +24,18 @@ pub(super) struct Scanned {
 }
 
 /// Calls `visit` for each write from `since` to `until`, both inclusive. The writes of each token
-/// come in log order. If the archive does not reach `until` yet, the scan waits at most `patience`
+/// come in log order. If the archive does not reach `until` yet, the scan waits at most `max_wait`
 /// for the next uploads.
 pub(super) async fn scan(
     job: &KeyJob,
     since: Timestamp,
     until: Option<Timestamp>,
-    patience: Duration,
+    max_wait: Duration,
     mut visit: impl FnMut(Token, Timestamp, Write),
 ) -> Result<Scanned> {
     let now = Timestamp::from_millisecond(Timestamp::now().as_millisecond())?;
     let until = until.map_or(now, |it| it.min(now));
-    let coverage = Coverage::reaching(job, until, patience).await?;
+    let coverage = Coverage::reaching(job, until, max_wait).await?;
     let mut gaps = coverage.gaps(since, until);
     let parts = coverage.chains.iter().map(|(chain, head, _)| Part {
         chain,

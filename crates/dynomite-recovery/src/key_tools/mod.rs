@@ -43,7 +43,7 @@ const CALLERS_MAX: usize = 4;
 
 /// How long a caller waits for the previous request, which is enough for a cancelled request to
 /// stop. Also the backoff after a failed `accept`.
-const PAUSE: Duration = Duration::from_secs(1);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The lowest memory limit with which the sidecar accepts requests. A request uses up to about 64
 /// MiB, and a backup and the archiver may run at the same time.
@@ -82,7 +82,7 @@ async fn accept(
     );
     while let Ok(permit) = Arc::clone(&callers).acquire_owned().await {
         let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(BUSY_TIMEOUT).await;
             continue;
         };
         let (service, turn) = (Arc::clone(&service), Arc::clone(&turn));
@@ -106,7 +106,7 @@ async fn answer(
 ) -> Result<KeyAnswer> {
     let request: KeyRequest = serde_json::from_str(&caller.line().await?)
         .context("the request is not understood, so use the plugin of the operator's release")?;
-    let turn = tokio::time::timeout(PAUSE, turn.lock()).await.ok();
+    let turn = tokio::time::timeout(BUSY_TIMEOUT, turn.lock()).await.ok();
     let _turn = turn.context("it serves another request: wait, or try another --node")?;
     ensure!(
         memory_limit::own().is_none_or(|limit| limit >= MEMORY_NEEDED),

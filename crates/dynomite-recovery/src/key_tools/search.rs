@@ -4,7 +4,7 @@ use anyhow::Result;
 use dynomite_api::contract::{LoggedWrite, WriteList, WriteSearch};
 use dynomite_protocol::database::Database;
 
-use super::coverage::SEARCH_PATIENCE;
+use super::coverage::UPLOAD_WAIT_TIMEOUT;
 use super::damage::Damage;
 use super::job::{KeyJob, shown};
 use super::log_scan::scan;
@@ -19,7 +19,7 @@ pub(super) async fn list(job: &KeyJob, asked: &WriteSearch) -> Result<WriteList>
         job,
         asked.since,
         asked.until,
-        SEARCH_PATIENCE,
+        UPLOAD_WAIT_TIMEOUT,
         |group, time, write| {
             let Some(write) = job.narrow(write).filter(|it| damage.is_mistake(it)) else {
                 return;

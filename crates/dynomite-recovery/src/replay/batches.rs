@@ -29,7 +29,7 @@ const BATCH_BYTES: usize = 1 << 20;
 
 /// The longest span of log time in one batch, and thus the precision with which the time of a
 /// rejected write is reported.
-const BATCH_TIME: SignedDuration = SignedDuration::from_secs(10);
+const BATCH_WINDOW: SignedDuration = SignedDuration::from_secs(10);
 
 /// The range of log entries in a batch.
 #[derive(Clone, Copy)]
@@ -124,7 +124,7 @@ impl<'a> Batches<'a> {
 
     fn joins(&self, batch: Span, entry: Span) -> bool {
         entry.repairs_from.is_none()
-            && entry.time.duration_since(batch.time) <= BATCH_TIME
+            && entry.time.duration_since(batch.time) <= BATCH_WINDOW
             && self.repair_starts.range(..=entry.first).next_back() <= Some(&batch.last)
     }
 

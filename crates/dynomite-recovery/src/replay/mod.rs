@@ -43,11 +43,11 @@ use dynomite_sidecar::snapshot::upload::SnapshotUpload;
 use dynomite_sidecar::snapshot::{SnapshotService, backups_of, upload};
 use dynomite_sidecar::volume::bytes_below;
 
-const REPORT_EVERY: Duration = Duration::from_millis(500);
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A replay fails if it makes no progress for this long. There is no overall timeout, because a log
 /// can be of any length.
-const STALL: Duration = Duration::from_mins(30);
+const STALL_TIMEOUT: Duration = Duration::from_mins(30);
 
 pub(crate) struct Replay<'a> {
     scratch: &'a Scratch,
@@ -119,8 +119,8 @@ impl<'a> Replay<'a> {
                 + self.uploaded.load(Ordering::Relaxed)
         };
         let (mut before, mut changed_at) = (work(), Instant::now());
-        while changed_at.elapsed() < STALL {
-            tokio::time::sleep(REPORT_EVERY).await;
+        while changed_at.elapsed() < STALL_TIMEOUT {
+            tokio::time::sleep(REPORT_INTERVAL).await;
             let now = work();
             if now > before {
                 report.bytes += now - before;
@@ -131,7 +131,7 @@ impl<'a> Replay<'a> {
             // copy.
             before = now;
         }
-        let minutes = STALL.as_secs() / 60;
+        let minutes = STALL_TIMEOUT.as_secs() / 60;
         let message = format!(
             "the replay has made no progress for {minutes} minutes: read the logs of the scratch pod"
         );

@@ -8,7 +8,7 @@ use dynomite_protocol::store::lifted_limits::{BULK_LIMIT, QUERY_LIMIT};
 use dynomite_protocol::store::{Info, Release};
 use dynomite_snapshot::manifest::Snapshot;
 
-use crate::scratch::{LOOK, Scratch};
+use crate::scratch::{POLL_INTERVAL, Scratch};
 use dynomite_sidecar::job_failure::JobFailure;
 use dynomite_sidecar::snapshot::backups_of;
 use dynomite_sidecar::snapshot::staging::StagedFile;
@@ -30,7 +30,7 @@ const SETTINGS: [(&str, &str); 4] = [
 
 /// How long to wait for the launcher to report the store's exit. The store's connections close
 /// before that report arrives.
-const EXIT_DELAY: Duration = Duration::from_secs(1);
+const EXIT_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct Replica<'a> {
     scratch: &'a Scratch,
@@ -92,7 +92,7 @@ impl<'a> Replica<'a> {
     }
 
     async fn lost(&self) -> JobFailure {
-        let ended = tokio::time::timeout(EXIT_DELAY, self.scratch.store_ended()).await;
+        let ended = tokio::time::timeout(EXIT_REPORT_TIMEOUT, self.scratch.store_ended()).await;
         let message = "the scratch store has dropped its link during the replay: its log says why";
         ended.unwrap_or_else(|_| JobFailure::retryable("StreamBroke", message))
     }
@@ -115,7 +115,7 @@ impl<'a> Replica<'a> {
     /// flushed keys count as used memory until they are freed.
     pub(super) async fn state(&self) -> Result<StoreBefore, JobFailure> {
         while Info::parse(&self.info("memory").await?).number("lazyfree_pending_objects") > 0 {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(state_before(&Info::parse(&self.info("default").await?)))
     }

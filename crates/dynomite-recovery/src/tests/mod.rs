@@ -8,4 +8,4 @@ mod matrix;
 mod replay;
 mod scratch_load;
 
-use dynomite_sidecar::fixture::bench::{self, PATIENCE, entry};
+use dynomite_sidecar::fixture::bench::{self, TEST_TIMEOUT, entry};

@@ -20,7 +20,7 @@ use jiff::Timestamp;
 
 use super::bench::{self, BACKUP, Bench};
 use super::scratch_load::{ScratchPod, refusal};
-use super::{PATIENCE, entry};
+use super::{TEST_TIMEOUT, entry};
 use crate::chain_reader::{ChainReader, Start};
 
 /// Entry `n` has the timestamp `PAST + n`. The base snapshot includes entry 1.
@@ -383,7 +383,7 @@ async fn until(holds: impl Fn() -> bool) {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, wait)
+    tokio::time::timeout(TEST_TIMEOUT, wait)
         .await
         .expect("it happens");
 }

@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
 use super::bench::{self, Bench, KEYS};
-use super::{PATIENCE, entry};
+use super::{TEST_TIMEOUT, entry};
 use dynomite_sidecar::certificates::Certificates;
 use dynomite_sidecar::copy_stream::Gate;
 use dynomite_sidecar::driver_channels::{INPUT_QUEUE, ProcessName};
@@ -147,7 +147,7 @@ impl ScratchPod {
         let place = bench.server.place();
         let request = BucketRequest { place, action };
         let asked = Arc::clone(&self.snapshots).answer_request(request);
-        let answered = tokio::time::timeout(PATIENCE, asked).await;
+        let answered = tokio::time::timeout(TEST_TIMEOUT, asked).await;
         answered.expect("it ends")
     }
 }
@@ -180,7 +180,7 @@ async fn a_store_loads_what_was_stored_and_what_was_changed_is_found() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, over)
+    tokio::time::timeout(TEST_TIMEOUT, over)
         .await
         .expect("it expires");
     let keys = entry.counts().total();

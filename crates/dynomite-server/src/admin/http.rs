@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use crate::admin::routes::{AdminAnswer, AdminRequest};
 use crate::driver_event::{DriverEvent, EventSender};
-use crate::limits::{ACCEPT_PAUSE, ADMIN_TIMEOUT, MAX_ADMIN_BODY};
+use crate::limits::{ACCEPT_BACKOFF, ADMIN_TIMEOUT, MAX_ADMIN_BODY};
 use crate::listener::Listener;
 
 /// Serves one request per connection, as Netflix's engine does. Only a health check may reuse its
@@ -28,7 +28,7 @@ pub(crate) async fn serve(listener: Listener, events: EventSender) {
             Ok((stream, _)) => stream,
             Err(error) => {
                 tracing::warn!(%error, "the admin port cannot accept a connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
         };

@@ -6,7 +6,7 @@ use dynomite_protocol::topology::Rack;
 use serde_json::{Value, json};
 
 use crate::admin::routes::pretty;
-use crate::limits::{MAX_UNREACHED, UNREACHED_AFTER};
+use crate::limits::{MAX_UNREACHED, UNREACHABLE_THRESHOLD};
 
 /// The address to show for this node, from the environment variables that Netflix's engine reads.
 pub(crate) fn advertised_address() -> Option<String> {
@@ -63,7 +63,7 @@ pub(super) fn unreached(report: &Report<'_>, now: Now) -> Value {
         } else {
             &link.trouble
         };
-        (elsewhere && away >= UNREACHED_AFTER).then(|| {
+        (elsewhere && away >= UNREACHABLE_THRESHOLD).then(|| {
             json!({
                 "datacenter": peer.datacenter,
                 "rack": peer.rack,

@@ -21,7 +21,7 @@ use super::connection::{Connection, Party, Transport};
 use super::connections::ConnectionKey;
 use crate::access_file::{Access, AccessReport, DoorRules, Refusals, has_expired};
 use crate::driver_event::{DriverEvent, HandshakeEnd};
-use crate::limits::{COMPLAINT_INTERVAL, HANDSHAKE_TIMEOUT, MOVE_TO_TLS};
+use crate::limits::{COMPLAINT_INTERVAL, HANDSHAKE_TIMEOUT, MOVE_TO_TLS_GRACE_PERIOD};
 use crate::listener;
 use crate::socket::Socket;
 use crate::tls_handshake::{self, NO_TLS_ALERT, Offer, Port, QUESTION, TLS_BEGINS};
@@ -408,7 +408,7 @@ impl Driver {
                 }
                 // Allow a grace period: a client that has sent nothing yet may be about to start
                 // TLS, and a peer may be about to move its link to TLS.
-                _ => self.doors.end_unless_allowed(key, MOVE_TO_TLS),
+                _ => self.doors.end_unless_allowed(key, MOVE_TO_TLS_GRACE_PERIOD),
             }
         }
         self.review_clear_links();

@@ -13,7 +13,7 @@ use slotmap::{Key as _, KeyData, SecondaryMap, SlotMap};
 
 use super::connection::Connection;
 use super::transfer::{Arrival, Reading, Writing};
-use crate::limits::LINGER;
+use crate::limits::LINGER_TIMEOUT;
 use crate::socket::Socket;
 
 slotmap::new_key_type! {
@@ -124,7 +124,8 @@ impl Connections {
             return;
         };
         connection.linger();
-        self.lingering.push_back((Instant::now() + LINGER, key));
+        self.lingering
+            .push_back((Instant::now() + LINGER_TIMEOUT, key));
         self.queue_read(key);
     }
 

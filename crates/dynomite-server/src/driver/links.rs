@@ -13,7 +13,7 @@ use super::connection::{Connection, Party, Transport};
 use super::{Driver, dialer};
 use crate::access_file::PeerKeys;
 use crate::driver_event::{ClearLinkTo, DriverEvent, LinkFailure};
-use crate::limits::{TLS_RETRY_MAX, TLS_RETRY_MIN};
+use crate::limits::{MAX_TLS_BACKOFF, MIN_TLS_BACKOFF};
 use crate::socket::Socket;
 use crate::tls_handshake::{HandshakeError, Port};
 
@@ -62,7 +62,7 @@ impl Links {
     pub(super) fn try_tls_soon(&mut self) {
         let now = Instant::now();
         for link in self.clear.values_mut() {
-            (link.try_at, link.wait) = (now, TLS_RETRY_MIN);
+            (link.try_at, link.wait) = (now, MIN_TLS_BACKOFF);
         }
     }
 
@@ -154,8 +154,8 @@ impl Driver {
         if self.add_link(id, attempt, connection) {
             let link = ClearLink {
                 endpoint,
-                try_at: Instant::now() + TLS_RETRY_MIN,
-                wait: TLS_RETRY_MIN,
+                try_at: Instant::now() + MIN_TLS_BACKOFF,
+                wait: MIN_TLS_BACKOFF,
                 is_trying: false,
             };
             self.links.clear.insert((id, attempt.0), link);
@@ -213,7 +213,7 @@ impl Driver {
             if !link.is_trying && link.try_at <= now {
                 link.is_trying = true;
                 link.try_at = now + link.wait;
-                link.wait = doubled(link.wait, 1, TLS_RETRY_MAX);
+                link.wait = doubled(link.wait, 1, MAX_TLS_BACKOFF);
                 due.push((*id, Attempt(*attempt), link.endpoint.clone()));
             }
         }

@@ -8,7 +8,7 @@ use super::store_activity::StoreActivity;
 use crate::thread_count::processor_time;
 
 /// The store's CPU time has a resolution of 10 ms, so one second gives a resolution of 1%.
-const PERIOD: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The CPU times at the last reading.
 pub(super) struct ProcessorMeter {
@@ -29,7 +29,7 @@ impl ProcessorMeter {
     /// Returns a reading once in each period.
     pub(super) fn read(&mut self, now: Instant, store: &StoreActivity) -> Option<ProcessorUse> {
         let passed = now.duration_since(self.at);
-        if passed < PERIOD {
+        if passed < SAMPLE_INTERVAL {
             return None;
         }
         let last = std::mem::replace(self, Self::new(now, store.processor_time()));

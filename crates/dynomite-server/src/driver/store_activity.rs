@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use dynomite_protocol::config::Endpoint;
 use dynomite_protocol::store::main_thread::{
-    MAX_STAT, ROUNDING, STAT_SOCKET, ThreadSample, process_stat_path, stat_path,
+    MAX_STAT, ROUNDING_MARGIN, STAT_SOCKET, ThreadSample, process_stat_path, stat_path,
 };
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 use tokio::runtime::Handle;
@@ -27,9 +27,9 @@ use crate::socket::{AsyncSocket, Socket};
 
 /// An older sample is ignored, because it is from an earlier period in which the store was
 /// unresponsive.
-const SAMPLE_KEPT: Duration = Duration::from_secs(1);
+const MAX_SAMPLE_AGE: Duration = Duration::from_secs(1);
 
-const SEARCH_PAUSE: Duration = Duration::from_secs(1);
+const SEARCH_BACKOFF: Duration = Duration::from_secs(1);
 
 struct StatFiles {
     main_thread: File,
@@ -77,7 +77,7 @@ impl StoreActivity {
         };
         self.last.replace((sample, now)).is_some_and(|(last, at)| {
             let age = now.duration_since(at);
-            age < SAMPLE_KEPT && sample.has_worked_since(last, age)
+            age < MAX_SAMPLE_AGE && sample.has_worked_since(last, age)
         })
     }
 }
@@ -107,7 +107,7 @@ async fn search(store: Endpoint, found: Arc<OnceLock<StatFiles>>) {
             }
             Err(error) => tracing::debug!(%error, "cannot ask the store for its pid"),
         }
-        tokio::time::sleep(SEARCH_PAUSE).await;
+        tokio::time::sleep(SEARCH_BACKOFF).await;
     }
 }
 
@@ -154,8 +154,8 @@ async fn stat_by_pid(store: &Endpoint) -> io::Result<Option<StatFiles>> {
     let (before, info, after) = (sample(thread), info(&store).await?, sample(thread));
     let is_same = match (before, processor_time(&info), after) {
         (Some(before), Some(reported), Some(after)) => {
-            let least = before.processor_time().saturating_sub(ROUNDING);
-            (least..=after.processor_time() + ROUNDING).contains(&reported)
+            let least = before.processor_time().saturating_sub(ROUNDING_MARGIN);
+            (least..=after.processor_time() + ROUNDING_MARGIN).contains(&reported)
         }
         _ => false,
     };

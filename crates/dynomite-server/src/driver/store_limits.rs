@@ -66,7 +66,7 @@ pub(super) async fn watch(endpoint: Endpoint, polls: Polls, events: EventSender)
         if let Err(error) = watch_connection(&endpoint, &polls, &events).await {
             tracing::trace!(%error, "cannot ask the store for its limits");
         }
-        tokio::time::sleep(dynomite_engine::limits::STORE_RETRY).await;
+        tokio::time::sleep(dynomite_engine::limits::STORE_RECONNECT_DELAY).await;
     }
 }
 

@@ -23,7 +23,7 @@ use super::connections::ConnectionKey;
 use super::sleepers::Sleepers;
 use super::ticks::Ticks;
 use super::transfer::{Reading, Writing};
-use crate::limits::{BULK_READ_BYTES, EVENTS_PER_TURN, LEAST_SHARE, SPIN, TICK_SLACK};
+use crate::limits::{BULK_READ_BYTES, EVENTS_PER_TURN, LEAST_SHARE, MAX_TICK_DELAY, SPIN_TIMEOUT};
 use crate::thread_count::ThreadCount;
 
 pub(super) fn serve(driver: Driver, poll: Poll, count: ThreadCount) -> io::Result<()> {
@@ -144,7 +144,7 @@ fn lock_soon<T>(mutex: &Mutex<T>) -> Option<MutexGuard<'_, T>> {
             Err(TryLockError::Poisoned(_)) => return None,
             Err(TryLockError::WouldBlock) => std::hint::spin_loop(),
         }
-        if first_miss.get_or_insert_with(Instant::now).elapsed() >= SPIN {
+        if first_miss.get_or_insert_with(Instant::now).elapsed() >= SPIN_TIMEOUT {
             return mutex.lock().ok();
         }
     }
@@ -278,7 +278,7 @@ impl<'a> Worker<'a> {
         // thread is blocked in the poll.
         let postpones = state.has_one_thread() && engine.may_postpone_tick();
         let slack =
-            TICK_SLACK * u32::from(engine.expects_heartbeat()) + TICK * u32::from(postpones);
+            MAX_TICK_DELAY * u32::from(engine.expects_heartbeat()) + TICK * u32::from(postpones);
         let mut wait = (state.ticks.next + slack).saturating_duration_since(Instant::now());
         wait = wait.min(state.driver.deferral().unwrap_or(wait));
         if has_work || state.driver.listeners.have_callers() {

@@ -5,11 +5,11 @@
 
 use std::time::{Duration, Instant};
 
-use dynomite_engine::limits::{POSTPONED_TICK_KEPT, TICK};
+use dynomite_engine::limits::{MAX_POSTPONED_TICK_AGE, TICK};
 
 /// The tick after a postponed tick may happen this much early, so that it stays aligned with the
 /// leader's heartbeat.
-const EARLY: Duration = Duration::from_millis(10);
+const EARLY_TICK_MARGIN: Duration = Duration::from_millis(10);
 
 pub(super) struct Ticks {
     pub(super) next: Instant,
@@ -58,10 +58,10 @@ impl Ticks {
     /// Whether to run a tick now that the thread has deliberately slept through. The later ticks
     /// keep their schedule.
     pub(super) fn take_postponed(&mut self, now: Instant) -> bool {
-        let is_due = (self.next..self.next + POSTPONED_TICK_KEPT).contains(&now);
+        let is_due = (self.next..self.next + MAX_POSTPONED_TICK_AGE).contains(&now);
         if is_due {
             self.next += TICK;
-            if self.next <= now + EARLY {
+            if self.next <= now + EARLY_TICK_MARGIN {
                 self.next = now;
             }
         }

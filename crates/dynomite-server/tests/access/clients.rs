@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use dynomite_protocol::access::{AccessFile, ClientTls};
-use dynomite_rig::{Authority, Connection, PATIENCE, eventually};
+use dynomite_rig::{Authority, Connection, WAIT_TIMEOUT, eventually};
 use rcgen::{BasicConstraints, ExtendedKeyUsagePurpose, IsCa};
 use rustls::version::TLS12;
 
@@ -167,7 +167,7 @@ fn stalled_handshakes_delay_nobody_and_are_ended() {
     let member = Member::alone(Some(&serving(ca.issue("ring").for_clients(true))));
     let begin = |first: &[u8]| {
         let mut stream = TcpStream::connect(member.clients).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         stream.write_all(first).unwrap();
         stream
     };

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use dynomite_protocol::access::AccessFile;
-use dynomite_rig::{Dir, Node, NodeConfig, PATIENCE, TOKEN, eventually};
+use dynomite_rig::{Dir, Node, NodeConfig, TOKEN, WAIT_TIMEOUT, eventually};
 
 use crate::engine;
 use crate::fake_store::FakeStore;
@@ -41,7 +41,7 @@ impl Member {
             config
         };
         let node = config.start(engine().command());
-        node.set_timeout(PATIENCE / 2);
+        node.set_timeout(WAIT_TIMEOUT / 2);
         node.wait_for_store();
         Self { node, store, dir }
     }

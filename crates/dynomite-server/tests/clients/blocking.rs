@@ -13,7 +13,7 @@ use crate::clients::grid::{BOTH_KINDS, Grid};
 
 /// The limit for a wake-up. A client that waits longer may have been served by the engine's
 /// periodic retry instead.
-pub const WAKE_UP: Duration = Duration::from_secs(4);
+pub const WAKE_UP_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How often the stores have executed a command.
 pub fn calls(grid: &Grid, command: &str) -> usize {
@@ -163,7 +163,7 @@ fn changes_that_a_store_does_not_report_wake_consumers_too() {
             let (got, waited) = (consumer.answer(), start.elapsed());
             assert!(got.contains(answer), "{request}: {got}");
             assert!(
-                (Duration::from_millis(at_least)..WAKE_UP).contains(&waited),
+                (Duration::from_millis(at_least)..WAKE_UP_TIMEOUT).contains(&waited),
                 "{request}: {waited:?}"
             );
         }

@@ -7,7 +7,9 @@ use std::path::Path;
 use dynomite_protocol::access::AccessFile;
 use dynomite_protocol::acl::password_hash;
 use dynomite_protocol::order::OrderRole;
-use dynomite_rig::{Connection, Node, PATIENCE, Ring, Shape, Store, digest, eventually, stores};
+use dynomite_rig::{
+    Connection, Node, Ring, Shape, Store, WAIT_TIMEOUT, digest, eventually, stores,
+};
 
 use crate::{FLUSH, engine};
 
@@ -35,7 +37,7 @@ impl Grid {
         let settings = format!(
             "{FLUSH}  hash_tag: \"{{}}\"\n  read_consistency: dc_{level}\n  write_consistency: dc_{level}\n"
         );
-        let shape = Shape::new(racks, &TOKENS[..per_rack]).with_timeout(PATIENCE / 8);
+        let shape = Shape::new(racks, &TOKENS[..per_rack]).with_timeout(WAIT_TIMEOUT / 8);
         let shape = if racks > 1 { shape } else { shape.classical() };
         let ring = Ring::start(&engine(), program, shape.with_settings(settings.leak()));
         ring.wait_until_serving();

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 /// The requests of a case are sent in this many pipelines, called *beats*. Short TTLs expire
 /// between two beats.
 pub(crate) const BEATS: usize = 3;
-pub(super) const SHORT_LIFETIME: Duration = Duration::from_millis(30);
+pub(super) const SHORT_TTL: Duration = Duration::from_millis(30);
 /// A placeholder for the time at which a short TTL expires.
 pub(super) const SOON: &str = "<soon>";
 /// Placeholders for the keys.
@@ -98,7 +98,7 @@ impl Case {
 
     /// The requests of one beat. They begin and end in database 0.
     pub(super) fn requests(&self, beat: usize, keys: &[String; 3]) -> Vec<Vec<Vec<u8>>> {
-        let soon = SystemTime::UNIX_EPOCH.elapsed().unwrap() + SHORT_LIFETIME;
+        let soon = SystemTime::UNIX_EPOCH.elapsed().unwrap() + SHORT_TTL;
         let bind = |word: &String| match KEYS.iter().position(|it| word.starts_with(it)) {
             Some(at) => word.replace(KEYS[at], &keys[at]).into_bytes(),
             None if word == SOON => soon.as_millis().to_string().into_bytes(),

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use dynomite_rig::{Connection, Engine, Reply, Ring, Shape, eventually, stores};
 use rustix::process::Signal;
 
-use super::case::{BEATS, Case, SHORT_LIFETIME};
+use super::case::{BEATS, Case, SHORT_TTL};
 use super::view::View;
 use crate::order::closed_connections;
 use crate::order::restarts::{resume_alone, wait_for_file};
@@ -158,7 +158,7 @@ impl Round<'_> {
         self.ring.node(followers[0]).signal(Signal::STOP);
         for beat in 0..BEATS {
             self.send(leader, beat)?;
-            std::thread::sleep(SHORT_LIFETIME + SHORT_LIFETIME / 10);
+            std::thread::sleep(SHORT_TTL + SHORT_TTL / 10);
             if beat == 0 && disturbance == Disturbance::Snapshot {
                 self.rewrite_files(followers[1]);
             }

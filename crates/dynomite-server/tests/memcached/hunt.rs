@@ -2,7 +2,7 @@
 //! until short TTLs have expired, and then becomes the decider (the replica that executes writes
 //! first).
 
-use dynomite_rig::{PATIENCE, Ring, eventually, stores};
+use dynomite_rig::{Ring, WAIT_TIMEOUT, eventually, stores};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::{Config, RngSeed, TestRunner};
@@ -14,7 +14,7 @@ use super::{await_peers, client_of, shape, start_as, store_of};
 
 const CASES: usize = 100;
 /// A short TTL, in seconds. memcached's clock has a resolution of one second.
-const SHORT: u32 = 2;
+const SHORT_TTL_SECONDS: u32 = 2;
 
 /// Requests for the keys `k0` and `k1`. Each is sent before the takeover (0) or after it (1).
 type Case = Vec<(usize, String)>;
@@ -25,7 +25,7 @@ fn cases_of(seed: u64) -> Vec<Case> {
         for key in 2..8 {
             request = request.replace(&format!(" k{key}"), &format!(" k{}", key % 2));
         }
-        let lifetime = if is_short { SHORT } else { 9000 };
+        let lifetime = if is_short { SHORT_TTL_SECONDS } else { 9000 };
         (beat, request.replace(" 9000", &format!(" {lifetime}")))
     });
     let mut runner = TestRunner::new(Config {
@@ -61,7 +61,7 @@ fn items(store: &mut Client, index: usize) -> String {
 fn outlast(ring: &Ring, client: &mut Client, nodes: &[usize]) {
     for (request, is_there) in [
         ("set timer 0 0 0\r\n", true),
-        (&format!("touch timer {}", SHORT + 2), false),
+        (&format!("touch timer {}", SHORT_TTL_SECONDS + 2), false),
     ] {
         client.ask(request);
         for &node in nodes {
@@ -75,7 +75,7 @@ fn outlast(ring: &Ring, client: &mut Client, nodes: &[usize]) {
 
 /// The cases that differ, each with its first difference.
 fn run(cases: &[Case]) -> Vec<(Case, String)> {
-    let ring = start_as(shape(3, 1).with_timeout(PATIENCE / 2)).unwrap();
+    let ring = start_as(shape(3, 1).with_timeout(WAIT_TIMEOUT / 2)).unwrap();
     let bare = ring.bare_store(&stores::memcached().unwrap(), "bare");
     let (mut client, mut bare) = (client_of(&ring, 2), Client(bare.client()));
     let mut differences = vec![None; cases.len()];

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 
 use dynomite_protocol::access::AccessFile;
 use dynomite_rig::{
-    Addresses, Authority, Dir, Engine, Node, NodeConfig, PATIENCE, PEER, Store, eventually, stores,
+    Addresses, Authority, Dir, Engine, Node, NodeConfig, PEER, Store, WAIT_TIMEOUT, eventually,
+    stores,
 };
 use rsa::PrivateKey;
 use rsa::pkcs1::{EncodeRsaPrivateKey as _, LineEnding};
@@ -88,7 +89,7 @@ impl Site {
             token: place.token,
             addresses,
             // Large values take long on a busy machine.
-            timeout: PATIENCE / 2,
+            timeout: WAIT_TIMEOUT / 2,
             ..NodeConfig::new(&self.dir, &name, place.rack, extra)
         };
         if self.has_provider {

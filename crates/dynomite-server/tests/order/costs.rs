@@ -48,9 +48,9 @@ fn an_idle_client_takes_little_memory() {
 
 #[test]
 fn a_request_at_a_follower_takes_one_round_trip_between_racks() {
-    const HOP: Duration = Duration::from_millis(100);
+    const HOP_LATENCY: Duration = Duration::from_millis(100);
     let _alone = alone();
-    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM.delayed(HOP)) else {
+    let Some(ring) = start_ring(Shape::THREE_AT_QUORUM.delayed(HOP_LATENCY)) else {
         return;
     };
     let follower = ring.racks_without(ring.leader())[0];
@@ -63,9 +63,9 @@ fn a_request_at_a_follower_takes_one_round_trip_between_racks() {
                     start.elapsed()
                 });
                 times.sort();
-                assert!(times[4] < 3 * HOP + HOP / 2, "{times:?}");
+                assert!(times[4] < 3 * HOP_LATENCY + HOP_LATENCY / 2, "{times:?}");
             });
-            std::thread::sleep(HOP / 3);
+            std::thread::sleep(HOP_LATENCY / 3);
         }
     });
 }

@@ -10,7 +10,7 @@ use super::trial::{ALL, Random, Trial, try_ask};
 
 const FAULTS_PER_SEED: usize = 2;
 /// A node that stays ready with a failing volume must have served its client within this time.
-const SERVED_WITHIN: Duration = Duration::from_secs(20);
+const SERVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
@@ -113,7 +113,7 @@ fn serves_or_leaves(trial: &mut Trial, node: usize) {
     let (address, begun) = (trial.ring.node(node).site().clients(), Instant::now());
     trial.ring.wait_until("the node serves or leaves", |ring| {
         assert!(
-            begun.elapsed() < SERVED_WITHIN,
+            begun.elapsed() < SERVE_TIMEOUT,
             "node {node} is ready, and answers nobody"
         );
         let write = |mut client| try_ask(&mut client, &["SET", "probe", "1"]);

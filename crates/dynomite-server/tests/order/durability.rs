@@ -14,8 +14,8 @@ use crate::is_long;
 const LEADER: usize = 0;
 const FOLLOWER: usize = 1;
 /// A sidecar restarts a store that hangs for this long.
-const RESTART: Duration = Duration::from_mins(1);
-const STALL: Duration = Duration::from_secs(3);
+const HUNG_STORE_TIMEOUT: Duration = Duration::from_mins(1);
+const STALL_DURATION: Duration = Duration::from_secs(3);
 
 /// The stores for a test. Kvrocks is included in long runs, and with `is_for_kvrocks` in short runs
 /// too.
@@ -188,10 +188,10 @@ fn costs_one_replica(fault: DiskFault) {
             trial.recovers_with(&others);
             if fault == DiskFault::Stall {
                 assert!(
-                    begun.elapsed() < RESTART,
+                    begun.elapsed() < HUNG_STORE_TIMEOUT,
                     "only the restart of its store has replaced the replica"
                 );
-                thread::sleep(STALL.saturating_sub(begun.elapsed()));
+                thread::sleep(STALL_DURATION.saturating_sub(begun.elapsed()));
             }
             trial.disk(node).mend();
             trial.recovers_with(&ALL);

@@ -11,10 +11,10 @@ use dynomite_rig::{Connection, Datacenters, Reply, Ring, Shape, eventually, stor
 use crate::order::start_datacenters;
 
 pub const APP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/applications/app");
-const DELAY: Duration = Duration::from_millis(2);
+const LINK_LATENCY: Duration = Duration::from_millis(2);
 
 fn start(shape: Shape) -> Option<Datacenters> {
-    Some(start_datacenters(&stores::first()?, shape, DELAY))
+    Some(start_datacenters(&stores::first()?, shape, LINK_LATENCY))
 }
 
 /// A reply flattened into space-separated text.
@@ -88,7 +88,7 @@ fn every_kind_of_command_works_before_and_after_a_switchover() {
     let pairs = programs.iter().cycle().zip(shapes.into_iter().cycle());
     for (program, shape) in pairs.take(rounds) {
         println!("{}", program.display());
-        let mut both = start_datacenters(program, shape, DELAY);
+        let mut both = start_datacenters(program, shape, LINK_LATENCY);
         use_every_kind_of_command(&both);
         both.switch_over();
         use_every_kind_of_command(&both);

@@ -18,7 +18,7 @@ use crate::order::{start_ring, start_ring_with};
 
 /// The interval between increments of the counting clients, which must leave the CPUs to the heavy
 /// requests.
-const PACE: Duration = Duration::from_millis(5);
+const INCREMENT_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Runs `work` while a client at each of these racks increments a counter, which must never fail.
 /// Returns the longest latency of those clients.
@@ -38,7 +38,7 @@ pub fn beside_counters(ring: &Ring, racks: &[usize], work: impl FnOnce()) -> Dur
                     if is_last {
                         return longest;
                     }
-                    thread::sleep(PACE);
+                    thread::sleep(INCREMENT_INTERVAL);
                 }
             })
         };

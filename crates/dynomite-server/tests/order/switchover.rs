@@ -8,12 +8,12 @@ use dynomite_rig::{Load, Ring, Shape, Writes, eventually, stores};
 use crate::order::{start_datacenters, start_ring_with};
 
 const RATE: u32 = 300;
-const TIME: Duration = Duration::from_millis(200);
+const LOAD_DURATION: Duration = Duration::from_millis(200);
 
 /// No write of the load may fail.
 pub fn write_steadily(ring: &Ring, writes: Writes) {
     let load = Load::of(ring, RATE, writes);
-    thread::sleep(TIME);
+    thread::sleep(LOAD_DURATION);
     load.finish();
 }
 
@@ -43,7 +43,7 @@ fn no_write_fails_on_either_side_or_during_a_switchover() {
     let loads = [&both.home, &both.following].map(|ring| Load::of(ring, RATE / 2, Writes::Sets));
     for _ in 0..2 {
         both.switch_over();
-        thread::sleep(TIME / 8);
+        thread::sleep(LOAD_DURATION / 8);
     }
     drop(loads.map(Load::finish));
     both.wait_until_equal();

@@ -15,7 +15,7 @@ use crate::PROGRAM;
 
 pub(super) const ALL: [usize; 3] = [0, 1, 2];
 const READ: &[&str] = &["LRANGE", "list", "0", "-1"];
-const WRITE_PAUSE: Duration = Duration::from_millis(50);
+const WRITE_INTERVAL: Duration = Duration::from_millis(50);
 
 type Acknowledged = Mutex<BTreeSet<String>>;
 
@@ -321,6 +321,6 @@ fn write_items(address: SocketAddr, load: u32, acknowledged: &Weak<Acknowledged>
             Some(acknowledged) => acknowledged.lock().unwrap().extend([item]),
             None => client = None,
         }
-        thread::sleep(WRITE_PAUSE);
+        thread::sleep(WRITE_INTERVAL);
     }
 }

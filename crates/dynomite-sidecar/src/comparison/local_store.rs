@@ -41,7 +41,7 @@ const KEY_MAX: usize = 1024;
 
 /// Keys that expire sooner (milliseconds) are skipped: a replica may have deleted them already, and
 /// a repair would come too late.
-const FLEETING_MS: i64 = 30_000;
+const MIN_TTL_MS: i64 = 30_000;
 
 #[derive(Debug)]
 pub(super) struct LocalStore {
@@ -311,7 +311,7 @@ fn by_database(keys: &[Key]) -> impl Iterator<Item = &[Key]> {
 
 fn vote_for_value(digest: String, detail: ValueDetail, expiry: i64, now: i64) -> KeyVote {
     let expires_at = (expiry >= 0).then_some(expiry);
-    if expires_at.is_some_and(|at| at < now.saturating_add(FLEETING_MS)) {
+    if expires_at.is_some_and(|at| at < now.saturating_add(MIN_TTL_MS)) {
         return KeyVote::Unknown;
     }
     KeyVote::Value {

@@ -37,7 +37,7 @@ use dynomite_api::contract::{
     CompareReport, CompareRound, CompareTally, Key, KeyVote, NodeDesired, NodeReport, OrderRole,
     ProofKind, Term,
 };
-use dynomite_lifecycle::{SETTLE, settle_time};
+use dynomite_lifecycle::{SETTLE_DELAY, settle_time};
 use dynomite_protocol::hidden::without_value;
 use dynomite_protocol::store::{Ability, StoreKind};
 use jiff::Timestamp;
@@ -52,7 +52,7 @@ use crate::store::StoreError;
 use key_watch::KeyWatch;
 use local_store::LocalStore;
 use replicas::Replicas;
-use round::LONGEST_REST;
+use round::MAX_STEP_DELAY;
 
 /// Compares this node with the other replicas of its token.
 #[derive(Debug)]
@@ -65,7 +65,7 @@ pub struct Comparer {
     /// The lock lets only one request at a time reach the store.
     own: tokio::sync::Mutex<Option<LocalStore>>,
     settle: Duration,
-    longest_rest: Duration,
+    max_step_delay: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -172,8 +172,8 @@ impl Comparer {
             state: Mutex::default(),
             kind: OnceLock::new(),
             own: tokio::sync::Mutex::default(),
-            settle: SETTLE,
-            longest_rest: LONGEST_REST,
+            settle: SETTLE_DELAY,
+            max_step_delay: MAX_STEP_DELAY,
         }
     }
 

@@ -15,14 +15,14 @@ use dynomite_lifecycle::{
 
 use super::key_watch::KeyWatch;
 use super::replicas::Replicas;
-use super::round::REST_LEAST;
+use super::round::MIN_STEP_DELAY;
 use super::{Assignment, CompareError, Comparer, rewrites_keys};
 use crate::engine_rest;
 
 /// How many times a replica is asked to repair the same keys.
 const REPAIR_TRIES: u32 = 3;
 
-const REPAIR_PAUSE: Duration = Duration::from_secs(1);
+const REPAIR_BACKOFF: Duration = Duration::from_secs(1);
 
 /// How many times a difference must be seen again before the node requests a full copy. A
 /// frequently written key, such as a lock, may show the same difference a few times by chance.
@@ -65,7 +65,7 @@ impl Comparer {
                     if repairs.left == 0 || !rewrites_keys(self.kind()) {
                         break;
                     }
-                    tokio::time::sleep(REPAIR_PAUSE).await;
+                    tokio::time::sleep(REPAIR_BACKOFF).await;
                     let repaired = repairs.repaired;
                     repairs = self.repair_at(replicas, at, keys).await;
                     repairs.repaired += repaired;
@@ -75,7 +75,7 @@ impl Comparer {
                 }
                 round.count_repairs(repairs.repaired, repairs.left);
                 self.tell(round);
-                tokio::time::sleep(REST_LEAST).await;
+                tokio::time::sleep(MIN_STEP_DELAY).await;
             }
         }
         Ok(())
@@ -240,7 +240,7 @@ impl Comparer {
             ) {
                 return Ok(());
             }
-            tokio::time::sleep(REST_LEAST).await;
+            tokio::time::sleep(MIN_STEP_DELAY).await;
         }
         watch.confirm().await?;
         self.state().outvoted = replicas.proof_since;

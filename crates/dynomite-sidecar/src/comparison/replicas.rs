@@ -16,7 +16,7 @@ use crate::driver_channels::ReplicationAsk;
 use crate::peer_client::CompareLink;
 
 /// The delay after reading one piece of a large key, as a multiple of the time that the read took.
-const PIECE_REST: u32 = 3;
+const PIECE_DELAY_FACTOR: u32 = 3;
 
 /// The total weight (size) of values that even a slow replica can check in one second.
 const WEIGHT_PER_SECOND: u64 = 128 << 10;
@@ -145,8 +145,8 @@ impl<'a> Replicas<'a> {
             };
             resumes = true;
             if self.in_pieces && more.len() < rest.len() {
-                let pause = began.elapsed() * PIECE_REST;
-                tokio::time::sleep(pause.min(self.comparer.longest_rest)).await;
+                let pause = began.elapsed() * PIECE_DELAY_FACTOR;
+                tokio::time::sleep(pause.min(self.comparer.max_step_delay)).await;
             } else if more.is_empty() || more.len() > rest.len() {
                 let message = format!("node {} sent the wrong number of votes", self.links[at].0);
                 return Err(broken("AnswerUnreadable", message));

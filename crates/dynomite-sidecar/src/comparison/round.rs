@@ -11,22 +11,22 @@ use super::{Assignment, Comparer, local_store};
 
 /// After each step, the comparison sleeps this many times as long as the step took. So it keeps the
 /// store and the sidecar busy for only a tenth of the time.
-const REST: u32 = 9;
+const STEP_DELAY_FACTOR: u32 = 9;
 
-pub(super) const REST_LEAST: Duration = Duration::from_millis(5);
+pub(super) const MIN_STEP_DELAY: Duration = Duration::from_millis(5);
 
 /// How long the other replicas may take to receive the order for the round.
-const MEETING: Duration = Duration::from_secs(30);
+const ORDER_ARRIVAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Interval between checks whether a replica has received the order.
-const MEETING_LOOK: Duration = Duration::from_millis(200);
+const ORDER_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Keys that are rechecked in one batch.
 const SECOND_LOOKS: usize = 64;
 
 /// The longest delay between two steps. A very slow step has spent its time waiting, not working,
 /// so it needs no proportional delay.
-pub(super) const LONGEST_REST: Duration = Duration::from_secs(1);
+pub(super) const MAX_STEP_DELAY: Duration = Duration::from_secs(1);
 
 impl Comparer {
     pub(super) async fn lead(&self, work: &Assignment, term: Option<Term>) -> Result<(), Broken> {
@@ -68,7 +68,8 @@ impl Comparer {
                 if cursor == "0" {
                     break;
                 }
-                let rest = (step.elapsed() * REST).clamp(REST_LEAST, self.longest_rest);
+                let rest =
+                    (step.elapsed() * STEP_DELAY_FACTOR).clamp(MIN_STEP_DELAY, self.max_step_delay);
                 tokio::time::sleep(rest).await;
             }
         }
@@ -150,7 +151,7 @@ impl Comparer {
             for (key, votes) in keys.iter().zip(votes) {
                 round.second(key, votes);
             }
-            tokio::time::sleep(REST_LEAST).await;
+            tokio::time::sleep(MIN_STEP_DELAY).await;
         }
     }
 }
@@ -160,7 +161,7 @@ impl Comparer {
 /// Databases 1 to 15 are compared only if every replica supports them.
 pub(super) async fn meet(replicas: &mut Replicas<'_>, work: &Assignment) -> Result<bool, Broken> {
     let (mut read_pieces, mut all_databases) = (true, work.has_databases);
-    let deadline = Instant::now() + MEETING;
+    let deadline = Instant::now() + ORDER_ARRIVAL_TIMEOUT;
     for at in 0..replicas.count() {
         while replicas.own != Some(at) {
             match replicas.keys(at, "0".to_owned()).await {
@@ -170,7 +171,7 @@ pub(super) async fn meet(replicas: &mut Replicas<'_>, work: &Assignment) -> Resu
                     break;
                 }
                 Err(broken) if Instant::now() >= deadline => return Err(broken),
-                Err(_) => tokio::time::sleep(MEETING_LOOK).await,
+                Err(_) => tokio::time::sleep(ORDER_POLL_INTERVAL).await,
             }
         }
     }

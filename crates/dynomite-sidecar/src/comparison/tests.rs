@@ -26,8 +26,8 @@ use crate::secure_port;
 use crate::secure_port::tests::Authority;
 use crate::snapshot::SnapshotService;
 
-const PATIENCE: Duration = Duration::from_mins(2);
-const SETTLE: Duration = Duration::from_millis(400);
+const TEST_TIMEOUT: Duration = Duration::from_mins(2);
+const SETTLE_DELAY: Duration = Duration::from_millis(400);
 
 /// Settings for encodings that no store uses by default for small values.
 const OTHER_ENCODINGS: [&str; 8] = [
@@ -97,7 +97,7 @@ impl<S> TestReplicas<S> {
     }
 
     async fn ended(&self, round: u64) -> CompareRound {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
             let last = self.0[0].comparer.state().last.clone();
             if let Some(last) = last.filter(|last| last.round == round)
@@ -191,8 +191,8 @@ impl<S> Replica<S> {
         let credentials = Certificates::watch(path.to_owned());
         let client = PeerClient::new(credentials.clone());
         let comparer = Arc::new(Comparer {
-            settle: SETTLE,
-            longest_rest: round::REST_LEAST,
+            settle: SETTLE_DELAY,
+            max_step_delay: round::MIN_STEP_DELAY,
             ..Comparer::new(Arc::clone(&site), client)
         });
         tokio::spawn(Arc::clone(&comparer).attend(shown.clone()));

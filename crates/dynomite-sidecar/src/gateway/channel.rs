@@ -19,11 +19,11 @@ const BUFFER: usize = 1 << WINDOW_LOG;
 const LEVEL: i32 = 1;
 /// Timeout for a channel that carries no data. The engines disconnect after half this time, but the
 /// sidecar would not notice that while it is blocked in a write.
-const SILENCE: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Opens this node's end of a channel to `datacenter`.
 pub(crate) async fn to_engine(feed: SocketAddr, datacenter: &str) -> io::Result<TcpStream> {
-    let mut engine = timeout(SILENCE, TcpStream::connect(feed)).await??;
+    let mut engine = timeout(IDLE_TIMEOUT, TcpStream::connect(feed)).await??;
     engine.set_nodelay(true)?;
     engine
         .write_all(&[&[CHANNEL_MARK], datacenter.as_bytes(), b"\n"].concat())
@@ -68,12 +68,12 @@ async fn expand(
     let mut decoder = Decoder::new()?;
     decoder.set_parameter(DParameter::WindowLogMax(WINDOW_LOG))?;
     let (mut packed, mut plain) = (Vec::with_capacity(BUFFER), vec![0; BUFFER]);
-    while let Ok(1..) = timeout(SILENCE, remote.read_buf(&mut packed)).await? {
+    while let Ok(1..) = timeout(IDLE_TIMEOUT, remote.read_buf(&mut packed)).await? {
         let mut rest = packed.as_slice();
         loop {
             let step = decoder.run_on_buffers(rest, &mut plain)?;
             rest = &rest[step.bytes_read..];
-            timeout(SILENCE, engine.write_all(&plain[..step.bytes_written])).await??;
+            timeout(IDLE_TIMEOUT, engine.write_all(&plain[..step.bytes_written])).await??;
             // If the output buffer was filled, the decoder may have more output.
             if rest.is_empty() && step.bytes_written < plain.len() {
                 break;

@@ -17,9 +17,9 @@ use crate::peer_client::PeerClient;
 
 /// The minimum interval between the starts of two connection attempts. A channel that was open for
 /// longer is reconnected at once.
-const REDIAL: Duration = Duration::from_secs(1);
+const REDIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time between two checks that a linked ring still accepts new connections.
-const TRUST_CHECK: Duration = Duration::from_secs(5);
+const TRUST_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 struct LinkErrors {
@@ -107,7 +107,7 @@ impl Dialer {
     /// the next reconnect.
     async fn check_trust(self, client: PeerClient, link: DatacenterLink) {
         loop {
-            tokio::time::sleep(TRUST_CHECK).await;
+            tokio::time::sleep(TRUST_CHECK_INTERVAL).await;
             let mut error = client.distrust(&link).await;
             if error.is_some() {
                 // Check twice: a pod that is shutting down closes the connection in the same way,
@@ -123,7 +123,7 @@ impl Dialer {
 
     async fn redial(self, client: PeerClient, datacenter: String, index: usize) {
         loop {
-            let next = Instant::now() + REDIAL;
+            let next = Instant::now() + REDIAL_INTERVAL;
             let error = self.carry(&client, &datacenter, index).await;
             self.note(&datacenter, index, Some(error));
             tokio::time::sleep_until(next).await;

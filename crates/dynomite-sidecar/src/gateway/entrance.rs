@@ -28,7 +28,7 @@ const HELLO_LIMIT: usize = 16 * 1024;
 /// Buffer size for each direction of a relay, in bytes.
 const RELAY_BUFFER: usize = 32 * 1024;
 /// Idle time after which the kernel sends TCP keepalive probes.
-const KEEPALIVE: Duration = Duration::from_secs(30);
+const KEEPALIVE_DELAY: Duration = Duration::from_secs(30);
 
 /// Accepts or relays the connections of the mutual-TLS port. Clones share the limit on relays.
 #[derive(Clone, Debug)]
@@ -142,7 +142,7 @@ async fn read_hello(stream: &mut TcpStream) -> anyhow::Result<(Accepted, Vec<u8>
 }
 
 fn keep_alive(stream: &TcpStream) -> io::Result<()> {
-    SockRef::from(stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))
+    SockRef::from(stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_DELAY))
 }
 
 /// Copies both ways until either end closes. So a caller that the replica has rejected cannot keep

@@ -13,7 +13,7 @@ use super::messages::{Command, Lines, Message, encode};
 use crate::driver_channels::Input;
 
 /// Interval between attempts to connect.
-const RETRY: Duration = Duration::from_millis(100);
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How many commands may queue while the launcher is not reading.
 const COMMAND_QUEUE: usize = 16;
@@ -85,7 +85,7 @@ impl Reconnector {
             if self.inputs.is_closed() || (orders.is_closed() && orders.is_empty()) {
                 return;
             }
-            crate::rhythm::wait(RETRY).await;
+            crate::rhythm::wait(RECONNECT_INTERVAL).await;
         }
     }
 

@@ -29,7 +29,7 @@ const BEFORE_DATA: [&str; 3] = [". batches: 0x", ". batch: 0x", "write batch 0x"
 
 /// How long to wait for the output pipe to close after the program has exited. A child of the
 /// program may keep the pipe open for ever.
-const LAST_WORDS: Duration = Duration::from_millis(500);
+const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The exit status of a Rust program after a panic.
 const PANIC: i32 = 101;
@@ -104,7 +104,7 @@ impl ProgramOutput {
         let (tail, changed) = &*self.tail;
         let tail = tail.lock().unwrap_or_else(PoisonError::into_inner);
         let (tail, _) = changed
-            .wait_timeout_while(tail, LAST_WORDS, |tail| !tail.ended)
+            .wait_timeout_while(tail, OUTPUT_DRAIN_TIMEOUT, |tail| !tail.ended)
             .unwrap_or_else(PoisonError::into_inner);
         explanation(&tail.lines, exit)
     }

@@ -2,9 +2,9 @@
 //!
 //! | the unresponsive sidecar | counts as hung |
 //! |---|---|
-//! | sleeps, or is stopped | after [`PATIENCE`] checks, and twice as many after each kill |
-//! | waits for a disk, or is starting | after [`LONGEST_PATIENCE`] checks |
-//! | runs, or waits for a CPU | after it has used [`PROCESSOR_LIMIT`] of CPU time |
+//! | sleeps, or is stopped | after [`MISSED_CHECKS_THRESHOLD`] checks, and twice as many after each kill |
+//! | waits for a disk, or is starting | after [`MAX_MISSED_CHECKS`] checks |
+//! | runs, or waits for a CPU | after it has used [`CPU_TIME_THRESHOLD`] of CPU time |
 //!
 //! The limits count checks instead of elapsed time. If the whole machine freezes, the checks stop
 //! along with the heartbeats, so the sidecar is not blamed.
@@ -21,20 +21,20 @@ use super::thread_stat::stat_field;
 
 /// Time from a heartbeat request to the first check for the reply. That check also sends the next
 /// request.
-pub(super) const BEAT: Duration = Duration::from_millis(200);
+pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval between further checks while a heartbeat is overdue.
-const RECHECK: Duration = Duration::from_millis(100);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How many checks an idle sidecar may miss. These checks plus a restart take less time than a
 /// probe's timeout.
-pub(super) const PATIENCE: u32 = 8;
-pub(super) const LONGEST_PATIENCE: u32 = 300;
+pub(super) const MISSED_CHECKS_THRESHOLD: u32 = 8;
+pub(super) const MAX_MISSED_CHECKS: u32 = 300;
 /// After this many heartbeats, which take a minute, the limit that earlier kills have raised is
 /// reset.
 const STEADY_BEATS: u32 = 300;
 /// No step of a sidecar needs this much CPU time, so a sidecar that uses it without a heartbeat is
 /// in an endless loop.
-const PROCESSOR_LIMIT: Duration = Duration::from_secs(3);
+const CPU_TIME_THRESHOLD: Duration = Duration::from_secs(3);
 
 /// What the sidecar's process is doing while it misses its heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,15 +79,15 @@ struct Silence {
 
 /// The heartbeat of one run of the sidecar.
 pub(super) struct Heartbeat {
-    patience: u32,
+    allowed_misses: u32,
     beats: u32,
     silence: Silence,
 }
 
 impl Heartbeat {
-    pub(super) fn new(patience: u32) -> Self {
+    pub(super) fn new(allowed_misses: u32) -> Self {
         Self {
-            patience,
+            allowed_misses,
             beats: 0,
             silence: Silence::default(),
         }
@@ -104,7 +104,7 @@ impl Heartbeat {
         let (report, hung) = oneshot::channel();
         std::thread::Builder::new().spawn(move || {
             while !report.is_closed() {
-                let mut beats = [0; LONGEST_PATIENCE as usize];
+                let mut beats = [0; MAX_MISSED_CHECKS as usize];
                 let has_beaten = stream.read(&mut beats).is_ok_and(|read| read > 0);
                 if has_beaten {
                     self.beat();
@@ -115,10 +115,14 @@ impl Heartbeat {
                 // would then look runnable. If the socket is full, the sidecar has enough requests
                 // to read.
                 let _ = stream.write(&[0]);
-                std::thread::sleep(if has_beaten { BEAT } else { RECHECK });
+                std::thread::sleep(if has_beaten {
+                    HEARTBEAT_INTERVAL
+                } else {
+                    RECHECK_INTERVAL
+                });
             }
             // The receiver is dropped if the sidecar has already exited.
-            let _ = report.send(self.next_patience());
+            let _ = report.send(self.next_allowed_misses());
         })?;
         Ok(hung)
     }
@@ -127,7 +131,7 @@ impl Heartbeat {
         self.silence = Silence::default();
         self.beats = self.beats.saturating_add(1);
         if self.beats >= STEADY_BEATS {
-            self.patience = PATIENCE;
+            self.allowed_misses = MISSED_CHECKS_THRESHOLD;
         }
     }
 
@@ -136,26 +140,26 @@ impl Heartbeat {
         let silence = &mut self.silence;
         match activity {
             Activity::Runnable(used) => {
-                used >= *silence.first_processor_time.get_or_insert(used) + PROCESSOR_LIMIT
+                used >= *silence.first_processor_time.get_or_insert(used) + CPU_TIME_THRESHOLD
             }
             Activity::AwaitsDisk => {
                 silence.awaiting_disk += 1;
-                silence.awaiting_disk >= LONGEST_PATIENCE
+                silence.awaiting_disk >= MAX_MISSED_CHECKS
             }
             Activity::Idle => {
                 silence.idle += 1;
                 let limit = if self.beats == 0 {
-                    LONGEST_PATIENCE
+                    MAX_MISSED_CHECKS
                 } else {
-                    self.patience
+                    self.allowed_misses
                 };
                 silence.idle >= limit
             }
         }
     }
 
-    fn next_patience(&self) -> u32 {
-        (2 * self.patience).min(LONGEST_PATIENCE)
+    fn next_allowed_misses(&self) -> u32 {
+        (2 * self.allowed_misses).min(MAX_MISSED_CHECKS)
     }
 }
 
@@ -171,17 +175,23 @@ mod tests {
 
     #[test]
     fn a_starved_sidecar_is_spared_and_a_hung_sidecar_is_not() {
-        let mut heartbeat = Heartbeat::new(PATIENCE);
+        let mut heartbeat = Heartbeat::new(MISSED_CHECKS_THRESHOLD);
         let starting = hung_at(&mut heartbeat, |_| Activity::Idle);
-        assert_eq!(starting, Some(LONGEST_PATIENCE));
+        assert_eq!(starting, Some(MAX_MISSED_CHECKS));
         let mut after_beat = |activity: fn(u32) -> Activity| {
             heartbeat.beat();
             hung_at(&mut heartbeat, activity)
         };
-        assert_eq!(after_beat(|_| Activity::Idle), Some(PATIENCE));
-        assert_eq!(after_beat(|_| Activity::AwaitsDisk), Some(LONGEST_PATIENCE));
         assert_eq!(
-            after_beat(|check| Activity::Runnable(RECHECK * check)),
+            after_beat(|_| Activity::Idle),
+            Some(MISSED_CHECKS_THRESHOLD)
+        );
+        assert_eq!(
+            after_beat(|_| Activity::AwaitsDisk),
+            Some(MAX_MISSED_CHECKS)
+        );
+        assert_eq!(
+            after_beat(|check| Activity::Runnable(RECHECK_INTERVAL * check)),
             Some(31)
         );
         assert_eq!(
@@ -192,16 +202,19 @@ mod tests {
 
     #[test]
     fn patience_grows_with_each_kill_until_a_sidecar_is_steady() {
-        let mut heartbeat = Heartbeat::new(PATIENCE);
+        let mut heartbeat = Heartbeat::new(MISSED_CHECKS_THRESHOLD);
         for expected in [8, 16, 32, 64, 128, 256, 300, 300] {
             heartbeat.beat();
             assert_eq!(hung_at(&mut heartbeat, |_| Activity::Idle), Some(expected));
-            heartbeat = Heartbeat::new(heartbeat.next_patience());
+            heartbeat = Heartbeat::new(heartbeat.next_allowed_misses());
         }
         for _ in 0..STEADY_BEATS {
             heartbeat.beat();
         }
-        assert_eq!(hung_at(&mut heartbeat, |_| Activity::Idle), Some(PATIENCE));
+        assert_eq!(
+            hung_at(&mut heartbeat, |_| Activity::Idle),
+            Some(MISSED_CHECKS_THRESHOLD)
+        );
     }
 
     #[test]

@@ -14,7 +14,7 @@
 //!
 //! SIGTERM to the launcher (`Terminate`) sets *terminating*. The launcher then starts nothing, and
 //! keeps its program running until the sidecar orders the stop. This wait, the *hold*, also ends
-//! when no sidecar has been connected for [`ORPHAN_AFTER`], or when the container's grace period is
+//! when no sidecar has been connected for [`ORPHAN_TIMEOUT`], or when the container's grace period is
 //! over.
 
 use std::time::Duration;
@@ -23,11 +23,11 @@ use super::messages::{Command, Message, Running, Status};
 
 /// How long a terminating launcher waits for a sidecar that is not connected. It is longer than a
 /// crashed sidecar needs to restart, and far shorter than a pod's grace period.
-pub(super) const ORPHAN_AFTER: Duration = Duration::from_secs(5);
+pub(super) const ORPHAN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The minimum time between SIGTERM and SIGKILL when the launcher stops a program without a command
 /// from the sidecar.
-pub(super) const KILL_AFTER: Duration = Duration::from_secs(10);
+pub(super) const MIN_KILL_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Event {
@@ -139,7 +139,7 @@ impl Machine {
         if self.sidecars > 0 {
             return Some(grace_ends);
         }
-        Some(grace_ends.min(self.alone_since.max(since) + ORPHAN_AFTER))
+        Some(grace_ends.min(self.alone_since.max(since) + ORPHAN_TIMEOUT))
     }
 
     pub(super) fn handle(&mut self, now: Duration, event: Event) -> Vec<Effect> {
@@ -244,7 +244,7 @@ impl Machine {
             State::Running(_) => {
                 // A slow store may need the whole grace period to save its data.
                 let grace_ends = self.terminating_since.unwrap_or(now) + self.grace;
-                self.stop(grace_ends.max(now + KILL_AFTER))
+                self.stop(grace_ends.max(now + MIN_KILL_DELAY))
             }
             State::Stopping { running, kill_at } => {
                 // Send SIGKILL only once, since no process survives it.
@@ -259,7 +259,7 @@ impl Machine {
 mod tests {
     use super::*;
 
-    const GRACE: Duration = Duration::from_secs(25);
+    const GRACE_PERIOD: Duration = Duration::from_secs(25);
 
     fn at(seconds: u64) -> Duration {
         Duration::from_secs(seconds)
@@ -270,7 +270,7 @@ mod tests {
     }
 
     fn running() -> Machine {
-        let mut machine = Machine::new(at(0), GRACE, 0, String::new());
+        let mut machine = Machine::new(at(0), GRACE_PERIOD, 0, String::new());
         machine.handle(at(0), Event::Connected);
         assert_eq!(
             machine.handle(at(0), Event::Command(Command::Start)),
@@ -286,7 +286,7 @@ mod tests {
 
     #[test]
     fn it_boots_holding_and_starts_when_told() {
-        let mut machine = Machine::new(at(0), GRACE, 3, "killed".into());
+        let mut machine = Machine::new(at(0), GRACE_PERIOD, 3, "killed".into());
         assert_eq!(machine.status().running, None);
         assert_eq!(machine.deadline(), None);
         assert_eq!(
@@ -417,7 +417,7 @@ mod tests {
 
     #[test]
     fn a_holding_launcher_ends_at_once() {
-        let mut machine = Machine::new(at(0), GRACE, 0, String::new());
+        let mut machine = Machine::new(at(0), GRACE_PERIOD, 0, String::new());
         assert_eq!(
             machine.handle(at(1), Event::Terminate),
             [Effect::Push(Message::Terminating), Effect::Exit]
@@ -426,7 +426,7 @@ mod tests {
 
     #[test]
     fn a_program_that_cannot_start_is_an_exit() {
-        let mut machine = Machine::new(at(0), GRACE, 0, String::new());
+        let mut machine = Machine::new(at(0), GRACE_PERIOD, 0, String::new());
         machine.handle(at(0), Event::Command(Command::Start));
         let effects = machine.handle(
             at(0),

@@ -16,7 +16,7 @@ use super::messages::encode;
 use super::thread_stat::{serving_thread, stat_field};
 use crate::rhythm;
 
-const INTERVAL: Duration = Duration::from_secs(5);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A program with more major page faults per second than this is thrashing.
 const FAULTS_PER_SECOND: u64 = 50;
@@ -89,7 +89,7 @@ impl ShortageMeter {
     /// The timer for [`Self::publish`]. If the launcher was starved of CPU, the missed ticks are
     /// not made up.
     pub(super) fn timer() -> Interval {
-        let mut timer = tokio::time::interval(INTERVAL);
+        let mut timer = tokio::time::interval(SAMPLE_INTERVAL);
         timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         timer
     }
@@ -133,7 +133,7 @@ pub async fn attend(sockets: PathBuf, events: mpsc::Sender<Event>) {
                 let _ = events.send(Event::Shortage(container, shortage)).await;
             }
         }
-        rhythm::wait(INTERVAL).await;
+        rhythm::wait(SAMPLE_INTERVAL).await;
     }
 }
 
@@ -161,7 +161,7 @@ mod tests {
                     ..CgroupCounters::default()
                 },
             };
-            let found = reading.shortage_since(Reading::default(), INTERVAL);
+            let found = reading.shortage_since(Reading::default(), SAMPLE_INTERVAL);
             assert_eq!(found, expected, "{reading:?}");
         }
     }
@@ -171,7 +171,7 @@ mod tests {
         for (memory_stall, expected) in [(50_000, None), (4_000_000, Some(Shortage::Memory))] {
             let mut reading = Reading::default();
             (reading.cgroup.memory_throttles, reading.cgroup.memory_stall) = (90, memory_stall);
-            let found = reading.shortage_since(Reading::default(), INTERVAL);
+            let found = reading.shortage_since(Reading::default(), SAMPLE_INTERVAL);
             assert_eq!(found, expected);
         }
     }

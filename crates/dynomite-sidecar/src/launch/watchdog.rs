@@ -31,7 +31,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::heartbeat::{Heartbeat, LONGEST_PATIENCE, PATIENCE};
+use super::heartbeat::{Heartbeat, MAX_MISSED_CHECKS, MISSED_CHECKS_THRESHOLD};
 use super::shortage::ShortageMeter;
 use super::{SIDECAR, prepare, process};
 use crate::driver_channels::SidecarView;
@@ -39,15 +39,15 @@ use crate::http;
 use crate::site::sockets_dir;
 
 /// A driver that has not updated its view for this long counts as hung.
-const DRIVER_LIMIT: Duration = Duration::from_secs(30);
+const DRIVER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The initial backoff before a restart. It doubles up to [`LONGEST_PAUSE`], which is shorter than
+/// The initial backoff before a restart. It doubles up to [`MAX_RESTART_BACKOFF`], which is shorter than
 /// the interval between two readiness probes.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const MIN_RESTART_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_RESTART_BACKOFF: Duration = Duration::from_secs(1);
 
 /// A sidecar that ran this long is not in a crash loop, so the backoff resets.
-const STEADY_AFTER: Duration = Duration::from_secs(10);
+const STEADY_THRESHOLD: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(
     run_dir: &Path,
@@ -77,9 +77,9 @@ async fn supervise(
     mut children: Signal,
     mut ends: process::EndSignals,
 ) -> anyhow::Result<ExitCode> {
-    let mut pause = Duration::ZERO;
+    let mut restart_backoff = Duration::ZERO;
     let mut terminating = false;
-    let mut patience = PATIENCE;
+    let mut allowed_misses = MISSED_CHECKS_THRESHOLD;
     let mut news = None;
     let mut looks = ShortageMeter::timer();
     loop {
@@ -88,10 +88,10 @@ async fn supervise(
         let args = [args, news.as_slice()].concat();
         let pid = process::spawn(program, &args, &ALLOCATOR, stdin, stdout)
             .with_context(|| format!("cannot start {}", program.display()))?;
-        let mut hung = Heartbeat::new(patience)
+        let mut hung = Heartbeat::new(allowed_misses)
             .watch(beats, pid)
             .context("cannot watch the sidecar")?;
-        let mut next_patience = None;
+        let mut next_allowed_misses = None;
         let exit = loop {
             tokio::select! {
                 _ = children.recv() => if let Some(exit) = process::reap(Some(pid)) {
@@ -100,7 +100,7 @@ async fn supervise(
                 Ok(longer) = &mut hung, if !hung.is_terminated() => {
                     tracing::error!(pid, "the sidecar hangs and is killed");
                     process::kill(pid);
-                    next_patience = Some(longer);
+                    next_allowed_misses = Some(longer);
                 },
                 _ = looks.tick() => meter.publish(Some(pid)),
                 () = ends.next() => {
@@ -112,26 +112,26 @@ async fn supervise(
         if terminating {
             return Ok(ExitCode::from(exit.code()));
         }
-        let how = exit.words(next_patience.is_some(), meter.end_run());
+        let how = exit.words(next_allowed_misses.is_some(), meter.end_run());
         tracing::warn!(%how, "the sidecar exited and is restarted");
         news = how
             .ends_with(MEMORY_EXHAUSTED)
             .then(|| OsString::from("--after-out-of-memory"));
-        patience = next_patience.unwrap_or(PATIENCE);
-        pause = next_pause(pause, begun.elapsed());
+        allowed_misses = next_allowed_misses.unwrap_or(MISSED_CHECKS_THRESHOLD);
+        restart_backoff = next_backoff(restart_backoff, begun.elapsed());
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(restart_backoff) => {}
             () = ends.next() => return Ok(ExitCode::from(exit.code())),
         }
     }
 }
 
 /// The next restart backoff, given the previous backoff `last` and how long the sidecar `ran`.
-fn next_pause(last: Duration, ran: Duration) -> Duration {
-    if ran >= STEADY_AFTER {
+fn next_backoff(last: Duration, ran: Duration) -> Duration {
+    if ran >= STEADY_THRESHOLD {
         return Duration::ZERO;
     }
-    doubled(last, 1, LONGEST_PAUSE).max(FIRST_PAUSE)
+    doubled(last, 1, MAX_RESTART_BACKOFF).max(MIN_RESTART_BACKOFF)
 }
 
 /// Holds the plain port's listener across restarts of the sidecar.
@@ -175,13 +175,13 @@ pub(crate) fn heart() -> io::Result<tokio::net::UnixStream> {
 /// Answers the launcher's heartbeat requests for as long as the driver keeps updating its view.
 pub(crate) async fn beat(mut heart: tokio::net::UnixStream, view: watch::Receiver<SidecarView>) {
     let mut shown = (view.borrow().report.at, Instant::now());
-    let mut requests = [0; LONGEST_PATIENCE as usize];
+    let mut requests = [0; MAX_MISSED_CHECKS as usize];
     while let Ok(1..) = heart.read(&mut requests).await {
         let at = view.borrow().report.at;
         if at != shown.0 {
             shown = (at, Instant::now());
         }
-        if view.has_changed().is_ok() && shown.1.elapsed() < DRIVER_LIMIT {
+        if view.has_changed().is_ok() && shown.1.elapsed() < DRIVER_TIMEOUT {
             // If the socket is full, the launcher has enough heartbeats to read.
             let _ = heart.try_write(&[0]);
         }
@@ -194,18 +194,21 @@ mod tests {
 
     use super::*;
     use crate::fixture;
-    use crate::launch::heartbeat::BEAT;
+    use crate::launch::heartbeat::HEARTBEAT_INTERVAL;
 
     #[test]
     fn pauses_grow_to_a_second_and_reset() {
-        let mut pause = Duration::ZERO;
+        let mut restart_backoff = Duration::ZERO;
         for _ in 0..10 {
-            let next = next_pause(pause, Duration::ZERO);
-            assert!(next > pause || next == LONGEST_PAUSE);
-            pause = next;
+            let next = next_backoff(restart_backoff, Duration::ZERO);
+            assert!(next > restart_backoff || next == MAX_RESTART_BACKOFF);
+            restart_backoff = next;
         }
-        assert_eq!(pause, LONGEST_PAUSE);
-        assert_eq!(next_pause(pause, STEADY_AFTER), Duration::ZERO);
+        assert_eq!(restart_backoff, MAX_RESTART_BACKOFF);
+        assert_eq!(
+            next_backoff(restart_backoff, STEADY_THRESHOLD),
+            Duration::ZERO
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -221,12 +224,12 @@ mod tests {
             // Sleep twice, because tokio's paused clock can jump ahead before the runtime has
             // noticed the request.
             for _ in 0..2 {
-                tokio::time::sleep(BEAT).await;
+                tokio::time::sleep(HEARTBEAT_INTERVAL).await;
             }
             (&here).read(&mut [0; 64]).unwrap_or_default()
         };
         assert_eq!(beats().await, 1);
-        tokio::time::sleep(DRIVER_LIMIT).await;
+        tokio::time::sleep(DRIVER_TIMEOUT).await;
         assert_eq!(beats().await, 0);
         view.send_modify(|view| view.report.at += Duration::from_secs(1));
         assert_eq!(beats().await, 1);

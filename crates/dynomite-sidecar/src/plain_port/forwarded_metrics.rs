@@ -12,15 +12,15 @@ use crate::engine_rest;
 use crate::store::Store;
 
 /// Timeout for engine and store; shorter than a scraper's timeout.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The prefix of our engine's metrics. Other lines are dropped: another engine may answer anything.
 const ENGINE: &str = "dynomite_engine_";
 
 /// Appends the metrics of engine and store to a page.
 pub(super) async fn add_to(page: &mut String, admin: SocketAddr, store: &dyn Store, socket: &Path) {
-    let engine = tokio::time::timeout(PATIENCE, engine_rest::get(admin, "/metrics"));
-    let store = tokio::time::timeout(PATIENCE, store.metrics(socket));
+    let engine = tokio::time::timeout(SCRAPE_TIMEOUT, engine_rest::get(admin, "/metrics"));
+    let store = tokio::time::timeout(SCRAPE_TIMEOUT, store.metrics(socket));
     let (engine, store) = tokio::join!(engine, store);
     if let Ok(Ok(theirs)) = engine {
         pass_on(page, &String::from_utf8_lossy(&theirs));

@@ -37,10 +37,10 @@ use resolver::Resolver;
 
 /// How long a restarted sidecar delays a "not ready" answer, because the node may have been ready
 /// all along. This plus the time to detect a hung sidecar is less than the probe's timeout.
-const TAKE_UP: Duration = Duration::from_millis(900);
+const TAKEOVER_GRACE_PERIOD: Duration = Duration::from_millis(900);
 /// The additional delay of a "not ready" answer if the node has a proof, and the restarted sidecar
 /// is slow to confirm that the node serves.
-const SLOW_TAKE_UP: Duration = Duration::from_secs(3);
+const SLOW_TAKEOVER_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PlainRoute {
@@ -90,7 +90,7 @@ impl PlainServer {
             address: site.address,
             site,
             resolver: Resolver::spawn(view.clone()),
-            taken_up: Instant::now() + TAKE_UP,
+            taken_up: Instant::now() + TAKEOVER_GRACE_PERIOD,
             view,
             inputs,
             traffic,
@@ -180,7 +180,8 @@ impl PlainServer {
             // The result is ignored, because the caller reads the view again to build its response.
             let _ = tokio::time::timeout_at(self.taken_up, ready).await;
             let decided = view.wait_for(|view| view.ready || !is_opening(&view.report));
-            let _ = tokio::time::timeout_at(self.taken_up + SLOW_TAKE_UP, decided).await;
+            let _ =
+                tokio::time::timeout_at(self.taken_up + SLOW_TAKEOVER_GRACE_PERIOD, decided).await;
         }
     }
 

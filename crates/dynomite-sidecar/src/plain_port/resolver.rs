@@ -14,11 +14,11 @@ use crate::driver_channels::SidecarView;
 
 /// How long after the operator's last call its addresses are preferred over DNS. This covers
 /// several reconciliations, and a pod's new address arrives in a new document within one.
-const OPERATOR_FRESH: Duration = Duration::from_secs(30);
+const OPERATOR_ADDRESS_TTL: Duration = Duration::from_secs(30);
 
 /// Interval between two rounds of DNS lookups, and so roughly the age of the addresses in an
 /// engine's seeds.
-const EVERY: Duration = Duration::from_secs(1);
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Limit on concurrent DNS lookups. Each lookup occupies a thread.
 const LOOKUPS: usize = 4;
@@ -29,7 +29,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Whether the operator's addresses are recent enough to be preferred.
 pub(super) fn is_operator_fresh(view: &SidecarView) -> bool {
     view.operator_heard_at
-        .is_some_and(|at| at.elapsed() < OPERATOR_FRESH)
+        .is_some_and(|at| at.elapsed() < OPERATOR_ADDRESS_TTL)
 }
 
 /// The peers as seeds for the engine, in the document's order.
@@ -79,7 +79,7 @@ impl Resolver {
             while let Some(known) = known.upgrade() {
                 round(&view, &known).await;
                 drop(known);
-                crate::rhythm::wait(EVERY).await;
+                crate::rhythm::wait(LOOKUP_INTERVAL).await;
             }
         });
         resolver

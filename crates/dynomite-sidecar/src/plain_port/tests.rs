@@ -144,17 +144,21 @@ async fn a_new_sidecar_delays_not_ready_while_it_takes_over_the_node() {
         "only readiness is kept waiting"
     );
     let becomes_ready = async {
-        tokio::time::sleep(TAKE_UP / 3).await;
+        tokio::time::sleep(TAKEOVER_GRACE_PERIOD / 3).await;
         node.view.send_modify(|view| view.ready = true);
     };
     tokio::join!(node.server.take_up("/readyz"), becomes_ready);
-    assert_eq!(begun.elapsed(), TAKE_UP / 3);
+    assert_eq!(begun.elapsed(), TAKEOVER_GRACE_PERIOD / 3);
     assert_eq!(node.ask("GET", "/readyz", HERE).await.0, 200);
     node.view.send_modify(|view| view.ready = false);
     node.server.take_up("/readyz").await;
-    assert_eq!(begun.elapsed(), TAKE_UP, "and that not for long");
+    assert_eq!(
+        begun.elapsed(),
+        TAKEOVER_GRACE_PERIOD,
+        "and that not for long"
+    );
     node.server.take_up("/readyz").await;
-    assert_eq!(begun.elapsed(), TAKE_UP, "and once");
+    assert_eq!(begun.elapsed(), TAKEOVER_GRACE_PERIOD, "and once");
 }
 
 #[tokio::test(start_paused = true)]
@@ -167,7 +171,10 @@ async fn a_slow_sidecar_gets_longer_to_take_over_a_node_with_a_proof() {
     });
     let begun = Instant::now();
     node.server.take_up("/readyz").await;
-    assert_eq!(begun.elapsed(), TAKE_UP + SLOW_TAKE_UP);
+    assert_eq!(
+        begun.elapsed(),
+        TAKEOVER_GRACE_PERIOD + SLOW_TAKEOVER_GRACE_PERIOD
+    );
 }
 
 /// A fake engine that accepts connections and responds with `page`, or never responds.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rustix::fs::{StatVfs, statvfs};
 use tokio::sync::Semaphore;
 
-const PATIENCE: Duration = Duration::from_secs(1);
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Allows one measurement at a time. If a network volume hangs, it then blocks only one thread, and
 /// not one thread per scrape.
@@ -14,7 +14,7 @@ static MEASURING: Semaphore = Semaphore::const_new(1);
 
 /// The metrics, unless the volume cannot be measured in time.
 pub(super) async fn text(directory: PathBuf) -> Option<String> {
-    let volume = tokio::time::timeout(PATIENCE, measure(directory))
+    let volume = tokio::time::timeout(MEASURE_TIMEOUT, measure(directory))
         .await
         .ok()??;
     let gauge = |name: &str, help: &str, blocks: u64| {

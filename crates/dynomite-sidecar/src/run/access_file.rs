@@ -18,7 +18,7 @@ use crate::site::Site;
 
 /// How long the engine keeps presenting its previous certificate after the CA has changed. Each
 /// peer gets the new CA from its own kubelet, which can take up to two minutes.
-const PEERS_LEARN: Duration = Duration::from_mins(3);
+const CA_PROPAGATION_DELAY: Duration = Duration::from_mins(3);
 
 /// Keeps the engine's access files in sync with the node's desired document and certificates.
 #[derive(Debug, Default)]
@@ -46,7 +46,9 @@ impl AccessFiles {
                 && known.as_ref().map(Arc::as_ptr) == identity.as_ref().map(Arc::as_ptr)
         });
         let waits_since = self.shown.as_ref().and_then(|(_, since)| *since);
-        if is_known && waits_since.is_none_or(|since| now.duration_since(since) < PEERS_LEARN) {
+        if is_known
+            && waits_since.is_none_or(|since| now.duration_since(since) < CA_PROPAGATION_DELAY)
+        {
             return Ok(());
         }
         self.sources = None;
@@ -118,7 +120,8 @@ impl AccessFiles {
             .next()
             .unwrap_or_default();
         let follows_earlier = newest.authorities.find(earlier).is_some_and(|at| at > 0);
-        if !follows_earlier || now.duration_since(*since.get_or_insert(now)) >= PEERS_LEARN {
+        if !follows_earlier || now.duration_since(*since.get_or_insert(now)) >= CA_PROPAGATION_DELAY
+        {
             (*shown, *since) = (Arc::clone(newest), None);
         }
         Arc::clone(shown)
@@ -174,9 +177,9 @@ mod tests {
             (Duration::ZERO, identity("first", "old"), "first"),
             (Duration::ZERO, identity("renewed", "old"), "renewed"),
             (Duration::ZERO, Arc::clone(&second), "renewed"),
-            (PEERS_LEARN / 2, Arc::clone(&second), "renewed"),
-            (PEERS_LEARN, Arc::clone(&second), "second"),
-            (PEERS_LEARN, identity("third", "alone"), "third"),
+            (CA_PROPAGATION_DELAY / 2, Arc::clone(&second), "renewed"),
+            (CA_PROPAGATION_DELAY, Arc::clone(&second), "second"),
+            (CA_PROPAGATION_DELAY, identity("third", "alone"), "third"),
         ] {
             let trusted = given.authorities.clone();
             files

@@ -11,12 +11,12 @@ use crate::launch::thread_stat::StatReader;
 use crate::site::Site;
 
 /// The longest interval between two CPU samples of an unresponsive process.
-const PAUSE: Duration = Duration::from_millis(100);
+const MAX_SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Extra time for a process that was busy during the last check. Otherwise a process that is always
 /// a little late would never pass a check. It cannot be much longer, or the lifecycle's last
 /// observation of the process could expire.
-const OVERTIME: Duration = Duration::from_secs(2);
+const BUSY_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Timeout {
@@ -47,7 +47,7 @@ impl CheckTimer {
         check: impl Future<Output = T>,
     ) -> Result<T, Timeout> {
         let mut check = pin!(check);
-        let pause = (timeout / 8).clamp(Duration::from_millis(1), PAUSE);
+        let pause = (timeout / 8).clamp(Duration::from_millis(1), MAX_SAMPLE_INTERVAL);
         let mut left = timeout + std::mem::take(&mut self.overtime);
         let (mut last, mut has_worked, mut used) = (None, false, Duration::ZERO);
         while !left.is_zero() {
@@ -67,7 +67,7 @@ impl CheckTimer {
         if !has_worked {
             return Err(Timeout::Idle);
         }
-        self.overtime = OVERTIME;
+        self.overtime = BUSY_GRACE_PERIOD;
         Err(Timeout::Busy(used))
     }
 }
@@ -124,7 +124,7 @@ mod tests {
         let mut timer = CheckTimer::new(&site_in(directory.path()), ProcessName::Store);
         let check = async {
             advance(3 * SECOND).await;
-            sleep(PAUSE).await;
+            sleep(MAX_SAMPLE_INTERVAL).await;
         };
         assert_eq!(timer.wait(SECOND, check).await, Ok(()));
     }

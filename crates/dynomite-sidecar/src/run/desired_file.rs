@@ -17,7 +17,7 @@ use crate::site::Site;
 
 /// How often the file is polled. It is short because each start of a local ring waits up to this
 /// long for the permission to serve, which arrives in the file.
-const PAUSE: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Watches the file and sends its document to the driver.
 pub(super) struct DesiredFile {
@@ -49,7 +49,7 @@ impl DesiredFile {
                     tracing::warn!(path, why, "rejected the desired document");
                 }
             }
-            crate::rhythm::wait(PAUSE).await;
+            crate::rhythm::wait(POLL_INTERVAL).await;
         }
     }
 

@@ -13,7 +13,7 @@ use crate::driver_channels::{RefusedDesired, SaveResult, SidecarView};
 use crate::site::Site;
 use crate::store::answer;
 
-const RETRY: Duration = Duration::from_secs(2);
+const SAVE_BACKOFF: Duration = Duration::from_secs(2);
 
 pub(super) type DesiredReply = oneshot::Sender<Result<NodeReport, RefusedDesired>>;
 
@@ -45,7 +45,7 @@ pub async fn attend(
             None if failed.is_none() => requests.recv().await,
             // Retry a failed save on a timer. An idle node saves no further record, so it would
             // otherwise never notice that its volume works again.
-            None => match tokio::time::timeout(RETRY, requests.recv()).await {
+            None => match tokio::time::timeout(SAVE_BACKOFF, requests.recv()).await {
                 Ok(request) => request,
                 Err(_) => failed.take().map(WriteRequest::Save),
             },

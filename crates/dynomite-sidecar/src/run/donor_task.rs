@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::fill_watch::RunningFill;
-use super::tasks::COMMAND_LIMIT;
+use super::tasks::COMMAND_TIMEOUT;
 use crate::copy_stream::Gate;
 use crate::driver_channels::SidecarView;
 use crate::peer_client::{PeerClient, PeerError};
@@ -91,7 +91,7 @@ pub async fn attend(
             DonorCommand::Peers => Event::Introduced(id, unaware(&site, &client, &view).await),
             DonorCommand::LetThrough { history, offset } => {
                 let through = reach.gate.let_through(&history, offset);
-                match tokio::time::timeout(COMMAND_LIMIT, through).await {
+                match tokio::time::timeout(COMMAND_TIMEOUT, through).await {
                     Ok(outcome) => answer(id, outcome),
                     Err(_) => Event::Failed(id, "the replication stream has stalled".to_owned()),
                 }

@@ -16,7 +16,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::mpsc;
 
 use super::check_timer::{CheckTimer, Timeout};
-use super::tasks::{COMMAND_LIMIT, Inbox, Pace, TaskAction};
+use super::tasks::{COMMAND_TIMEOUT, Inbox, Pace, TaskAction};
 use crate::engine_rest::{EngineError, InfoReader, get, post};
 use crate::site::Site;
 use crate::store::answer;
@@ -42,7 +42,7 @@ pub async fn attend(site: Arc<Site>, mut inbox: Inbox<EngineCommand>, events: mp
     loop {
         let event = match inbox.turn().await {
             TaskAction::Command(id, command) => {
-                match tokio::time::timeout(COMMAND_LIMIT, obey(&site, command)).await {
+                match tokio::time::timeout(COMMAND_TIMEOUT, obey(&site, command)).await {
                     Ok(outcome) => answer(id, outcome),
                     Err(_) => Event::Failed(id, "the engine's REST port did not answer".to_owned()),
                 }

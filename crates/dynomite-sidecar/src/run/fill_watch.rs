@@ -20,8 +20,8 @@ use crate::{engine_rest, tunnel};
 
 /// How long the donor may lag behind a write that this node has, and how long either engine may be
 /// unreachable, before the fill fails.
-const LAG_LIMIT: Duration = Duration::from_secs(10);
-const LAG_PAUSE: Duration = Duration::from_millis(20);
+const LAG_TIMEOUT: Duration = Duration::from_secs(10);
+const LAG_BACKOFF: Duration = Duration::from_millis(20);
 
 pub(super) struct RunningFill<'a> {
     pub(super) id: CommandId,
@@ -52,7 +52,10 @@ impl RunningFill<'_> {
     async fn fill(&self) -> io::Result<()> {
         // The engine never sees the timestamps of the copied items. Give it the donor's cutover
         // offset as a lower bound, so that it does not mistake a delayed write for a newer one.
-        let floor = format!("/capture/floor/{}", patiently(|| self.cut()).await?.offset);
+        let floor = format!(
+            "/capture/floor/{}",
+            with_retries(|| self.cut()).await?.offset
+        );
         engine_rest::get(self.site.admin(), &floor)
             .await
             .map_err(|error| of_engine(&error))?;
@@ -88,7 +91,7 @@ impl RunningFill<'_> {
 #[async_trait]
 impl FillWatch for RunningFill<'_> {
     async fn await_donor(&self) -> io::Result<()> {
-        let own = patiently(|| self.own_writes()).await?;
+        let own = with_retries(|| self.own_writes()).await?;
         await_writes(&own, || async { Ok(self.cut().await?.received) }).await
     }
 
@@ -106,7 +109,7 @@ async fn await_writes<F>(own: &Received, read_donor: impl Fn() -> F) -> io::Resu
 where
     F: Future<Output = io::Result<Received>>,
 {
-    let donor = patiently(|| async {
+    let donor = with_retries(|| async {
         let donor = read_donor().await?;
         match donor.awaits(own) {
             0 => Ok(donor),
@@ -124,14 +127,16 @@ where
     }
 }
 
-/// Retries `attempt` for up to `LAG_LIMIT`, so that a single lost connection does not force a new
+/// Retries `attempt` for up to `LAG_TIMEOUT`, so that a single lost connection does not force a new
 /// full copy.
-async fn patiently<T, F: Future<Output = io::Result<T>>>(attempt: impl Fn() -> F) -> io::Result<T> {
+async fn with_retries<T, F: Future<Output = io::Result<T>>>(
+    attempt: impl Fn() -> F,
+) -> io::Result<T> {
     let began = Instant::now();
     loop {
         match attempt().await {
-            Err(_) if began.elapsed() < LAG_LIMIT => {
-                tokio::time::sleep(LAG_PAUSE + began.elapsed() / 4).await;
+            Err(_) if began.elapsed() < LAG_TIMEOUT => {
+                tokio::time::sleep(LAG_BACKOFF + began.elapsed() / 4).await;
             }
             outcome => return outcome,
         }

@@ -16,7 +16,7 @@ use crate::site::Site;
 use crate::volume::{bytes_below, make_room};
 
 /// How long the files are kept.
-const KEPT: SignedDuration = SignedDuration::from_hours(7 * 24);
+const FILE_RETENTION: SignedDuration = SignedDuration::from_hours(7 * 24);
 const NAME: &str = "%Y%m%dT%H%M%SZ";
 
 fn directory(site: &Site) -> PathBuf {
@@ -85,7 +85,7 @@ pub(super) fn release(site: &Site, report: &NodeReport) {
         .as_ref()
         .and_then(|store| store.complaint.as_ref());
     let is_full = complaint.is_some_and(|complaint| complaint.contains("No space left"));
-    let is_old = report.at.duration_since(since) > KEPT;
+    let is_old = report.at.duration_since(since) > FILE_RETENTION;
     if !(saved || is_full || is_old) {
         return;
     }

@@ -12,10 +12,10 @@ use crate::driver_channels::SidecarView;
 use crate::site::Site;
 use crate::store::redis::modules::in_use;
 
-const SHORTEST_PAUSE: Duration = Duration::from_secs(2);
+const MIN_SEARCH_DELAY: Duration = Duration::from_secs(2);
 /// After a search, the task sleeps this many times as long as the search took. The removal of a
 /// module may be pending for days, so the searches must use only a small share of the time.
-const PAUSE_FACTOR: u32 = 10;
+const SEARCH_DELAY_FACTOR: u32 = 10;
 
 fn leaving(view: &SidecarView) -> Modules {
     view.desired
@@ -38,6 +38,6 @@ pub(super) async fn attend(
         if let Ok(found) = in_use(&site, sought).await {
             let _ = events.send(Event::ModulesSearched { sought, found }).await;
         }
-        sleep(SHORTEST_PAUSE.max(PAUSE_FACTOR * began.elapsed())).await;
+        sleep(MIN_SEARCH_DELAY.max(SEARCH_DELAY_FACTOR * began.elapsed())).await;
     }
 }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use crate::rhythm;
 use crate::store::Ping;
 
-pub(super) const COMMAND_LIMIT: Duration = Duration::from_secs(4);
+pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How often a task polls, and how long it waits for an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -29,7 +29,7 @@ use crate::site::Site;
 use crate::snapshot::SnapshotService;
 
 /// A timeout that is longer than any step takes, even on a busy machine.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TEST_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A node with a running driver.
 struct DrivenNode {
@@ -79,7 +79,7 @@ impl DrivenNode {
             let view = self.view.wait_for(holds).await;
             view.expect("the driver lives").clone()
         };
-        if let Ok(view) = tokio::time::timeout(PATIENCE, wait).await {
+        if let Ok(view) = tokio::time::timeout(TEST_TIMEOUT, wait).await {
             return view;
         }
         panic!("never: {what}; now {:#?}", self.view.borrow().report)
@@ -255,7 +255,7 @@ async fn a_node_lives() {
         .send(Input::Terminate)
         .await
         .expect("the driver listens");
-    tokio::time::timeout(PATIENCE, node.driver)
+    tokio::time::timeout(TEST_TIMEOUT, node.driver)
         .await
         .expect("it ends")
         .expect("in good order");
@@ -472,7 +472,7 @@ async fn a_disk_that_stands_still_hides_no_crash() {
     assert!(early.is_err(), "it is not kept yet: {early:?}");
 
     drop(disk);
-    let answer = tokio::time::timeout(PATIENCE, answered).await;
+    let answer = tokio::time::timeout(TEST_TIMEOUT, answered).await;
     let answer = answer.expect("in time").expect("the driver answers");
     assert!(answer.is_ok(), "{answer:?}");
     node.driver.abort();
@@ -499,7 +499,7 @@ async fn a_store_that_cannot_save_is_read_until_another_takes_writes() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    let heard = tokio::time::timeout(PATIENCE, heard).await;
+    let heard = tokio::time::timeout(TEST_TIMEOUT, heard).await;
     heard.expect("the client port is asked");
     // If the node had gone out of service meanwhile, it would still be unready, waiting for a probe
     // to notice.

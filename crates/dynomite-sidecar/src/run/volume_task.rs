@@ -17,7 +17,7 @@ use crate::volume::measure_share;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A volume counts as failing if an operation on it has not returned after this long.
-const PATIENCE: Duration = Duration::from_secs(10);
+const VOLUME_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The tasks that use the volume.
 #[derive(Clone, Copy)]
@@ -58,7 +58,7 @@ impl Writes {
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let mut work = tokio::task::spawn_blocking(work);
-        let outcome = if let Ok(outcome) = tokio::time::timeout(PATIENCE, &mut work).await {
+        let outcome = if let Ok(outcome) = tokio::time::timeout(VOLUME_TIMEOUT, &mut work).await {
             outcome
         } else {
             self.note(writer, Some(&io::Error::other("it does not answer")));

@@ -22,7 +22,7 @@ use crate::http::{self, Answer, Handled, failure, refusal};
 
 /// How long a caller waits for the operator's answer. The operator polls a stable ring every five
 /// seconds, and creates the backup or restore resource before it answers.
-const PATIENCE: Duration = Duration::from_secs(30);
+const OPERATOR_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The longest parameter value, in bytes. The operator would not read more.
 const VALUE_LIMIT: usize = 300;
@@ -105,7 +105,7 @@ impl Calls {
 impl PendingCall {
     /// The operator's answer, if it comes in time.
     pub(super) async fn outcome(mut self) -> Option<CallOutcome> {
-        let answer = tokio::time::timeout(PATIENCE, &mut self.answer).await;
+        let answer = tokio::time::timeout(OPERATOR_TIMEOUT, &mut self.answer).await;
         answer.ok()?.ok()
     }
 }
@@ -238,7 +238,7 @@ impl SecureServer {
                 "fix the reported problem, and call again",
             ),
             None => {
-                let within = PATIENCE.as_secs();
+                let within = OPERATOR_TIMEOUT.as_secs();
                 let error = format!("the operator has not answered within {within} seconds");
                 let remedy = "check that the operator runs and the cluster is not paused; `kubectl get \
                               dynb,dynr` shows what it has created; then call again";

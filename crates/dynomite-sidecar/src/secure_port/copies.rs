@@ -34,7 +34,7 @@ pub(super) const STREAMS_PER_COPY: u32 = 5;
 const SILENCES: u32 = 3;
 
 /// How often a copying peer must confirm that it still copies.
-pub(super) const ASKED_AGAIN: Duration = Duration::from_secs(10);
+pub(super) const CONFIRM_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A handle for one open stream, holding the peer's name. The stream counts as open until the
 /// handle is dropped.
@@ -127,7 +127,7 @@ async fn until_over(
     client: &PeerClient,
     desired: Option<&NodeDesired>,
     ask: &ReplicationAsk,
-    pause: Duration,
+    interval: Duration,
 ) {
     let mut silences = 0;
     let known = desired.and_then(|desired| {
@@ -138,7 +138,7 @@ async fn until_over(
         return;
     };
     while silences < SILENCES {
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(interval).await;
         match copies(client, &replica, own).await {
             Ok(true) => silences = 0,
             Ok(false) => return,
@@ -164,7 +164,12 @@ impl SecureServer {
         tracing::info!(node = ask.node, "a peer began to copy this node's store");
         let mut view = self.view.clone();
         let desired = view.borrow().desired.clone();
-        let over = until_over(&self.client, desired.as_deref(), &ask, self.asked_again);
+        let over = until_over(
+            &self.client,
+            desired.as_deref(),
+            &ask,
+            self.confirm_interval,
+        );
         let (kind, mut peer) = (view.borrow().store(), TokioIo::new(peer));
         let sent = &self.traffic.sent;
         let before = sent.load(Ordering::Relaxed);

@@ -26,13 +26,13 @@ use crate::job_failure::JobFailure;
 /// A round starts early once this many bytes are waiting for upload.
 const EARLY_BYTES: u64 = 16 << 20;
 /// Interval between two checks of the backlog's size.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Timeout for the final upload, when the pod shuts down or the operator orders another archive.
-const LAST_ROUND: Duration = Duration::from_secs(3);
+const LAST_ROUND_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Extra time for the final upload when the order to archive is withdrawn. After a switchover of
 /// the home datacenter, no other ring would archive this ring's last writes.
-const LAST_ROUND_OF_HOME: Duration = Duration::from_secs(30);
+const SWITCHOVER_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// Starts the archiver. Once the driver has exited, the returned future waits for the final upload.
 pub(crate) fn archive(
@@ -48,7 +48,7 @@ pub(crate) fn archive(
         release: None,
     };
     let task = snapshots.worker.spawn(archiver.follow());
-    async { drop(timeout(LAST_ROUND, task).await) }
+    async { drop(timeout(LAST_ROUND_TIMEOUT, task).await) }
 }
 
 pub(super) fn order_facts(view: &SidecarView) -> Option<&OrderFacts> {
@@ -120,14 +120,14 @@ impl Archiver {
             });
             let next = Assignment::of(&view.borrow());
             if has_ended || !next.is_some_and(|it| it.has_same_archive(&task)) {
-                let patience = async {
-                    sleep(LAST_ROUND).await;
+                let upload_timeout = async {
+                    sleep(LAST_ROUND_TIMEOUT).await;
                     let next = view.wait_for(|it| Assignment::of(it).is_some());
-                    drop(timeout(LAST_ROUND_OF_HOME, next).await);
+                    drop(timeout(SWITCHOVER_GRACE_PERIOD, next).await);
                 };
                 tokio::select! {
                     () = self.drain(&task, has_ended) => {}
-                    () = patience => tracing::warn!("timed out uploading the archive's last writes"),
+                    () = upload_timeout => tracing::warn!("timed out uploading the archive's last writes"),
                 }
                 (self.writer, self.snapshots.results().archive) = (None, None);
                 self.backlog.release_buffers();
@@ -143,7 +143,7 @@ impl Archiver {
         loop {
             match self.round(task, &mut duty, Instant::now()).await {
                 Ok(ArchiveOutcome::More) => {}
-                Err(Stop(ArchiveOutcome::Failed, _)) if !has_ended => sleep(LOOK).await,
+                Err(Stop(ArchiveOutcome::Failed, _)) if !has_ended => sleep(POLL_INTERVAL).await,
                 _ => return,
             }
         }
@@ -158,7 +158,7 @@ impl Archiver {
         loop {
             if task.role == ArchiveRole::Follower && self.sees_leader_work(task).await {
                 duty.note_moved_head(start.elapsed());
-                sleep(duty.watch()).await;
+                sleep(duty.follower_poll_interval()).await;
                 continue;
             }
             let began = start.elapsed();
@@ -168,7 +168,7 @@ impl Archiver {
             };
             let step = duty.next(outcome, began, start.elapsed());
             let pause = match step {
-                ArchiveStep::Wait(pause) | ArchiveStep::Drained(pause) => pause,
+                ArchiveStep::Wait(delay) | ArchiveStep::Drained(delay) => delay,
                 ArchiveStep::BeginChain => {
                     failure = self.begin_chain(failure).await.err();
                     Duration::from_secs(1)
@@ -205,19 +205,19 @@ impl Archiver {
     }
 
     /// Waits while this token has no writes, without rewriting the chain's head object. Returns
-    /// when the head must be written: at once after a write to this token, or after `pause` if
+    /// when the head must be written: at once after a write to this token, or after `delay` if
     /// another token has had a write since the head was last written.
     async fn rest(
         &mut self,
         task: &Assignment,
         duty: &ArchiveDuty,
         (stored, since): (Head, Timestamp),
-        pause: Duration,
+        delay: Duration,
     ) {
         let (began, mut head) = (Instant::now(), stored);
         while duty.may_idle(began.elapsed()) {
             self.backlog.release_buffers();
-            let _ = timeout(duty.idle_look(), self.backlog_fills(task)).await;
+            let _ = timeout(duty.idle_poll_interval(), self.backlog_fills(task)).await;
             let desired = self.view.borrow().desired.clone();
             let is_idle = stays_idle(&mut self.backlog, &mut head).await;
             let Some(desired) = desired.filter(|_| is_idle) else {
@@ -231,7 +231,7 @@ impl Archiver {
                     chain.idle_until = Some(head.until);
                 }
             });
-            let is_due = began.elapsed() + duty.idle_look() > pause;
+            let is_due = began.elapsed() + duty.idle_poll_interval() > delay;
             if is_due && ring.is_none_or(|it| it > stored.until) {
                 return;
             }
@@ -361,7 +361,9 @@ impl Archiver {
     /// Returns when the backlog has grown so much that it might lose entries before the next round.
     async fn backlog_fills(&self, task: &Assignment) {
         let size = task.desired.log.backlog_bytes.unwrap_or(u64::MAX);
-        self.backlog.grows_by(EARLY_BYTES.min(size / 4), LOOK).await;
+        self.backlog
+            .grows_by(EARLY_BYTES.min(size / 4), POLL_INTERVAL)
+            .await;
     }
 
     fn report(&self, task: &Assignment, is_drained: bool, failure: Option<JobFailure>) {

@@ -96,10 +96,10 @@ impl Backlog {
     }
 
     /// Returns once the backlog has grown by `bytes` since the last read. Checks at intervals of
-    /// `pause`.
-    pub(super) async fn grows_by(&self, bytes: u64, pause: Duration) {
+    /// `interval`.
+    pub(super) async fn grows_by(&self, bytes: u64, interval: Duration) {
         loop {
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(interval).await;
             let (name, read) = self.last_read.clone();
             let files = self
                 .blocking(move |folder, _| Ok(list(folder, &name)?))

@@ -17,10 +17,10 @@ use super::file_head::inspect;
 use crate::job_failure::JobFailure;
 
 /// Timeout for a request that needs no scratch store.
-const PATIENCE: Duration = Duration::from_secs(50);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// Timeout for loading a backup into a scratch store: enough for a few hundred gigabytes.
-const PATIENCE_LOAD: Duration = Duration::from_hours(6);
+const LOAD_TIMEOUT: Duration = Duration::from_hours(6);
 
 /// Limit on concurrent bucket requests. Further requests wait.
 pub(super) const SMALL_REQUESTS: usize = 4;
@@ -49,14 +49,14 @@ pub trait ScratchStore: Debug + Send + Sync {
 }
 
 async fn answer(snapshots: &Arc<SnapshotService>, request: BucketRequest) -> BucketAnswer {
-    let patience = match &request.action {
-        BucketAction::Load { .. } => PATIENCE_LOAD,
+    let timeout = match &request.action {
+        BucketAction::Load { .. } => LOAD_TIMEOUT,
         // No timeout: a replay fails by itself when it stops making progress.
         BucketAction::Replay { .. } => Duration::MAX,
-        _ => PATIENCE,
+        _ => REQUEST_TIMEOUT,
     };
     let done = act(snapshots, request.place, request.action);
-    match tokio::time::timeout(patience, done).await {
+    match tokio::time::timeout(timeout, done).await {
         Ok(Ok(answer)) => answer,
         Ok(Err(broken)) => broken.into_answer(),
         Err(_) => {
@@ -71,7 +71,7 @@ async fn act(
     place: BackupPlace,
     action: BucketAction,
 ) -> Result<BucketAnswer, JobFailure> {
-    let bucket = || snapshots.kept_bucket(&place, PATIENCE);
+    let bucket = || snapshots.kept_bucket(&place, REQUEST_TIMEOUT);
     Ok(match action {
         BucketAction::List { under, after } => {
             let (objects, more) = bucket()?

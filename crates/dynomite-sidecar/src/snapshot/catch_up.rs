@@ -26,13 +26,13 @@ use crate::peer_client::PeerClient;
 /// How long to wait for writes in flight. A node that was disconnected for some seconds needs about
 /// as long again to receive its missed writes. Waiting longer is pointless, because another replica
 /// has those writes and can take the snapshot.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long one replica may take to answer.
-const ANSWER: Duration = Duration::from_secs(3);
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between two checks of this node's received writes.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Backoff before the replicas are asked again.
-const AGAIN: Duration = Duration::from_secs(1);
+const REPLICA_BACKOFF: Duration = Duration::from_secs(1);
 /// How many snapshot attempts fail if their node lags. Later attempts proceed, and record in the
 /// manifest that writes may be missing, because a ring that has lost its majority needs its backups
 /// most.
@@ -45,7 +45,7 @@ pub(super) struct CatchUp<'a> {
     pub(super) desired: &'a NodeDesired,
     pub(super) attempt: u32,
     /// How long to wait for writes in flight.
-    pub(super) patience: Duration,
+    pub(super) max_wait: Duration,
     /// Called with the reason while the snapshot waits.
     pub(super) waits: &'a (dyn Fn(JobFailure) + Send + Sync),
 }
@@ -76,7 +76,7 @@ impl CatchUp<'_> {
     /// Waits until this node has all writes that its replicas had a moment ago. Fails after the
     /// timeout, so that another node can try.
     pub(super) async fn reached(self) -> Result<Moment, JobFailure> {
-        let deadline = Instant::now() + self.patience;
+        let deadline = Instant::now() + self.max_wait;
         let mut at = Timestamp::now();
         if let Ok(None) = engine_rest::read_received(self.admin).await {
             // An engine that does not number writes cannot tell which writes it has missed, so
@@ -95,12 +95,12 @@ impl CatchUp<'_> {
                             // already.
                             continue;
                         }
-                        Err(doubt) => (doubt, AGAIN),
+                        Err(doubt) => (doubt, REPLICA_BACKOFF),
                     }
                 }
                 Some(others) => match self.check_received(others).await {
                     Ok(()) => return Ok(Moment { at, doubt: None }),
-                    Err(doubt) => (doubt, LOOK),
+                    Err(doubt) => (doubt, POLL_INTERVAL),
                 },
             };
             if Instant::now() >= deadline {
@@ -176,7 +176,7 @@ impl CatchUp<'_> {
 
 /// A replica's name and received writes; `None` if it does not answer.
 async fn received(client: PeerClient, donor: Donor) -> Option<(String, Option<Received>)> {
-    match tokio::time::timeout(ANSWER, client.received(&donor)).await {
+    match tokio::time::timeout(REPLICA_TIMEOUT, client.received(&donor)).await {
         Ok(Ok(received)) => Some((donor.name, received)),
         Ok(Err(why)) => {
             tracing::debug!(

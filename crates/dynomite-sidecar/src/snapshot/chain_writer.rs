@@ -35,9 +35,9 @@ const PIECE_BYTES: usize = 256 << 10;
 const HEAD_BYTES: usize = 64 << 10;
 /// How often the head is written during a long upload. Google Cloud Storage allows only one write
 /// per second to an object.
-const HEAD_EVERY: Duration = Duration::from_secs(2);
+const HEAD_WRITE_INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout for one bucket request. After a timeout, the next round tries again.
-const REQUEST: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a round has not reached the end of the backlog.
 pub(super) struct Stop(pub(super) ArchiveOutcome, pub(super) JobFailure);
@@ -144,7 +144,7 @@ impl ChainWriter {
 
     fn bucket(&self) -> Result<Bucket, JobFailure> {
         let place = self.snapshots.with_current_credentials(&self.order.place);
-        self.snapshots.kept_bucket(&place, REQUEST)
+        self.snapshots.kept_bucket(&place, REQUEST_TIMEOUT)
     }
 
     /// The name of the newest chain. The chains are listed in every round, so that two leaders that
@@ -228,7 +228,9 @@ impl ChainWriter {
                 self.upload(name, &mut next, entries, release).await?;
             }
             head = next;
-            if !matches!(outcome, Ok(ArchiveOutcome::More)) || began.elapsed() >= HEAD_EVERY {
+            if !matches!(outcome, Ok(ArchiveOutcome::More))
+                || began.elapsed() >= HEAD_WRITE_INTERVAL
+            {
                 break outcome;
             }
         };

@@ -22,17 +22,17 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::archiver::order_facts;
 use super::backlog::Backlog;
-use super::catch_up::{INSISTS, PATIENCE};
+use super::catch_up::{CATCH_UP_TIMEOUT, INSISTS};
 use super::chain_writer::ChainWriter;
 use super::snapshot_job::SnapshotJob;
 use super::upload::SnapshotUpload;
 use crate::job_failure::JobFailure;
 use crate::store;
 
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Entries whose timestamps fall into the same period of this many milliseconds share one item of
 /// `marks`, which bounds the memory of a [`Trail`].
-const MARK_MILLIS: u64 = 10;
+const MARK_WINDOW_MS: u64 = 10;
 
 const NO_POSITION: &str =
     "the store has no exact and recent position, as on a leader or during a large write";
@@ -64,7 +64,7 @@ impl PositionCheck {
         let mut start = None;
         // Ignore a timeout: the position in `start` is valid even if the archive's bucket does not
         // respond.
-        let _ = timeout(PATIENCE, await_chain(job, order, &mut start)).await;
+        let _ = timeout(CATCH_UP_TIMEOUT, await_chain(job, order, &mut start)).await;
         match start {
             Some(start) => Ok(Some(Self { start, rejections })),
             None => go_without(job, NO_POSITION).map(|()| None),
@@ -90,10 +90,10 @@ impl PositionCheck {
         let follow = async {
             while first_bytes_at
                 .get()
-                .is_none_or(|it| it.elapsed() < PATIENCE)
+                .is_none_or(|it| it.elapsed() < CATCH_UP_TIMEOUT)
             {
                 trail.follow(&mut backlog).await;
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
             std::future::pending().await
         };
@@ -102,7 +102,7 @@ impl PositionCheck {
             never = follow => never,
         };
         let confirmed = timeout(
-            PATIENCE,
+            CATCH_UP_TIMEOUT,
             self.confirm(job, remover.applied_position(), trail, &mut backlog),
         );
         match confirmed.await.unwrap_or(Err(UNCOMMITTED)) {
@@ -145,7 +145,7 @@ impl PositionCheck {
                     })
                     .ok_or(REPAIRED);
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -185,7 +185,7 @@ async fn await_chain(job: &SnapshotJob, order: &ArchiveOrder, start: &mut Option
                 None => {}
             }
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -239,7 +239,7 @@ impl Trail {
     fn note(&mut self, entry: &ArchivedEntry) {
         let time = entry.stamp.map(|it| it.unix_millis.max(self.highest));
         (self.end.entry, self.highest) = (entry.id, time.unwrap_or(self.highest));
-        let rounded = |it: u64| it / MARK_MILLIS;
+        let rounded = |it: u64| it / MARK_WINDOW_MS;
         self.marks.pop_if(|(id, at)| {
             id.term == entry.id.term && at.is_none_or(|at| time.map(rounded) == Some(rounded(at)))
         });

@@ -84,7 +84,7 @@ pub struct SnapshotService {
     scratch: OnceLock<Box<dyn ScratchStore>>,
     /// The client of the other replicas; set only in a node of a ring.
     client: OnceLock<PeerClient>,
-    patience: RetryPolicy,
+    retry_policy: RetryPolicy,
 }
 
 #[derive(Debug, Default)]
@@ -99,10 +99,10 @@ pub struct Results {
 
 impl SnapshotService {
     pub fn new(site: Arc<Site>) -> io::Result<Self> {
-        Self::with_patience(site, RetryPolicy::default())
+        Self::with_retry_policy(site, RetryPolicy::default())
     }
 
-    pub fn with_patience(site: Arc<Site>, patience: RetryPolicy) -> io::Result<Self> {
+    pub fn with_retry_policy(site: Arc<Site>, retry_policy: RetryPolicy) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(WORKERS)
             .thread_name("snapshots")
@@ -123,7 +123,7 @@ impl SnapshotService {
             small: Semaphore::new(SMALL_REQUESTS),
             scratch: OnceLock::new(),
             client: OnceLock::new(),
-            patience,
+            retry_policy,
         })
     }
 

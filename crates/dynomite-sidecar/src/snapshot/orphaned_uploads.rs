@@ -9,10 +9,10 @@ use dynomite_snapshot::layout::{BackupObject, Directory, Found, find};
 use jiff::Timestamp;
 
 /// The age at which another backup's unfinished upload counts as orphaned.
-const LEFT_AFTER: Duration = Duration::from_hours(24);
+const MAX_UPLOAD_AGE: Duration = Duration::from_hours(24);
 
 /// How long the cleanup of orphaned uploads may delay a snapshot.
-const SWEEP: Duration = Duration::from_secs(10);
+const SWEEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether the upload to `key` is orphaned, as seen by a node that starts `attempt` in `directory`.
 /// That is true for an earlier attempt of the same token, which the operator has abandoned, and for
@@ -34,7 +34,7 @@ fn is_orphaned(
     if found.id != directory.id {
         let begun = begun.unwrap_or(found.id.started());
         let age = Duration::try_from(now.duration_since(begun));
-        return age.is_ok_and(|age| age > LEFT_AFTER);
+        return age.is_ok_and(|age| age > MAX_UPLOAD_AGE);
     }
     let (own, this) = attempt;
     matches!(object, BackupObject::Snapshot { token, attempt, .. } if token == own && attempt < this)
@@ -47,7 +47,7 @@ pub(super) async fn sweep(bucket: &Bucket, directory: &Directory, attempt: (Toke
     let place = directory.place.to_string();
     let left = |key: &str, begun| is_orphaned(directory, attempt, key, begun, now);
     let swept = bucket.end_uploads(&place, left);
-    match tokio::time::timeout(SWEEP, swept).await {
+    match tokio::time::timeout(SWEEP_TIMEOUT, swept).await {
         Ok(Ok(0)) => {}
         Ok(Ok(uploads)) => tracing::info!(uploads, place, "aborted orphaned uploads"),
         Ok(Err(error)) => tracing::info!(%error, "cannot abort orphaned uploads"),

@@ -16,7 +16,7 @@ use super::SnapshotService;
 
 /// Timeout for asking another node. It can be short, because a timeout only costs a request to the
 /// bucket.
-const ANSWER: Duration = Duration::from_secs(1);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 const GROUPS_AT_A_TIME: usize = 16;
 
 pub struct OtherArchivers {
@@ -72,7 +72,7 @@ impl OtherArchivers {
         for peer in replicas {
             // Check the group in the report, because the IP address may have been reassigned to
             // another node.
-            if let Ok(Ok(report)) = timeout(ANSWER, client.report_of(peer, port)).await
+            if let Ok(Ok(report)) = timeout(REPORT_TIMEOUT, client.report_of(peer, port)).await
                 && report
                     .archive
                     .as_ref()

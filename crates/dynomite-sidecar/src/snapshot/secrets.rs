@@ -47,13 +47,17 @@ impl SnapshotService {
 
     /// Opens the bucket of `place` with the credentials that the operator sent for it.
     pub fn open(&self, place: &BackupPlace) -> Result<Bucket, JobFailure> {
-        self.open_with(place, self.patience)
+        self.open_with(place, self.retry_policy)
     }
 
-    fn open_with(&self, place: &BackupPlace, patience: RetryPolicy) -> Result<Bucket, JobFailure> {
+    fn open_with(
+        &self,
+        place: &BackupPlace,
+        retry_policy: RetryPolicy,
+    ) -> Result<Bucket, JobFailure> {
         let held = self.credentials.borrow().clone();
         let store = held.stores.get(&place.store);
-        Ok(Bucket::open_with(place, store, patience)?)
+        Ok(Bucket::open_with(place, store, retry_policy)?)
     }
 
     /// A cached client for small requests, which time out after `limit`.
@@ -71,7 +75,7 @@ impl SnapshotService {
         {
             return Ok(same.bucket.clone());
         }
-        let bucket = self.open_with(place, self.patience.within(limit))?;
+        let bucket = self.open_with(place, self.retry_policy.within(limit))?;
         // Do not cache a local directory, because opening it again checks that it still exists.
         if !matches!(place.provider, Provider::Local { .. }) {
             kept.truncate(KEPT_BUCKETS - 1);

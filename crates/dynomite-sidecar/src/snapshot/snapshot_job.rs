@@ -35,7 +35,7 @@ use crate::job_failure::JobFailure;
 use crate::store::{StoreBackups, StoreBefore};
 
 /// Interval between two checks whether the snapshot can start.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct SnapshotJob {
     pub(super) snapshots: Arc<SnapshotService>,
@@ -135,7 +135,7 @@ impl SnapshotJob {
                 Err(broken) if broken.retry => self.say(broken.into_waiting()),
                 Err(broken) => return Err(broken),
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         };
         let position = PositionCheck::prepare(self).await?;
         // Catch up last, so that the snapshot starts right after the moment at which the node has
@@ -145,7 +145,7 @@ impl SnapshotJob {
             admin: self.snapshots.site.admin(),
             desired: &self.desired,
             attempt: self.order.attempt,
-            patience: catch_up::PATIENCE,
+            max_wait: catch_up::CATCH_UP_TIMEOUT,
             waits: &|broken| self.say(broken.into_waiting()),
         };
         let moment = catch_up.reached().await?;

@@ -13,9 +13,9 @@ use super::schedule::{Schedule, Step};
 use super::shape::Shape;
 use crate::federation::Federation;
 use crate::mutation::Without;
-use crate::oracle::ARRIVES_MS;
+use crate::oracle::MAX_REPLICATION_LATENCY_MS;
 use crate::ring::Node;
-use crate::scenario::{SETTLES_MS, set_zone};
+use crate::scenario::{SETTLE_TIMEOUT_MS, set_zone};
 use crate::store::FAULTY_KEY;
 use crate::time::ms;
 use crate::world::World;
@@ -162,7 +162,7 @@ impl Actor {
             (*node, pod.files(ring.now), pod.uid.clone())
         };
         let synced: Vec<_> = nodes.iter().map(files).collect();
-        self.all.pause(0, 1000 - ARRIVES_MS)?;
+        self.all.pause(0, 1000 - MAX_REPLICATION_LATENCY_MS)?;
         for (node, files, uid) in synced {
             let ring = &mut self.all.ring;
             let pod = &ring.nodes[node];
@@ -223,7 +223,7 @@ impl Actor {
         for datacenter in self.all.all() {
             self.all.at(datacenter, |it| it.operator.idle = 0);
         }
-        self.all.until("settled", SETTLES_MS, |all| {
+        self.all.until("settled", SETTLE_TIMEOUT_MS, |all| {
             follow_advice(all);
             all.all().all(|it| all.is_settled(it))
         })?;

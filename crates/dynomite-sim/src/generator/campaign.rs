@@ -10,7 +10,7 @@ use std::{fs, io, thread};
 use super::{Run, Schedule, paths, run, shrink};
 use crate::mutation::Without;
 
-const PROGRESS: Duration = Duration::from_secs(15);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 /// The report lists at most this many seeds for each kind of failure.
 const NAMED_SEEDS: usize = 8;
 
@@ -70,7 +70,7 @@ impl Campaign {
                 .all(std::thread::ScopedJoinHandle::is_finished)
             {
                 thread::sleep(Duration::from_millis(100));
-                if told.elapsed() >= PROGRESS {
+                if told.elapsed() >= PROGRESS_INTERVAL {
                     told = Instant::now();
                     let (past, all) = (begun.elapsed().as_secs(), self.time.as_secs());
                     println!("{past} of {all} s: {}", lock(&findings).counts());

@@ -15,18 +15,18 @@ use crate::time::ms;
 use crate::world::World;
 
 /// The time that the ring gets for restarts, copies and elections, in milliseconds.
-const SERVES_MS: u64 = 30_000;
+const RECOVERY_TIMEOUT_MS: u64 = 30_000;
 /// For this long, no request may fail and the leaders must be stable. It is longer than the request
 /// timeout.
-const CALM_MS: u64 = 7000;
+const STABLE_WINDOW_MS: u64 = 7000;
 /// A node that cannot serve its clients leaves the Service's endpoints within this time.
-const LEAVES_MS: u64 = 6000;
+const UNREADY_GRACE_PERIOD_MS: u64 = 6000;
 /// After all replicas were down, the ring waits at least this long for their data to be merged.
-const MERGE_MS: u64 = 30_000;
+const MIN_MERGE_TIMEOUT_MS: u64 = 30_000;
 /// After all replicas were down, a majority waits this long for a missing replica, even in a
 /// durable ring.
-const MAJORITY_MS: u64 = 30_000;
-/// The elections that each token may have during [`CALM_MS`]: one handover, and one return to the
+const MISSING_REPLICA_TIMEOUT_MS: u64 = 30_000;
+/// The elections that each token may have during [`STABLE_WINDOW_MS`]: one handover, and one return to the
 /// preferred replica.
 const ELECTIONS: usize = 2;
 /// The reasons that the status shows while the ring waits for a missing replica.
@@ -70,7 +70,7 @@ pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), Stri
     let first = all.ring.operations.len();
     actor.heal_except(&[]);
     let all = &mut actor.all;
-    all.steps(CALM_MS)?;
+    all.steps(STABLE_WINDOW_MS)?;
     let requests = all.ring.operations[first..].iter();
     let mut of_majority = requests.filter(|it| !broken.contains(&all.ring.node_of(it)));
     // Appends to sequences are exempt. If both sides of a partition have written a sequence, an
@@ -99,7 +99,7 @@ fn minority(actor: &mut Actor, home: usize, choice: usize) -> Vec<usize> {
     stay.map(|(_, node)| node).collect()
 }
 
-/// Runs until the ring has served without failures for [`CALM_MS`]. Returns false if the ring
+/// Runs until the ring has served without failures for [`STABLE_WINDOW_MS`]. Returns false if the ring
 /// instead waits indefinitely for a missing replica, in a case where the manual says that it does.
 fn serves_again(
     all: &mut Federation,
@@ -115,7 +115,8 @@ fn serves_again(
         let open = all.ring.operations.get(oldest);
         open.is_some_and(|it| it.called + ms(1000) < all.ring.now)
     };
-    while all.now < failed_at + CALM_MS || is_stuck(all, watched) && all.now < begun + 2 * SERVES_MS
+    while all.now < failed_at + STABLE_WINDOW_MS
+        || is_stuck(all, watched) && all.now < begun + 2 * RECOVERY_TIMEOUT_MS
     {
         let before = all.now;
         all.steps(250)?;
@@ -125,7 +126,7 @@ fn serves_again(
         }
         let open = &all.ring.operations[watched..];
         let has_ended =
-            |it: &&Operation| it.reply.is_some() || it.called + ms(CALM_MS) < all.ring.now;
+            |it: &&Operation| it.reply.is_some() || it.called + ms(STABLE_WINDOW_MS) < all.ring.now;
         let ended = open.iter().take_while(has_ended).count();
         if std::mem::replace(&mut seen_elections, all.ring.elections) != all.ring.elections {
             elected_at = Some(all.now);
@@ -135,7 +136,7 @@ fn serves_again(
         // election.
         let is_leaving = |it: &Operation| {
             broken.contains(&all.ring.node_of(it))
-                && elected_at.is_some_and(|it| all.now < it + LEAVES_MS)
+                && elected_at.is_some_and(|it| all.now < it + UNREADY_GRACE_PERIOD_MS)
         };
         let failed = open[..ended]
             .iter()
@@ -158,9 +159,9 @@ fn serves_again(
             (failed_at, failure, elections) = (all.now, what, all.ring.elections);
         }
         let has_merged = all.ring.reached.iter().any(|it| it == "MergingReplicas");
-        let least = if has_merged { MERGE_MS } else { 0 };
-        let excused = waited.min(limit.map_or(MAJORITY_MS, |it| it.max(least)));
-        if failed_at > begun + SERVES_MS + excused {
+        let least = if has_merged { MIN_MERGE_TIMEOUT_MS } else { 0 };
+        let excused = waited.min(limit.map_or(MISSING_REPLICA_TIMEOUT_MS, |it| it.max(least)));
+        if failed_at > begun + RECOVERY_TIMEOUT_MS + excused {
             if limit.is_none() && waits_for_replica(all) || awaits_unreachable_replica(all, broken)
             {
                 return Ok(false);

@@ -12,7 +12,7 @@ use crate::random::Random;
 
 /// Upper bounds for the delay after an action, in milliseconds. They match the durations of writes
 /// in flight, an election, a restart, and the wait for a missing replica.
-const PAUSES_MS: [u64; 7] = [50, 300, 1500, 1500, 4000, 4000, 14_000];
+const MAX_STEP_DELAYS_MS: [u64; 7] = [50, 300, 1500, 1500, 4000, 4000, 14_000];
 
 /// A ring, and the faults and operations that happen to it. It is saved as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,7 +70,7 @@ impl Schedule {
             };
             let end = (left > 0 && random.one_in(heals_every)).then_some(end);
             for action in [fault].into_iter().chain(end).filter(|it| it.fits(&shape)) {
-                let longest = random.choose(&PAUSES_MS);
+                let longest = random.choose(&MAX_STEP_DELAYS_MS);
                 let datacenter = random.choose(&[0, 0, 1, 2]) % shape.datacenters;
                 steps.push(Step {
                     action,

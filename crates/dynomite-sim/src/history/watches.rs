@@ -14,7 +14,7 @@ use crate::time::ms;
 
 /// A `WATCH` younger than this must survive planned operations. See "Transactions" in
 /// `docs/reference/commands.md`.
-const SHORT: Duration = Duration::from_secs(1);
+const MAX_WATCH_AGE: Duration = Duration::from_secs(1);
 /// The number of clients. The first two share a key, and each other client has its own key.
 const CLIENTS: usize = 6;
 
@@ -98,8 +98,8 @@ impl Watches {
             return Ok(false);
         }
         let exec = open.exec.map(|it| &ring.operations[it]);
-        let is_excused =
-            self.has_faults || exec.map_or(ring.now, |it| it.called) > watch.returned + SHORT;
+        let is_excused = self.has_faults
+            || exec.map_or(ring.now, |it| it.called) > watch.returned + MAX_WATCH_AGE;
         let fails =
             || format!("a short transaction fails without a fault: {watch:?}, {read:?}, {exec:?}");
         match exec.map(|it| (it, &it.reply)) {

@@ -8,7 +8,7 @@ use crate::store::{Keys, Value};
 
 /// The replicas on one side of a partition discard their data for a full copy one after another,
 /// all within this time.
-const TURNS: Duration = Duration::from_secs(10);
+const DISCARD_WINDOW: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Write {
@@ -124,7 +124,9 @@ impl Write {
             } else {
                 // If several replicas discard the write one after another, a single record from the
                 // first discard is enough.
-                let mut all = self.failures(ring).filter(|first| it.at < first.at + TURNS);
+                let mut all = self
+                    .failures(ring)
+                    .filter(|first| it.at < first.at + DISCARD_WINDOW);
                 Excuse::recorded(all.next().map_or(it.at, |first| first.at))
             }
         });

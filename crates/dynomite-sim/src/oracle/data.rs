@@ -28,19 +28,19 @@ use crate::time::ms;
 use crate::world::{STEP_MS, World};
 
 /// How long a write may take to reach all replicas, in milliseconds.
-pub(crate) const ARRIVES_MS: u64 = 400;
+pub(crate) const MAX_REPLICATION_LATENCY_MS: u64 = 400;
 /// How stale a read may be where reads are not linearizable, in milliseconds. A follower that lags
 /// by a second redirects its reads to another rack.
-const STALE_MS: u64 = 3000;
+const MAX_STALE_READ_AGE_MS: u64 = 3000;
 /// After a single lost packet, a coordinator may switch away from an unresponsive replica within
 /// this many milliseconds.
-const TURNS_AWAY_MS: u64 = 200;
+const REROUTE_THRESHOLD_MS: u64 = 200;
 /// Once a sidecar has learned a peer's new address, its engine connects there within this many
 /// milliseconds.
-const ADDRESS_MS: u64 = 2000;
+const NEW_ADDRESS_DELAY_MS: u64 = 2000;
 /// The interval at which the stores of serving nodes are checked for the owed writes, in
 /// milliseconds.
-const SEARCH_MS: u64 = 2000;
+const CHECK_INTERVAL_MS: u64 = 2000;
 
 /// The replication mode of the engine that got a write, which decides the guarantee for that write.
 #[derive(Clone, Copy)]
@@ -180,7 +180,7 @@ impl World {
         let may_be_missed = self.config.misses_writes || self.is_misaddressed(write.sent);
         let ledger = &mut self.oracle.ledger;
         let is_rerouted = self.ring.network.lost_at >= Some(write.sent)
-            && self.ring.now >= write.sent + ms(TURNS_AWAY_MS);
+            && self.ring.now >= write.sent + ms(REROUTE_THRESHOLD_MS);
         let standing = match (promise.is_quorum, promise.is_classical) {
             _ if self.config.calm || self.config.in_order => None,
             (true, true) if may_be_missed => Some(Standing::Majority),
@@ -278,7 +278,7 @@ impl World {
         let age = match self.application.races {
             Some(_) if self.config.quorum => 0,
             _ if self.config.misses_writes => return None,
-            _ => STALE_MS,
+            _ => MAX_STALE_READ_AGE_MS,
         };
         let owed = self.oracle.ledger.owed.get(&token)?;
         let due = &owed[..owed.partition_point(|it| it.at + age <= self.now)];
@@ -322,7 +322,7 @@ impl World {
     /// between the modes" in `docs/reference/consistency.md`.
     fn follow_crashes_at_switch(&mut self) {
         let is_switching = self.config.classical && self.oracle.switched_until > self.ring.now;
-        if is_switching && self.now.is_multiple_of(SEARCH_MS) {
+        if is_switching && self.now.is_multiple_of(CHECK_INTERVAL_MS) {
             let (ring, ledger) = (&self.ring, &mut self.oracle.ledger);
             let is_gone = |it: &Write| {
                 let mut holders = ring.nodes.iter().filter(|node| node.holds_data());
@@ -337,7 +337,7 @@ impl World {
     /// Whether a write that was sent at this time may have been replicated to a peer's stale
     /// address. See "In a classical ring" in `docs/reference/recovery.md`.
     fn is_misaddressed(&self, sent: Duration) -> bool {
-        (self.oracle.misaddressed_at).is_some_and(|it| sent < it + ms(ADDRESS_MS))
+        (self.oracle.misaddressed_at).is_some_and(|it| sent < it + ms(NEW_ADDRESS_DELAY_MS))
     }
 
     /// Whether a node of a classical ring serves while another node still has its old address. That
@@ -435,10 +435,11 @@ impl World {
             ledger.readers.remove(&index);
             return;
         }
-        let is_due = ledger.readers.insert(index) || self.now.is_multiple_of(SEARCH_MS);
+        let is_due = ledger.readers.insert(index) || self.now.is_multiple_of(CHECK_INTERVAL_MS);
         if is_due
             && node.facts().role == OrderRole::Classical
-            && let Some(lack) = ledger.lack(node, self.now.saturating_sub(ARRIVES_MS))
+            && let Some(lack) =
+                ledger.lack(node, self.now.saturating_sub(MAX_REPLICATION_LATENCY_MS))
         {
             self.oracle
                 .fail(format!("{} answers reads and lacks {lack}", node.name));

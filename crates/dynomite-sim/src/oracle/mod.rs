@@ -23,7 +23,7 @@ use dynomite_lifecycle::ProcessName;
 use dynomite_planner::{Action, Cluster, ObjectKind, Observed, Plan, Ring};
 use jiff::Timestamp;
 
-pub(crate) use self::data::{ARRIVES_MS, Ledger, Promise};
+pub(crate) use self::data::{Ledger, MAX_REPLICATION_LATENCY_MS, Promise};
 use self::status::Experience;
 pub(crate) use self::status::untold_wait;
 use crate::ring::{Freeze, Node};
@@ -366,7 +366,7 @@ impl World {
             if let Some(lack) = self
                 .oracle
                 .ledger
-                .lack(node, self.now.saturating_sub(ARRIVES_MS))
+                .lack(node, self.now.saturating_sub(MAX_REPLICATION_LATENCY_MS))
             {
                 found.push(format!("{set} is retired while {name} lacks {lack}"));
             }

@@ -14,7 +14,7 @@ use crate::world::World;
 const PLAN_LIMIT: usize = 32;
 
 /// The time within which the status must reflect a change of the ring, in milliseconds.
-const FOLLOWS_MS: u64 = 10_000;
+const STATUS_TIMEOUT_MS: u64 = 10_000;
 /// A streak needs this many replies to count as evidence. A shorter streak may be chance.
 const ENOUGH_REPLIES: u32 = 10;
 
@@ -71,7 +71,7 @@ impl Experience {
             .iter()
             .find(|it| it.type_ == "Available")?;
         let is_clear =
-            |it: &&Streak| it.replies >= ENOUGH_REPLIES && now < it.last + FOLLOWS_MS / 2;
+            |it: &&Streak| it.replies >= ENOUGH_REPLIES && now < it.last + STATUS_TIMEOUT_MS / 2;
         let streaks = status
             .tokens
             .iter()
@@ -133,7 +133,7 @@ impl World {
         let mut before = std::mem::take(&mut experience.contradictions);
         // Restart the timers after the operator was down, because it had no chance to correct the
         // status.
-        if std::mem::replace(&mut experience.judged_at, now) + FOLLOWS_MS / 2 < now {
+        if std::mem::replace(&mut experience.judged_at, now) + STATUS_TIMEOUT_MS / 2 < now {
             before.clear();
         }
         for what in &found {
@@ -144,7 +144,7 @@ impl World {
         if experience
             .contradictions
             .values()
-            .any(|since| since + FOLLOWS_MS <= now)
+            .any(|since| since + STATUS_TIMEOUT_MS <= now)
         {
             let said = status
                 .conditions

@@ -16,11 +16,11 @@ use crate::world::World;
 
 /// During a partition, the interval at which the stores are checked for the tentative writes, in
 /// milliseconds.
-const SEARCH_MS: u64 = 500;
+const CHECK_INTERVAL_MS: u64 = 500;
 /// A store syncs its files within this time.
-const SYNC: Duration = Duration::from_secs(1);
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// A killed engine is back and connected within this time.
-const RESTART: Duration = Duration::from_secs(4);
+const MAX_RESTART_DURATION: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
@@ -61,7 +61,9 @@ impl Tentative {
 /// Whether a power cut hit a replica within a second of the write, before the write was synced to
 /// its files.
 fn was_unsynced(ring: &Ring, write: &Write) -> bool {
-    let early = write.failures(ring).filter(|it| it.at < write.sent + SYNC);
+    let early = write
+        .failures(ring)
+        .filter(|it| it.at < write.sent + SYNC_INTERVAL);
     let mut synced = early.filter_map(|it| it.synced.as_ref());
     synced.any(|keys| !write.is_in(keys))
 }
@@ -69,7 +71,7 @@ fn was_unsynced(ring: &Ring, write: &Write) -> bool {
 impl World {
     pub(super) fn follow_tentative_writes(&mut self) {
         let is_split = self.ring.is_partitioned();
-        if is_split && !self.now.is_multiple_of(SEARCH_MS)
+        if is_split && !self.now.is_multiple_of(CHECK_INTERVAL_MS)
             || self.oracle.ledger.tentative.is_empty()
         {
             return;
@@ -90,7 +92,7 @@ impl World {
             let needs_all = match it.standing {
                 Standing::Minority => it.may_be_missed,
                 Standing::Majority => {
-                    ring.now < it.write.sent + SYNC || was_unsynced(ring, &it.write)
+                    ring.now < it.write.sent + SYNC_INTERVAL || was_unsynced(ring, &it.write)
                 }
                 _ => true,
             };
@@ -148,7 +150,7 @@ impl World {
         // An engine that has just started accepts writes before it is connected to all replicas.
         let follows_restart = || {
             let mut failures = ring.evidence.failures().iter();
-            failures.any(|it| (it.at..it.at + RESTART).contains(&write.sent))
+            failures.any(|it| (it.at..it.at + MAX_RESTART_DURATION).contains(&write.sent))
         };
         // A write may be lost while the mode changes. See "Switching between the modes" in
         // `docs/reference/consistency.md`.
@@ -159,7 +161,8 @@ impl World {
             let token = ring.group_of(&write.key);
             let later = ring.evidence.failures().iter();
             let later = later.filter(|it| it.token == token);
-            let later = later.filter(|it| (write.sent..write.sent + RESTART).contains(&it.at));
+            let later =
+                later.filter(|it| (write.sent..write.sent + MAX_RESTART_DURATION).contains(&it.at));
             let failed: BTreeSet<_> = later.map(|it| &it.node).collect();
             failed.len() >= self.server.resource.spec.racks.len()
         };

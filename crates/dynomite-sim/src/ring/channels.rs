@@ -12,8 +12,8 @@ use crate::time::ms;
 use crate::world::{DATACENTERS, RACKS};
 
 /// The time that a packet takes from one datacenter to another.
-const DISTANCE: Duration = ms(50);
-const DIAL_AGAIN: Duration = ms(500);
+const DATACENTER_LATENCY: Duration = ms(50);
+const RECONNECT_INTERVAL: Duration = ms(500);
 
 /// Adds the home's other replicas as donors, because a planner without link Secrets knows only the
 /// home's first replica.
@@ -42,12 +42,12 @@ impl Ring {
     }
 
     pub(super) fn distance(&self, a: usize, b: usize) -> Duration {
-        DISTANCE * u32::from(self.are_distant(a, b))
+        DATACENTER_LATENCY * u32::from(self.are_distant(a, b))
     }
 
     pub(super) fn distance_to_donor(&self, node: usize) -> Duration {
         let donor = self.nodes[node].life().and_then(|it| it.donor());
-        DISTANCE * u32::from(donor.is_some_and(|it| it.remote.is_some()))
+        DATACENTER_LATENCY * u32::from(donor.is_some_and(|it| it.remote.is_some()))
     }
 
     /// Finds the index of the node that `donor` refers to, in the datacenter of `node` or behind
@@ -76,7 +76,7 @@ impl Ring {
     }
 
     pub(super) fn open_channels(&mut self) {
-        self.after(DIAL_AGAIN, Timer::Channels);
+        self.after(RECONNECT_INTERVAL, Timer::Channels);
         for b in self.all() {
             for a in 0..b {
                 let is_open = self

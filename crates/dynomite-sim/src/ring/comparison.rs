@@ -12,7 +12,7 @@ use dynomite_api::contract::{
     OrderRole, ValueDetail,
 };
 use dynomite_lifecycle::{
-    Comparison, SETTLE, Verdict, merge_source, repairable, same, settle_time, verdict,
+    Comparison, SETTLE_DELAY, Verdict, merge_source, repairable, same, settle_time, verdict,
     vote_without_key,
 };
 
@@ -23,7 +23,7 @@ use crate::time::{ms, shown};
 
 /// How long the leader of a round waits for the other replicas to get the operator's
 /// `CompareOrder`.
-const MEETING: Duration = ms(30_000);
+const JOIN_TIMEOUT: Duration = ms(30_000);
 
 #[derive(Default)]
 pub(super) struct Comparer {
@@ -165,13 +165,15 @@ impl Ring {
     /// Runs the next stage. Returns the outcome if the round has ended.
     fn advance(&mut self, node: usize, round: &mut Round) -> Option<Result<(), Broken>> {
         let timeout = self.nodes[node].life()?.desired()?.engine.timeout_ms;
-        let ripe_at = round.keys.ripe_at(settle_time(SETTLE, ms(timeout.into())));
+        let ripe_at = round
+            .keys
+            .ripe_at(settle_time(SETTLE_DELAY, ms(timeout.into())));
         if ripe_at.is_some_and(|it| self.now < it) {
             return None;
         }
         let replicas = match (self.reach_replicas(node, &round.order), round.stage) {
             (Ok(replicas), _) => replicas,
-            (Err(_), Stage::FirstLook) if self.now < round.began + MEETING => return None,
+            (Err(_), Stage::FirstLook) if self.now < round.began + JOIN_TIMEOUT => return None,
             (Err(away), _) => return Some(Err(away)),
         };
         if let Some(merge) = round.order.merge {

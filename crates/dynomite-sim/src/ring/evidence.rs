@@ -12,9 +12,9 @@ use crate::store::{Keys, Value};
 use crate::time::ms;
 
 /// The operator learns of a partition within this time.
-const NOTICED: Duration = ms(5000);
+const DETECTION_WINDOW: Duration = ms(5000);
 /// After replicas have diverged, the operator makes one side copy the other within this time.
-const APART: Duration = ms(90_000);
+const DIVERGENCE_WINDOW: Duration = ms(90_000);
 
 /// A node has crashed or was killed, or has lost its data.
 pub(crate) struct NodeFailure {
@@ -107,7 +107,7 @@ impl Ring {
         });
         match pod.terminating.filter(|_| is_loss) {
             Some(_) if pod.is_deleted_by_person => self.note_failure(node),
-            Some(since) => self.note_loss_since(node, since.saturating_sub(NOTICED)),
+            Some(since) => self.note_loss_since(node, since.saturating_sub(DETECTION_WINDOW)),
             None => {}
         }
     }
@@ -127,7 +127,7 @@ impl Ring {
         if leads && position.is_some_and(|it| it.history != 0) {
             let ongoing = pod
                 .led_alone
-                .filter(|(_, until)| self.now < *until + NOTICED);
+                .filter(|(_, until)| self.now < *until + DETECTION_WINDOW);
             pod.led_alone = Some((ongoing.map_or(self.now, |(since, _)| since), self.now));
         }
     }
@@ -137,7 +137,7 @@ impl Ring {
     /// in `docs/reference/recovery.md` lists the causes.
     pub(super) fn note_end_of_proof(&mut self, node: usize) {
         let (pod, evidence) = (&self.nodes[node], &self.evidence);
-        let is_recent = |at: Duration| self.now < at + APART;
+        let is_recent = |at: Duration| self.now < at + DIVERGENCE_WINDOW;
         let mut replicas = self
             .all()
             .filter(|it| self.nodes[*it].token() == pod.token());
@@ -154,7 +154,7 @@ impl Ring {
         // counts as diverged if all other replicas report that.
         let others = self.other_holders(node).map(|it| it.apart_at);
         let apart_at = pod.apart_at.max(others.min().flatten());
-        if has_cause && apart_at.is_some_and(|it| decided < it + NOTICED) {
+        if has_cause && apart_at.is_some_and(|it| decided < it + DETECTION_WINDOW) {
             self.note_failure(node);
         }
     }
@@ -163,8 +163,10 @@ impl Ring {
     /// reaches has started a new log since then. Their logs then have no common entry for a merge.
     fn reaches_only_restarted(&self, node: usize) -> bool {
         let pod = &self.nodes[node];
-        let is_recent = |it: &Duration| self.now < pod.cut_until.max(*it) + APART;
-        let alone = pod.led_alone.filter(|(_, until)| self.now < *until + APART);
+        let is_recent = |it: &Duration| self.now < pod.cut_until.max(*it) + DIVERGENCE_WINDOW;
+        let alone = pod
+            .led_alone
+            .filter(|(_, until)| self.now < *until + DIVERGENCE_WINDOW);
         let Some(parted) = (pod.parted_at.filter(is_recent)).or(alone.map(|(since, _)| since))
         else {
             return false;
@@ -223,10 +225,10 @@ impl Ring {
         let pod = &self.nodes[node];
         let wait = (pod.disk.desired.as_ref()).and_then(|it| it.desired_order()?.wait);
         // A removed rack gets no merge, even if its network heals while its pods terminate.
-        let is_removed = pod.is_removed() && ordered < pod.cut_until + NOTICED;
+        let is_removed = pod.is_removed() && ordered < pod.cut_until + DETECTION_WINDOW;
         (pod.cut_at.or(pod.parted_at.filter(|_| is_removed))).is_some_and(|cut| {
             pod.is_deleted_by_person
-                || ordered < cut + NOTICED
+                || ordered < cut + DETECTION_WINDOW
                 || wait.is_some_and(|wait| cut + wait <= ordered)
         })
     }

@@ -48,7 +48,7 @@ use crate::random::Random;
 use crate::store::{Keys, Store};
 use crate::time::{ms, unix_millis};
 
-const STORE_TICK: Duration = ms(100);
+const STORE_TICK_INTERVAL: Duration = ms(100);
 
 #[derive(Clone, Copy)]
 enum Timer {
@@ -243,7 +243,7 @@ impl Ring {
                 }
             }
             Timer::StoreTick(node) => {
-                self.after(STORE_TICK, timer);
+                self.after(STORE_TICK_INTERVAL, timer);
                 if !self.is_frozen(node, Part::Store) {
                     self.with_store(node, Store::tick);
                 }

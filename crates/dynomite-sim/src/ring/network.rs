@@ -17,10 +17,10 @@ use crate::time::ms;
 
 /// TCP repeats an unanswered attempt to connect after this time. The engine's connect timeout is
 /// twice this time.
-const CONNECT_AGAIN: Duration = ms(1000);
+const CONNECT_BACKOFF: Duration = ms(1000);
 /// TCP retransmits a lost packet after this time, which doubles with each further loss.
-const SEND_AGAIN: Duration = ms(200);
-const LONGEST_DELAY: Duration = ms(5000);
+const RETRANSMIT_BACKOFF: Duration = ms(200);
+const MAX_RETRANSMIT_BACKOFF: Duration = ms(5000);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Part {
@@ -230,9 +230,9 @@ impl Ring {
         } else if is_reached {
             self.enqueue(wire, 0, ms(1), Packet::Failed);
         } else if is_last {
-            self.enqueue(wire, 0, CONNECT_AGAIN, Packet::Failed);
+            self.enqueue(wire, 0, CONNECT_BACKOFF, Packet::Failed);
         } else {
-            self.after(CONNECT_AGAIN, Timer::Knock(wire));
+            self.after(CONNECT_BACKOFF, Timer::Knock(wire));
         }
     }
 
@@ -279,7 +279,7 @@ impl Ring {
         let micros = u64::try_from(longest.as_micros()).unwrap();
         let mut delay = Duration::from_micros(1 + self.random.below(micros));
         while way.0 != way.1 && self.is_lost() {
-            delay = (delay * 2).clamp(SEND_AGAIN, LONGEST_DELAY);
+            delay = (delay * 2).clamp(RETRANSMIT_BACKOFF, MAX_RETRANSMIT_BACKOFF);
         }
         self.enqueue(wire, to, delay + self.distance(way.0, way.1), packet);
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use dynomite_api::contract::{
     ConsistencyLevel, EngineFacts, EngineState, NodeDesired, Persistence, Received,
 };
-use dynomite_engine::limits::POSTPONED_TICK_KEPT;
+use dynomite_engine::limits::MAX_POSTPONED_TICK_AGE;
 use dynomite_engine::{
     Backlog, Committed, Engine, Greeting, LinkId, Now, RunState, Settings, VolumeJob,
 };
@@ -32,10 +32,10 @@ const SEEDS_INTERVAL: Duration = ms(1000);
 const SEEDS_INTERVAL_WITH_TASK: Duration = ms(250);
 /// For this long after its last contact with the operator, a sidecar prefers the peer addresses
 /// from the operator to those from DNS.
-const OPERATOR_FRESH: Duration = ms(30_000);
+const OPERATOR_ADDRESS_TTL: Duration = ms(30_000);
 /// If a terminating pod cannot get its writes merged for this long, that counts as a network
 /// failure, which excuses their loss.
-const MERGE_LIMIT: Duration = ms(29_000);
+const MERGE_TIMEOUT: Duration = ms(29_000);
 
 const STATES: [(EngineState, RunState); 4] = [
     (EngineState::Standby, RunState::Standby),
@@ -161,7 +161,7 @@ impl Ring {
         // only the operator's wait counts.
         let is_removed = self.nodes[node].is_removed();
         let has_waited = |since| {
-            since + MERGE_LIMIT <= self.now
+            since + MERGE_TIMEOUT <= self.now
                 && (self.network.loss_percent > 0 || self.has_outlasted_wait(node, since))
         };
         if let Some(since) = since.filter(|it| is_removed && self.has_outlasted_wait(node, *it)) {
@@ -232,7 +232,7 @@ impl Ring {
     ) -> Option<T> {
         let now = self.clock(node);
         let postponed = self.nodes[node].server.as_mut()?.postponed_tick.take();
-        if postponed.is_some_and(|at| self.now < at + POSTPONED_TICK_KEPT) {
+        if postponed.is_some_and(|at| self.now < at + MAX_POSTPONED_TICK_AGE) {
             self.nodes[node].engine_mut()?.handle_tick(now);
         }
         let result = act(self.nodes[node].engine_mut()?, now);
@@ -278,7 +278,7 @@ impl Ring {
             .filter(|_| sidecar.life.may_serve_seeds())?;
         let is_fresh = sidecar
             .heard_at
-            .is_some_and(|at| self.now < at + OPERATOR_FRESH);
+            .is_some_and(|at| self.now < at + OPERATOR_ADDRESS_TTL);
         let seeds = desired.peers.iter().map(|peer| {
             let seen = peer.address.as_ref();
             let found = self.resolve(&peer.host).map(|it| &self.nodes[it].address);

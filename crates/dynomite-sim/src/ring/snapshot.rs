@@ -19,7 +19,7 @@ use super::{Node, Ring};
 use crate::store::Keys;
 use crate::time::shown;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const SNAPSHOT_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// This many attempts fail if the snapshot has no log position. Later attempts succeed without a
 /// position.
 const INSISTS: u32 = 2;
@@ -93,7 +93,7 @@ impl Ring {
                         SnapshotState::Running
                     },
                 },
-                deadline: self.now + PATIENCE,
+                deadline: self.now + SNAPSHOT_WAIT_TIMEOUT,
                 awaited: replicas
                     .filter_map(|it| Some(it.facts().position?.committed))
                     .max(),
@@ -147,7 +147,7 @@ impl Ring {
                 applied_position.filter(|_| !is_moving),
                 self.now + self.random.millis(4000),
             ));
-            job.deadline = self.now + PATIENCE;
+            job.deadline = self.now + SNAPSHOT_WAIT_TIMEOUT;
             return None;
         };
         let group = Token(desired.node.token.0);

@@ -12,7 +12,7 @@ use super::network::Part;
 use super::{Ring, Timer};
 use crate::store::{Keys, StoreFiles};
 
-const SAVE_AGAIN: Duration = Duration::from_secs(1);
+const SAVE_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The content of a node's data volume.
 #[derive(Clone, Debug, Default)]
@@ -84,7 +84,7 @@ impl Ring {
             });
         let events: Vec<_> = events.chain(news).collect();
         if !server.volume_jobs.is_empty() {
-            self.after(SAVE_AGAIN, Timer::Volume(node));
+            self.after(SAVE_BACKOFF, Timer::Volume(node));
         }
         for event in events {
             self.with_engine(node, |engine, now| engine.handle_volume(now, event));

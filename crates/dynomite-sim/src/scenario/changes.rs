@@ -4,7 +4,7 @@ use dynomite_api::crd::{RestorePhase, WriteOrder};
 use dynomite_lifecycle::{ProcessCall, ProcessName};
 use dynomite_planner::{KubernetesNode, Seen};
 
-use super::SETTLES_MS;
+use super::SETTLE_TIMEOUT_MS;
 use crate::time::ms;
 use crate::world::World;
 
@@ -15,7 +15,7 @@ pub(super) fn provision(world: &mut World) -> Result<(), String> {
     let blocked = world.config.racks > 1 && world.random.one_in(3);
     if blocked {
         set_zone(world, "c", false);
-        world.until("the other racks serve", SETTLES_MS, |world| {
+        world.until("the other racks serve", SETTLE_TIMEOUT_MS, |world| {
             let ready = world.nodes().filter(|node| node.is_ready()).count();
             ready == 2 * world.config.nodes as usize
         })?;
@@ -32,7 +32,7 @@ fn late_node(world: &mut World) -> Result<(), String> {
     let Some(name) = world.random.pick(&names).cloned() else {
         return Ok(());
     };
-    world.until("it has a document", SETTLES_MS, |world| {
+    world.until("it has a document", SETTLE_TIMEOUT_MS, |world| {
         let node = world.node(&name);
         node.is_some_and(|node| node.disk.desired.is_some())
     })?;
@@ -181,7 +181,7 @@ pub(super) fn order_switch(world: &mut World) -> Result<(), String> {
         // writers.
         world.application.sequences = None;
         world.edit(|spec| spec.consistency.order = Some(order));
-        world.until("the engines follow the spec", SETTLES_MS, |world| {
+        world.until("the engines follow the spec", SETTLE_TIMEOUT_MS, |world| {
             world.runs_in_mode(classical)
         })?;
         world.settle()?;

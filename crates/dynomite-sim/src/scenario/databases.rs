@@ -2,7 +2,7 @@
 
 use dynomite_api::annotations::ANNOTATION_UPDATE_IMAGES;
 
-use super::{FailedRun, FinishedRun, SETTLES_MS, Scenario, run_in, total_outage};
+use super::{FailedRun, FinishedRun, SETTLE_TIMEOUT_MS, Scenario, run_in, total_outage};
 use crate::history::check;
 use crate::mutation::Without;
 use crate::ring::{Node, Reply, SEVERAL_DATABASES};
@@ -85,7 +85,7 @@ pub(super) fn after_upgrade(world: &mut World) -> Result<(), String> {
     world.server.resource.metadata.annotations = Some([approval].into());
     world.server.resource.metadata.resource_version = Some(world.server.bump());
     world.say("the operator is upgraded, and a person approves its image");
-    world.until("a node gets the databases", SETTLES_MS, |world| {
+    world.until("a node gets the databases", SETTLE_TIMEOUT_MS, |world| {
         let mut documents = world.nodes().filter_map(|it| it.disk.desired.as_ref());
         documents.any(|it| it.log.first_group.is_some())
     })?;

@@ -7,7 +7,7 @@ use dynomite_lifecycle::ProcessName;
 use dynomite_planner::Wait;
 
 use super::changes::set_zone;
-use super::{SETTLES_MS, Scenario};
+use super::{SETTLE_TIMEOUT_MS, Scenario};
 use crate::history::check;
 use crate::ring::{Disk, Freeze};
 use crate::store::LARGE_WRITE;
@@ -94,7 +94,7 @@ fn lone_leader(world: &mut World) -> Result<(), String> {
     let roles = world.cast()?;
     world.black_out(&roles.all(), Some(roles.ahead));
     set_zone(world, RACKS[roles.behind], false);
-    world.until("a person is asked", SETTLES_MS, |it| {
+    world.until("a person is asked", SETTLE_TIMEOUT_MS, |it| {
         let mut waits = it.operator.last.waits.iter();
         waits.any(|it| matches!(it.wait, Wait::NoProvenReplica(_)))
     })?;
@@ -182,7 +182,7 @@ fn unwritten_copy(world: &mut World, roles: Roles) -> Result<(), String> {
     world.remove_pod(&world.name_of(roles.ahead));
     world.ring.nodes[roles.ahead].disk = Disk::default();
     world.ring.pace.rewrite = 600_000;
-    world.until("the copy serves", SETTLES_MS, |it| {
+    world.until("the copy serves", SETTLE_TIMEOUT_MS, |it| {
         it.ring.nodes[roles.ahead].is_ready()
     })?;
     world.ring.pace.rewrite = 1000;
@@ -258,9 +258,9 @@ impl World {
                 && it.leader_of_majority().is_some()
                 && it.nodes().all(|it| it.facts().counts_on_disk)
         };
-        self.until("every replica syncs", SETTLES_MS, holds)?;
+        self.until("every replica syncs", SETTLE_TIMEOUT_MS, holds)?;
         self.steps(2000)?;
-        self.until("every replica syncs", SETTLES_MS, holds)?;
+        self.until("every replica syncs", SETTLE_TIMEOUT_MS, holds)?;
         let leader = self.leader_of_majority().ok_or("no leader")?;
         let ahead = (leader + self.random.choose(&[1, 2])) % 3;
         Ok(Roles {

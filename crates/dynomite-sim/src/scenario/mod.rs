@@ -23,7 +23,7 @@ use crate::random::Random;
 use crate::world::{World, WorldConfig};
 
 /// The time within which a healthy world must settle, milliseconds.
-pub(crate) const SETTLES_MS: u64 = 240_000;
+pub(crate) const SETTLE_TIMEOUT_MS: u64 = 240_000;
 
 /// A scripted sequence of events that a ring must survive. A variant's discriminant is mixed into
 /// its random seeds, so the discriminants must not change.
@@ -466,7 +466,7 @@ impl World {
         self.operator.quiet = 0;
         self.config.stale_ms = 0;
         self.operator.mute.clear();
-        self.until("settled", SETTLES_MS, Self::has_settled)?;
+        self.until("settled", SETTLE_TIMEOUT_MS, Self::has_settled)?;
         self.resume_races();
         Ok(())
     }
@@ -493,7 +493,7 @@ impl World {
         self.operator.quiet = 0;
         self.config.stale_ms = 0;
         self.operator.mute.clear();
-        let limit = self.now + SETTLES_MS;
+        let limit = self.now + SETTLE_TIMEOUT_MS;
         while !self.has_settled() {
             if self.now >= limit {
                 return Err(format!("does not settle: {}", self.lacks()));

@@ -8,7 +8,7 @@ use dynomite_protocol::rescale::{DesiredRescale, RescaleTask};
 use super::Scenario;
 use super::total_outage::holds;
 use crate::history::check;
-use crate::oracle::ARRIVES_MS;
+use crate::oracle::MAX_REPLICATION_LATENCY_MS;
 use crate::random::Random;
 use crate::ring::{Freeze, Node};
 use crate::store::MEMORY_FULL;
@@ -18,7 +18,7 @@ use crate::world::{RACKS, STEP_MS, World, WorldConfig};
 /// The values of `nodesPerRack` through which a ring goes, after it has started with 1.
 const SIZES: [u32; 3] = [2, 3, 2];
 /// The time within which a rescale must reach its next step, in milliseconds.
-const STEP_WITHIN_MS: u64 = 400_000;
+const PROGRESS_TIMEOUT_MS: u64 = 400_000;
 
 /// The progress of a rescale.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -152,7 +152,7 @@ impl World {
             .into_iter()
             .chain([self.step_of_pods()])
             .collect();
-        let mut limit = self.now + STEP_WITHIN_MS;
+        let mut limit = self.now + PROGRESS_TIMEOUT_MS;
         while !self.has_its_size() {
             check(self.now < limit, || {
                 format!("the change stands still: {}", self.lacks())
@@ -165,7 +165,7 @@ impl World {
                     (0..8).for_each(|_| self.send_requests());
                 }
                 at_step(self, step)?;
-                limit = self.now + STEP_WITHIN_MS;
+                limit = self.now + PROGRESS_TIMEOUT_MS;
             }
             let is_quick = matches!(of_move, Some((_, Step::HandOver | Step::Hold)));
             if is_quick && self.ring.now + ms(3) < ms(self.now + STEP_MS) {
@@ -330,7 +330,12 @@ pub(super) fn power_cuts(world: &mut World) -> Result<(), String> {
         let mut owed = None;
         world.resize(size, |world, _| {
             if steps_left == Some(0) {
-                let synced = owed.insert(world.oracle.ledger.until(world.now - ARRIVES_MS));
+                let synced = owed.insert(
+                    world
+                        .oracle
+                        .ledger
+                        .until(world.now - MAX_REPLICATION_LATENCY_MS),
+                );
                 let node = world.victim();
                 let group = world.ring.nodes[node]
                     .token()

@@ -1,8 +1,8 @@
 //! Scenarios in which all replicas stop. The ring must recover without an administrator.
 
-use super::SETTLES_MS;
+use super::SETTLE_TIMEOUT_MS;
 use super::changes::set_zone;
-use crate::oracle::{ARRIVES_MS, Ledger};
+use crate::oracle::{Ledger, MAX_REPLICATION_LATENCY_MS};
 use crate::world::{RACKS, World};
 
 impl World {
@@ -34,7 +34,7 @@ impl World {
     /// administrator.
     fn comes_back(&mut self) -> Result<(), String> {
         self.operator.quiet = 0;
-        self.until("the ring is back", SETTLES_MS, |world| {
+        self.until("the ring is back", SETTLE_TIMEOUT_MS, |world| {
             let waits = &world.operator.last.waits;
             let asks = waits.iter().any(|waiting| waiting.wait.stalls());
             asks || (world.operator.quiet >= 2 && world.all_ready())
@@ -125,7 +125,7 @@ pub(super) fn one_ends_first(world: &mut World) -> Result<(), String> {
     world.pause(1000, 3000)?;
     // Writes that reached all replicas must not be lost.
     let owed = world.oracle.ledger.clone();
-    world.steps(ARRIVES_MS)?;
+    world.steps(MAX_REPLICATION_LATENCY_MS)?;
     for name in names.iter().filter(|name| !name.contains(first)) {
         world.remove_pod(name);
     }
@@ -141,7 +141,7 @@ pub(super) fn power_cut(world: &mut World) -> Result<(), String> {
     world.settle()?;
     world.steps(3000)?;
     let owed = world.oracle.ledger.clone();
-    world.steps(ARRIVES_MS)?;
+    world.steps(MAX_REPLICATION_LATENCY_MS)?;
     world.cut_power(world.running(), 1000)?;
     world.comes_back()?;
     holds(world, &owed)?;

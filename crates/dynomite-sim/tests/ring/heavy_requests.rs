@@ -5,7 +5,7 @@ use std::time::Duration;
 use dynomite_engine::RunState;
 use dynomite_lifecycle::ProcessName;
 use dynomite_protocol::consistency::Consistency;
-use dynomite_protocol::limits::ENDLESS_SCRIPT;
+use dynomite_protocol::limits::ENDLESS_SCRIPT_THRESHOLD;
 use dynomite_sim::ring::{Freeze, Reply};
 use dynomite_sim::time::ms;
 
@@ -91,7 +91,11 @@ fn an_endless_request_loses_the_lead_at_the_limit_and_reaches_no_other_store() {
         assert_eq!(world.ask(leader, "SET kept 1"), Reply::of("OK"));
         let client = world.client((leader + place) % 3);
         let request = world.call(client, &delete_many());
-        compute(&mut world, leader, ENDLESS_SCRIPT.saturating_sub(ms(1000)));
+        compute(
+            &mut world,
+            leader,
+            ENDLESS_SCRIPT_THRESHOLD.saturating_sub(ms(1000)),
+        );
         assert_eq!(world.leader(0), Some(leader));
         compute(&mut world, leader, ms(3000));
         assert!(matches!(

@@ -9,7 +9,7 @@ use dynomite_sim::time::ms;
 use crate::testbed::Testbed;
 
 /// A client that has waited this long for a reply continues on a second connection.
-const PATIENCE: Duration = ms(400);
+const REPLY_TIMEOUT: Duration = ms(400);
 
 struct Worker {
     node: usize,
@@ -81,7 +81,7 @@ impl Load {
             return;
         }
         if let Some(last) = worker.last.map(|it| &world.operations[it]) {
-            if !last.is_acknowledged() && world.now < last.called + PATIENCE {
+            if !last.is_acknowledged() && world.now < last.called + REPLY_TIMEOUT {
                 return;
             }
             if last.reply.is_none() {

@@ -20,9 +20,9 @@ use serde_json::json;
 /// How long a request may take.
 pub(super) const TIMEOUT: Duration = ms(2000);
 /// How often the nodes are probed, and asked whether they need a copy.
-const REVIEW: Duration = ms(200);
+const REVIEW_INTERVAL: Duration = ms(200);
 /// A replica gets a full copy when this many consecutive reviews find it `apart` (diverged).
-const LOOKS_APART: u32 = 10;
+const DIVERGED_THRESHOLD_REVIEWS: u32 = 10;
 
 /// The shape and the settings of a ring.
 #[derive(Debug, Clone)]
@@ -131,7 +131,7 @@ pub(super) struct Testbed {
     /// Whether a replica that stays `apart` (diverged) is told to make a full copy. Otherwise the
     /// ring must heal without one.
     pub(super) copies_when_apart: bool,
-    looks_apart: Vec<u32>,
+    diverged_reviews: Vec<u32>,
     /// The files of each node's store at the last review.
     synced: Vec<StoreFiles>,
     review_at: Duration,
@@ -177,11 +177,11 @@ impl Testbed {
         };
         let mut world = Self {
             synced: vec![StoreFiles::default(); ring.nodes.len()],
-            looks_apart: vec![0; ring.nodes.len()],
+            diverged_reviews: vec![0; ring.nodes.len()],
             plan,
             ring,
             copies_when_apart: false,
-            review_at: REVIEW,
+            review_at: REVIEW_INTERVAL,
         };
         for node in world.all() {
             let ahead = world.plan.skew * u32::try_from(node / world.plan.tokens).unwrap();
@@ -319,7 +319,7 @@ impl Testbed {
         let end = self.now + time;
         while self.review_at <= end {
             self.ring.run(self.review_at.saturating_sub(self.ring.now));
-            self.review_at += REVIEW;
+            self.review_at += REVIEW_INTERVAL;
             for node in self.all() {
                 if self.nodes[node].freeze() != Freeze::Pod {
                     self.review(node);
@@ -345,9 +345,9 @@ impl Testbed {
                 .map(|it| (it.committed, it.elected))
         };
         let is_behind = facts.apart && self.replicas(node).any(|it| rank(it) > rank(node));
-        let looks = &mut self.looks_apart[node];
+        let looks = &mut self.diverged_reviews[node];
         *looks = if is_behind { *looks + 1 } else { 0 };
-        let must_yield = self.copies_when_apart && *looks > LOOKS_APART;
+        let must_yield = self.copies_when_apart && *looks > DIVERGED_THRESHOLD_REVIEWS;
         if (facts.needs_copy || must_yield) && self.keeps_data(node) {
             self.distrust(node);
         }

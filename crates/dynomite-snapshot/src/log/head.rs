@@ -14,7 +14,7 @@ const FORMAT_VERSION: u32 = 1;
 
 /// How far an entry's timestamp may go back before that breaks the chain. The clocks of two leaders
 /// always differ a little.
-const FALL_MAX: SignedDuration = SignedDuration::from_secs(5);
+const CLOCK_SKEW_MARGIN: SignedDuration = SignedDuration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -60,7 +60,7 @@ pub enum ChainBreak {
     Unstamped,
     #[error("keys have moved between nodes")]
     Layout,
-    #[error("the leader's clock went back by more than {} s", FALL_MAX.as_secs())]
+    #[error("the leader's clock went back by more than {} s", CLOCK_SKEW_MARGIN.as_secs())]
     Clock,
 }
 
@@ -135,7 +135,7 @@ impl Head {
             if stamp.layout != self.layout {
                 return Err(ChainBreak::Layout);
             }
-            if self.until.duration_since(until) > FALL_MAX {
+            if self.until.duration_since(until) > CLOCK_SKEW_MARGIN {
                 return Err(ChainBreak::Clock);
             }
             self.until = self.until.max(until);

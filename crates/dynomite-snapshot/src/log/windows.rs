@@ -15,7 +15,7 @@ use crate::manifest::{Manifest, Snapshot};
 
 /// How far a chain or a backup may be ahead of the newest window in a healthy archive. It is a
 /// little more than the longest interval between two writes of a head.
-const LAG_MAX: SignedDuration = SignedDuration::from_mins(6);
+const ARCHIVE_LAG_THRESHOLD: SignedDuration = SignedDuration::from_mins(6);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WindowsOrder {
@@ -173,7 +173,7 @@ impl Survey {
     /// Whether the ring kept running after the base's window ended, either with a new chain or
     /// without a working archive.
     fn goes_on_after(&self, base: &Base) -> bool {
-        let is_far = |time: Timestamp| time.duration_since(base.until) > LAG_MAX;
+        let is_far = |time: Timestamp| time.duration_since(base.until) > ARCHIVE_LAG_THRESHOLD;
         if matches!(&self.newest, Some(it) if is_far(it.id.started())) {
             return true;
         }

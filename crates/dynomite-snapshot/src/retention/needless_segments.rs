@@ -9,7 +9,7 @@ use crate::log::survey::Survey;
 use crate::log::{Base, Chain, LogRetention, SegmentName, earlier};
 
 /// How much older than the start of its backup a snapshot's log position may be.
-const POSITION_LAG: SignedDuration = SignedDuration::from_mins(15);
+const POSITION_LAG_MARGIN: SignedDuration = SignedDuration::from_mins(15);
 
 impl LogRetention {
     /// Deletes the segments and heads that are older than the period, and that no needed base uses.
@@ -26,7 +26,7 @@ impl LogRetention {
         let unplaced = order.running.union(&self.replayed).chain(&survey.newest);
         let limit = unplaced
             .filter(|directory| needed.iter().all(|it| it.directory != **directory))
-            .map(|directory| earlier(directory.id.started(), POSITION_LAG))
+            .map(|directory| earlier(directory.id.started(), POSITION_LAG_MARGIN))
             .fold(earlier(order.now, self.period), Timestamp::min);
         let mut chains = survey.chains.iter().peekable();
         while let Some((chain, facts)) = chains.next() {

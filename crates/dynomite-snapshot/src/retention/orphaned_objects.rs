@@ -15,7 +15,7 @@ use crate::manifest::Manifest;
 
 /// The minimum age of an orphaned object. A younger object may belong to a running upload that we
 /// do not know about.
-pub(super) const ORPHAN_GRACE: SignedDuration = SignedDuration::from_hours(24);
+pub(super) const ORPHAN_GRACE_PERIOD: SignedDuration = SignedDuration::from_hours(24);
 
 /// How far back the search for orphans goes without a retention policy. Backups then accumulate, so
 /// a full listing would grow for ever.

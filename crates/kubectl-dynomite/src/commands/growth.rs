@@ -151,7 +151,7 @@ async fn verdict(ring: &Ring, nodes: u32) -> Result<()> {
             }
         };
         ensure!(
-            start.elapsed() < ring.api().patience(),
+            start.elapsed() < ring.api().request_timeout(),
             "no ring was detached, because datacenter {name} is not checked yet: {state}"
         );
         tokio::time::sleep(INTERVAL).await;

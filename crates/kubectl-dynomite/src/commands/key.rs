@@ -23,7 +23,7 @@ use dynomite_api::crd::Health;
 /// make them seem to differ.
 const ATTEMPTS: usize = 3;
 /// Expiry times within this tolerance count as equal, as in the ring's own comparison of replicas.
-const SAME_EXPIRY_MILLIS: u64 = 5000;
+const EXPIRY_MARGIN_MILLIS: u64 = 5000;
 /// The digest of a value that is too large to read in one script, or of an unknown type.
 const NO_DIGEST: &str = "?";
 
@@ -186,7 +186,7 @@ impl ValueFacts {
         let [left, right] = [self, other].map(|it| it.expires_at_millis.unwrap_or(i64::MAX));
         let are_digested = self.digest != NO_DIGEST && other.digest != NO_DIGEST;
         self.kind != other.kind
-            || left.abs_diff(right) > SAME_EXPIRY_MILLIS
+            || left.abs_diff(right) > EXPIRY_MARGIN_MILLIS
             || are_digested && self.digest != other.digest
     }
 }

@@ -14,7 +14,7 @@ use crate::view::View;
 
 /// The default timeout. A handover takes moments, but older releases ignore the annotation, and the
 /// command would then wait for ever.
-const PATIENCE: Duration = Duration::from_mins(1);
+const SWITCHOVER_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(super) async fn move_out(ring: &Ring, racks: &[String], waiting: Waiting) -> Result<()> {
     ring.ensure_active()?;
@@ -46,7 +46,7 @@ pub(super) async fn move_out(ring: &Ring, racks: &[String], waiting: Waiting) ->
     ring.annotate(ANNOTATION_NO_LEADERS_IN, Some(list.clone()))
         .await?;
     let waiting = Waiting {
-        timeout: waiting.timeout.or(Some(PATIENCE)),
+        timeout: waiting.timeout.or(Some(SWITCHOVER_TIMEOUT)),
         ..waiting
     };
     progress::follow("the switchover", waiting, async || {

@@ -15,7 +15,7 @@ use crate::progress::{self, Progress, activity};
 use crate::ring::Ring;
 
 /// For this long, it is normal that the other side of a new link is still unreachable.
-const DIAL_TIME: Duration = Duration::from_secs(20);
+const DIAL_GRACE_PERIOD: Duration = Duration::from_secs(20);
 const INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) async fn join(
@@ -132,7 +132,7 @@ async fn after_moves(ring: &Ring, waiting: Waiting) -> Result<Ring> {
     let (mut ring, start, mut is_told) = (ring.clone(), Instant::now(), false);
     loop {
         ring.ensure_active()?;
-        if ring.ranges().is_empty() && start.elapsed() < ring.api().patience() {
+        if ring.ranges().is_empty() && start.elapsed() < ring.api().request_timeout() {
             tokio::time::sleep(INTERVAL).await;
             ring = ring.read_again().await?;
             continue;
@@ -334,7 +334,7 @@ async fn published(ring: &Ring) -> Result<Value> {
             return Ok(entries);
         }
         ensure!(
-            start.elapsed() < ring.api().patience(),
+            start.elapsed() < ring.api().request_timeout(),
             "datacenter {} has not published Secret {name} yet, so try again later: {}",
             ring.spec().datacenter,
             activity(&now)?
@@ -353,7 +353,7 @@ async fn published_with(ring: &Ring, tokens: &Value) -> Result<Value> {
             return Ok(entries);
         }
         ensure!(
-            start.elapsed() < ring.api().patience(),
+            start.elapsed() < ring.api().request_timeout(),
             "datacenter {} has not adopted the home's ring map, which needs an operator as new as this plugin. Join again after this: {}",
             ring.spec().datacenter,
             activity(&now).unwrap_or_else(|error| error.to_string())
@@ -434,7 +434,8 @@ fn look(ring: &Ring, other: &str, silent_since: &mut Option<Instant>) -> Result<
             (Some(it), _) if it.status == "True" => continue,
             (Some(it), _)
                 if it.reason.ends_with("Unreachable")
-                    && silent_since.get_or_insert_with(Instant::now).elapsed() < DIAL_TIME =>
+                    && silent_since.get_or_insert_with(Instant::now).elapsed()
+                        < DIAL_GRACE_PERIOD =>
             {
                 format!("the nodes connect to datacenter {other}")
             }

@@ -45,7 +45,7 @@ async fn ask(ring: &Ring, node: &str) -> Result<String> {
     let mut command = redis_cli(ring.api(), node, &[]);
     command.args(engine_address(ring)).arg(OBSTACLES_COMMAND);
     let said = command.stdin(Stdio::null()).output();
-    let said = tokio::time::timeout(ring.api().patience(), said).await;
+    let said = tokio::time::timeout(ring.api().request_timeout(), said).await;
     let said = said.map_err(|_| anyhow!("no answer within --request-timeout"))?;
     let said = said.context(NO_KUBECTL)?;
     let [text, errors] = [&said.stdout, &said.stderr].map(|it| String::from_utf8_lossy(it));

@@ -16,7 +16,7 @@ use crate::ring::Ring;
 use crate::{output, text};
 
 /// How long the status of a former home may still show it as the home.
-const STATUS_LAG: Duration = Duration::from_secs(10);
+const MAX_STATUS_AGE: Duration = Duration::from_secs(10);
 
 pub(super) async fn promote(
     ring: &Ring,
@@ -25,12 +25,14 @@ pub(super) async fn promote(
     waiting: Waiting,
 ) -> Result<()> {
     ring.ensure_active()?;
-    let patience = if force {
+    let timeout = if force {
         Duration::ZERO
     } else {
-        waiting.timeout.map_or(STATUS_LAG, |it| it.min(STATUS_LAG))
+        waiting
+            .timeout
+            .map_or(MAX_STATUS_AGE, |it| it.min(MAX_STATUS_AGE))
     };
-    let ring = &unless_just_deposed(ring, patience).await?;
+    let ring = &unless_just_deposed(ring, timeout).await?;
     let own = &ring.spec().datacenter;
     let named = ring.spec().home.as_ref().context(
         "the ring has no spec.home: docs/guides/datacenters.md shows how to link datacenters",
@@ -100,8 +102,8 @@ fn ensure_data(ring: &Ring, home: &HomeStatus, force: bool) -> Result<()> {
 
 /// While the status shows this ring as the home, polls it for a while. The status may be stale if
 /// the user switches back right after a switchover.
-async fn unless_just_deposed(ring: &Ring, patience: Duration) -> Result<Ring> {
-    let end = Instant::now() + patience;
+async fn unless_just_deposed(ring: &Ring, timeout: Duration) -> Result<Ring> {
+    let end = Instant::now() + timeout;
     loop {
         let ring = ring.read_again().await?;
         let home = ring.status().and_then(|it| it.home.as_ref());
@@ -110,7 +112,7 @@ async fn unless_just_deposed(ring: &Ring, patience: Duration) -> Result<Ring> {
         {
             return Ok(ring);
         }
-        tokio::time::sleep(STATUS_LAG / 20).await;
+        tokio::time::sleep(MAX_STATUS_AGE / 20).await;
     }
 }
 

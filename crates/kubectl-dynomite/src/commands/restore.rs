@@ -19,7 +19,7 @@ use crate::{moment, output};
 
 /// How long a healthy restore may wait for replicas to start copying. After that, the status
 /// message is shown.
-const USUAL_WAIT: SignedDuration = SignedDuration::from_mins(1);
+const LATE_COPY_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);
 
 pub(super) async fn restore(ring: &Ring, asked: &RestoreArguments) -> Result<()> {
     ensure_store(ring, None)?;
@@ -143,7 +143,7 @@ fn restore_progress(name: &str, status: &DynomiteRestoreStatus) -> Result<Progre
     };
     let waiting_since = status.waiting_since.as_ref();
     let is_late =
-        waiting_since.is_some_and(|it| Timestamp::now().duration_since(it.0) > USUAL_WAIT);
+        waiting_since.is_some_and(|it| Timestamp::now().duration_since(it.0) > LATE_COPY_THRESHOLD);
     // Hide the status message during a normal copy, because it quotes the errors with which nodes
     // refuse clients until they have the data.
     let message = if phase == RestorePhase::Leveling && status.reason.is_empty() && !is_late {

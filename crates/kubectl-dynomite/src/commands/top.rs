@@ -19,7 +19,7 @@ use crate::text::{self, or_gap, plain, table};
 use crate::view::{Node, View};
 
 /// The time over which traffic is measured.
-const SAMPLE: Duration = Duration::from_secs(1);
+const SAMPLE_DURATION: Duration = Duration::from_secs(1);
 /// The length of each ranking.
 const PLACES: usize = 10;
 /// The commands with which sidecars and engines check, configure and copy a store.
@@ -125,7 +125,7 @@ pub(super) async fn show(ring: &Ring, keys_max: u64, format: Format) -> Result<(
     ring.ensure_awake()?;
     // The traffic is measured first, because the search for keys adds to the latency.
     let earlier = scrape::all(ring).await;
-    tokio::time::sleep(SAMPLE).await;
+    tokio::time::sleep(SAMPLE_DURATION).await;
     let later = scrape::all(ring).await;
     let view = View::new(ring, &later);
     let load = |node: &Node| NodeLoad {

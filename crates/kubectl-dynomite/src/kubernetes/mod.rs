@@ -32,9 +32,9 @@ pub(crate) const FAN_OUT: usize = 64;
 pub(crate) const NO_KUBECTL: &str =
     "kubectl cannot be started: put it on the PATH, or set KUBECTL_PATH to its path";
 /// The default of `--request-timeout`.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The default timeout for the first request, during which the user may have to log in.
-const LOGIN_PATIENCE: Duration = Duration::from_mins(5);
+const LOGIN_TIMEOUT: Duration = Duration::from_mins(5);
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApiError {
@@ -157,8 +157,8 @@ impl Kubernetes {
         Self::connect(self.connection.in_context(context)).await
     }
 
-    pub(crate) fn patience(&self) -> Duration {
-        self.connection.request_timeout.unwrap_or(PATIENCE)
+    pub(crate) fn request_timeout(&self) -> Duration {
+        self.connection.request_timeout.unwrap_or(REQUEST_TIMEOUT)
     }
 
     pub(crate) async fn text(&self, group: &str, path: &str) -> Result<String> {
@@ -269,12 +269,12 @@ impl Kubernetes {
             let response = self.client.send(request).await?;
             anyhow::Ok((response.status(), text_of(response).await?))
         };
-        let patience = if self.is_logged_in.replace(true) {
-            self.patience()
+        let timeout = if self.is_logged_in.replace(true) {
+            self.request_timeout()
         } else {
-            login_patience(&self.connection)
+            login_timeout(&self.connection)
         };
-        let (status, body) = tokio::time::timeout(patience, exchange)
+        let (status, body) = tokio::time::timeout(timeout, exchange)
             .await
             .unwrap_or_else(|_| Err(anyhow!("--request-timeout has passed")))
             .map_err(|error| ApiError::Unreachable(error.root_cause().to_string()))?;
@@ -292,13 +292,13 @@ async fn text_of(response: Response<Body>) -> Result<String> {
     Ok(String::from_utf8_lossy(&body).into_owned())
 }
 
-fn login_patience(connection: &Connection) -> Duration {
-    connection.request_timeout.unwrap_or(LOGIN_PATIENCE)
+fn login_timeout(connection: &Connection) -> Duration {
+    connection.request_timeout.unwrap_or(LOGIN_TIMEOUT)
 }
 
 async fn client(connection: &Connection) -> Result<Client> {
     #[cfg(unix)]
-    let relayed = tokio::time::timeout(login_patience(connection), relay::client(connection))
+    let relayed = tokio::time::timeout(login_timeout(connection), relay::client(connection))
         .await
         .unwrap_or_else(|_| Err(anyhow!("kubectl has not started within --request-timeout")));
     #[cfg(not(unix))]

@@ -35,7 +35,7 @@ const PACKET_HEADER: usize = 16;
 const END_MARK: &str = "end of the capture";
 const END_PORT: u16 = 9;
 /// How long the end mark may take to arrive.
-const END_WITHIN: Duration = Duration::from_mins(1);
+const END_MARK_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The file that all nodes' packets go to.
 struct MergedFile<W = BufWriter<File>> {
@@ -67,7 +67,7 @@ pub(super) fn run(cluster: &RunningCluster, path: &Path) -> Result<()> {
     }
     let mut packets = 0;
     for _ in NODES {
-        packets += ends.recv_timeout(END_WITHIN).context(
+        packets += ends.recv_timeout(END_MARK_TIMEOUT).context(
             "the capture is incomplete: a node was switched off, or its buffer is full",
         )??;
     }

@@ -9,9 +9,9 @@ use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// How long killed processes and their cgroups may take to disappear.
-const PATIENCE: Duration = Duration::from_secs(20);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The polling interval.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The file that holds a group's CPU share, and its default value, for cgroup v1 and v2.
 const SHARES: [(&str, u32); 2] = [("cpu.shares", 1024), ("cpu.weight", 100)];
@@ -152,14 +152,14 @@ impl Hierarchies {
             if members.is_empty() {
                 return Ok(());
             }
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > EXIT_TIMEOUT {
                 bail!("processes {members:?} of {group} do not end");
             }
             for pid in members.into_iter().filter_map(Pid::from_raw) {
                 // The process may have exited already.
                 let _ = kill_process(pid, Signal::KILL);
             }
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -238,7 +238,7 @@ fn remove_when_idle(directory: &Path) -> Result<()> {
         match fs::remove_dir(directory) {
             Ok(()) => return Ok(()),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-            Err(_) if begun.elapsed() < PATIENCE => thread::sleep(LOOK),
+            Err(_) if begun.elapsed() < EXIT_TIMEOUT => thread::sleep(POLL_INTERVAL),
             Err(error) => {
                 return Err(error).with_context(|| format!("removing {}", directory.display()));
             }

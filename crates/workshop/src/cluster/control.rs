@@ -14,7 +14,7 @@ use super::startup::Running;
 /// Longest line that is read from a caller.
 const REQUEST_LIMIT: u64 = 256;
 /// The timeout for an answer. It is long because a request may have to wait for processes to exit.
-const ANSWER_WITHIN: Duration = Duration::from_mins(1);
+const ANSWER_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// An action on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -92,7 +92,7 @@ pub(super) fn ask(layout: &Layout, request: &Request) -> Result<String> {
     let path = layout.control();
     let mut stream = UnixStream::connect(&path)
         .with_context(|| format!("the cluster does not listen on {}", path.display()))?;
-    stream.set_read_timeout(Some(ANSWER_WITHIN))?;
+    stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
     stream.write_all(request.to_line().as_bytes())?;
     let mut answer = String::new();
     stream

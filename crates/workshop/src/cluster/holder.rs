@@ -28,11 +28,11 @@ use crate::stage::Stages;
 use crate::{filesystem, workspace};
 
 /// The polling interval.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The timeout for the whole start, across all its stages.
-const START_LIMIT: Duration = Duration::from_mins(6);
+const START_TIMEOUT: Duration = Duration::from_mins(6);
 /// How long a killed process may take to exit.
-const END_LIMIT: Duration = Duration::from_secs(20);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts the cluster unless it is up, after removing the leftovers of an earlier
 /// attempt. Returns whether it started the cluster.
@@ -165,12 +165,12 @@ fn follow(layout: &Layout, holder: &mut Child, stages: &mut Stages) -> Result<()
                 );
             }
             ensure!(
-                begun.elapsed() < START_LIMIT,
+                begun.elapsed() < START_TIMEOUT,
                 "the cluster did not start within {} s; logs are in {}",
-                START_LIMIT.as_secs(),
+                START_TIMEOUT.as_secs(),
                 layout.logs().display()
             );
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
     };
     let (mut event, mut text) = next()?;
@@ -224,10 +224,10 @@ fn end(pid: u32) -> Result<()> {
     for pid in std::iter::once(pid).chain(first) {
         while is_alive(pid) {
             ensure!(
-                begun.elapsed() < END_LIMIT,
+                begun.elapsed() < EXIT_TIMEOUT,
                 "process {pid} was killed but does not end"
             );
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
     }
     Ok(())

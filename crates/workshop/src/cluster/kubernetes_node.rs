@@ -31,7 +31,7 @@ pub(super) const KUBELET_DIRECTORY: &str = "/var/lib/kubelet";
 /// The bridge that connects the nodes with the control plane.
 const BRIDGE: &str = "nodes";
 /// How long containerd may take to open its socket.
-const CONTAINERD_START: Duration = Duration::from_secs(20);
+const CONTAINERD_START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts and stops nodes.
 #[derive(Clone)]
@@ -305,7 +305,7 @@ fn wait_for_containerd(socket: &Path, check: impl Fn() -> Result<()>) -> Result<
             return Ok(());
         }
         check()?;
-        if begun.elapsed() > CONTAINERD_START {
+        if begun.elapsed() > CONTAINERD_START_TIMEOUT {
             bail!("containerd does not answer on {}", socket.display());
         }
         thread::sleep(Duration::from_millis(50));

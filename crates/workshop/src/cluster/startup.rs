@@ -30,9 +30,9 @@ use crate::process;
 const ADDONS: &str = include_str!("../../config/addons.yaml");
 
 /// How long each stage of the start may take, on a machine that is busy with other things.
-const STAGE_LIMIT: Duration = Duration::from_mins(3);
+const STAGE_TIMEOUT: Duration = Duration::from_mins(3);
 /// The polling interval.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The file system magic number of overlayfs. containerd's overlay mounts cannot be placed on
 /// another overlayfs.
 const OVERLAYFS: i64 = 0x794c_7630;
@@ -362,14 +362,14 @@ fn wait_until(what: &str, host: &Host, condition: impl Fn() -> Result<bool>) -> 
     let begun = Instant::now();
     while !condition()? {
         host.supervisor.check()?;
-        if begun.elapsed() > STAGE_LIMIT {
+        if begun.elapsed() > STAGE_TIMEOUT {
             bail!(
                 "waited {} s for {what}; logs are in {}",
-                STAGE_LIMIT.as_secs(),
+                STAGE_TIMEOUT.as_secs(),
                 host.layout.logs().display()
             );
         }
-        thread::sleep(LOOK);
+        thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }

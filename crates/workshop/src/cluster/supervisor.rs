@@ -24,9 +24,9 @@ use anyhow::{Context, Result, bail};
 use super::cgroups::Hierarchies;
 
 /// The polling interval.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The delay before a component that has exited is restarted.
-const RESTART_AFTER: Duration = Duration::from_secs(1);
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// How many bytes are read from the end of a log, and how many of those lines are shown.
 const TAIL_BYTES: u64 = 8 * 1024;
 const TAIL_LINES: usize = 12;
@@ -87,7 +87,7 @@ impl Supervisor {
         thread::spawn(move || {
             loop {
                 watcher.look();
-                thread::sleep(LOOK);
+                thread::sleep(POLL_INTERVAL);
             }
         });
         Ok(supervisor)
@@ -223,7 +223,7 @@ impl Supervisor {
                         };
                     }
                 }
-                Phase::Waiting { since } if since.elapsed() > RESTART_AFTER => {
+                Phase::Waiting { since } if since.elapsed() > RESTART_DELAY => {
                     match self.spawn(&entry.component) {
                         Ok(child) => entry.phase = Phase::Running(child),
                         Err(error) => {

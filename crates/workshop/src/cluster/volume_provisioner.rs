@@ -28,7 +28,7 @@ const PROVISIONER: &str = "dynomite.io/local-volumes";
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// The delay before a failed operation is retried or a watch is restarted.
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 /// Watches claims and volumes for as long as the cluster runs.
 pub(super) fn run(layout: &Layout) -> Result<()> {
@@ -40,12 +40,14 @@ pub(super) fn run(layout: &Layout) -> Result<()> {
     let api = Api::new(layout);
     let mut failed: BTreeMap<String, (Value, Instant)> = BTreeMap::new();
     loop {
-        let mut due: Vec<Value> = match changes.recv_timeout(RETRY) {
+        let mut due: Vec<Value> = match changes.recv_timeout(RETRY_BACKOFF) {
             Ok(object) => vec![object],
             Err(RecvTimeoutError::Timeout) => Vec::new(),
             Err(RecvTimeoutError::Disconnected) => bail!("both watches ended"),
         };
-        let again = failed.values().filter(|(_, at)| at.elapsed() >= RETRY);
+        let again = failed
+            .values()
+            .filter(|(_, at)| at.elapsed() >= RETRY_BACKOFF);
         due.extend(again.map(|(object, _)| object.clone()));
         for object in due {
             let uid = text(&object, "/metadata/uid").to_owned();
@@ -228,7 +230,7 @@ impl Api {
             if let Err(error) = self.watch_once(objects, changes) {
                 eprintln!("watching {objects}: {error:#}");
             }
-            thread::sleep(RETRY);
+            thread::sleep(RETRY_BACKOFF);
         }
     }
 

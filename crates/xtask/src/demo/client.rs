@@ -23,7 +23,7 @@ pub(super) const PASSWORD: &str = "go-template={{.data.password | base64decode}}
 pub(super) const OK: &str = r#""OK""#;
 
 /// The timeout for an answer. The engine's own timeouts return an error long before this.
-const ANSWERS_WITHIN: Duration = Duration::from_mins(1);
+const ANSWER_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(super) struct Client {
     process: Child,
@@ -77,7 +77,7 @@ impl Client {
             .write_all(format!("{command}\n").as_bytes())
             .context("redis-cli has exited")?;
         self.answers
-            .recv_timeout(ANSWERS_WITHIN)
+            .recv_timeout(ANSWER_TIMEOUT)
             .context("redis-cli gave no answer")
     }
 }

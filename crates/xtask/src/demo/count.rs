@@ -72,7 +72,7 @@ impl Count {
         say(&format!(
             "During the faults, {under_faults} writes were acknowledged and {} got an error. The longest gap between two acknowledged writes was {:.1} s.",
             self.writes.failed,
-            self.writes.longest_pause.as_secs_f64()
+            self.writes.longest_gap.as_secs_f64()
         ));
         say(&format!(
             "{} writes acknowledged, {} lost",

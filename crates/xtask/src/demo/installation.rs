@@ -21,7 +21,7 @@ pub(super) const NAMESPACE: &str = "demo";
 const EXAMPLE: &str = "deploy/examples/three-zones.yaml";
 pub(super) const RING: &str = "ring";
 
-const OPERATOR_READY_WITHIN: &str = "120s";
+const OPERATOR_READY_TIMEOUT: &str = "120s";
 
 pub(super) fn install_operator(
     cluster: &RunningCluster,
@@ -32,7 +32,7 @@ pub(super) fn install_operator(
         .inspect_err(|error| {
             println!(
                 "    Helm is unavailable ({error:#}), so the demo installs the plain manifests"
-            )
+            );
         })
         .ok();
     stages.run("operator", |stage| {
@@ -107,7 +107,7 @@ fn by_helm(
         .args(["upgrade", "--install", RELEASE])
         .arg(workspace::root().join("charts/dynomite-operator"))
         .args(["--namespace", OPERATOR_NAMESPACE])
-        .args(["--wait", "--timeout", OPERATOR_READY_WITHIN]);
+        .args(["--wait", "--timeout", OPERATOR_READY_TIMEOUT]);
     let (repository, tag) = image
         .unwrap_or(image::OURS)
         .rsplit_once(':')
@@ -132,7 +132,7 @@ fn rolled_out(cluster: &RunningCluster, stage: &Stage) -> Result<()> {
     command
         .args(["--namespace", OPERATOR_NAMESPACE, "rollout", "status"])
         .arg(format!("deployment/{RELEASE}"))
-        .arg(format!("--timeout={OPERATOR_READY_WITHIN}"));
+        .arg(format!("--timeout={OPERATOR_READY_TIMEOUT}"));
     process::run(&mut command, stage).map(drop)
 }
 

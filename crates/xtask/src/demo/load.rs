@@ -11,14 +11,14 @@ use anyhow::{Result, anyhow};
 use super::client::Client;
 use super::sample_data::SampleData;
 
-const WRITE_EVERY: Duration = Duration::from_millis(20);
+const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 pub(super) struct Writes {
     pub(super) acknowledged: Vec<u32>,
     pub(super) failed: usize,
     /// The longest time between two acknowledgements.
-    pub(super) longest_pause: Duration,
+    pub(super) longest_gap: Duration,
 }
 
 pub(super) struct Load {
@@ -37,11 +37,11 @@ impl Load {
         let writer = thread::spawn(move || {
             let (mut writes, mut last) = (Writes::default(), Instant::now());
             let goes_on =
-                |_: &u32| stopped.recv_timeout(WRITE_EVERY) == Err(RecvTimeoutError::Timeout);
+                |_: &u32| stopped.recv_timeout(WRITE_INTERVAL) == Err(RecvTimeoutError::Timeout);
             for key in (first_key..u32::MAX).take_while(goes_on) {
                 if data.write(&mut client, key)? {
                     writes.acknowledged.push(key);
-                    writes.longest_pause = writes.longest_pause.max(last.elapsed());
+                    writes.longest_gap = writes.longest_gap.max(last.elapsed());
                     last = Instant::now();
                     count.fetch_add(1, Ordering::Relaxed);
                 } else {

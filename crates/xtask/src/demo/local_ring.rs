@@ -22,8 +22,8 @@ const PROGRAM: &str = "dynomite-local";
 /// The racks. Their nodes listen on 127.0.0.1, 127.0.0.2 and 127.0.0.3, in this order.
 const RACKS: [&str; 3] = ["dc1-a", "dc1-b", "dc1-c"];
 /// The timeout for each change of the ring, and the polling interval.
-const CHANGES_WITHIN: Duration = Duration::from_mins(2);
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const CHANGE_TIMEOUT: Duration = Duration::from_mins(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) fn run(keys: u32) -> Result<()> {
     let stages = &mut Stages::new();
@@ -129,11 +129,11 @@ impl LocalRing {
         while !is_reached(self) {
             let printed = self.printed()?;
             ensure!(
-                begun.elapsed() < CHANGES_WITHIN && !self.supervisor.has_ended()?,
+                begun.elapsed() < CHANGE_TIMEOUT && !self.supervisor.has_ended()?,
                 "the ring did not {goal}:\n{printed}"
             );
             stage.live(printed.lines().last().unwrap_or_default());
-            sleep(LOOK_EVERY);
+            sleep(POLL_INTERVAL);
         }
         Ok(())
     }

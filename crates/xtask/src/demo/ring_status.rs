@@ -12,8 +12,8 @@ use crate::stage::{Stage, say};
 use crate::{plugin, process};
 
 /// The timeout for each change of the ring, and the interval at which the status is polled.
-const CHANGES_WITHIN: Duration = Duration::from_mins(5);
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CHANGE_TIMEOUT: Duration = Duration::from_mins(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns what `kubectl dynomite status` prints. Its exit code is ignored, because it reports the
 /// ring's health and not a failure of the command.
@@ -117,13 +117,13 @@ impl Ring {
             }
             stage.live(&ring.message);
             ensure!(
-                begun.elapsed() < CHANGES_WITHIN,
+                begun.elapsed() < CHANGE_TIMEOUT,
                 "the ring did not {goal} in {} s: {}\n{}",
-                CHANGES_WITHIN.as_secs(),
+                CHANGE_TIMEOUT.as_secs(),
                 ring.message,
                 ring.table()
             );
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 

@@ -9,8 +9,8 @@ use super::client::{Client, OK};
 /// How many keys one `MSET` or `MGET` has.
 const BATCH: usize = 500;
 /// How long a key may take to reach a rack that the write did not wait for.
-const ARRIVES_WITHIN: Duration = Duration::from_secs(10);
-const READ_AGAIN_AFTER: Duration = Duration::from_millis(200);
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
+const READ_BACKOFF: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy)]
 pub(super) struct SampleData {
@@ -44,10 +44,10 @@ impl SampleData {
         let begun = Instant::now();
         loop {
             let missing = self.read(client, keys);
-            if missing.as_ref().is_ok_and(Vec::is_empty) || begun.elapsed() > ARRIVES_WITHIN {
+            if missing.as_ref().is_ok_and(Vec::is_empty) || begun.elapsed() > REPLICATION_TIMEOUT {
                 return missing;
             }
-            std::thread::sleep(READ_AGAIN_AFTER);
+            std::thread::sleep(READ_BACKOFF);
         }
     }
 

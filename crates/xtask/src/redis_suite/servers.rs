@@ -14,7 +14,7 @@ use anyhow::{Context, Result, ensure};
 use super::Setup;
 use crate::process::BackgroundProcess;
 
-const START_LIMIT: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The servers' ports. They lie below the ephemeral range, and below the ports that Redis' suite
 /// uses itself.
@@ -138,7 +138,7 @@ fn wait_until_it_serves(
 ) -> Result<()> {
     let is_empty = || -> std::io::Result<bool> {
         let mut stream = TcpStream::connect(server)?;
-        stream.set_read_timeout(Some(START_LIMIT))?;
+        stream.set_read_timeout(Some(START_TIMEOUT))?;
         stream.write_all(b"*1\r\n$6\r\nDBSIZE\r\n")?;
         let mut answer = [0; 4];
         stream.read_exact(&mut answer)?;
@@ -150,7 +150,7 @@ fn wait_until_it_serves(
             .iter_mut()
             .all(|it| matches!(it.has_ended(), Ok(false)));
         ensure!(
-            all_run && begun.elapsed() < START_LIMIT,
+            all_run && begun.elapsed() < START_TIMEOUT,
             "the server at {server} does not serve: see the logs in {}",
             logs.display()
         );

@@ -16,7 +16,7 @@ use crate::process::BackgroundProcess;
 
 /// A unit whose log has not grown for this long is killed. This catches hangs that the driver's
 /// own, shorter timeouts miss.
-const SILENCE_LIMIT: Duration = Duration::from_mins(6);
+const NO_OUTPUT_TIMEOUT: Duration = Duration::from_mins(6);
 
 const LOG: &str = "suite.log";
 
@@ -44,7 +44,7 @@ pub(super) fn run(setup: &Setup, pass: &Pass, unit: &str) -> Result<()> {
     let mut driver = BackgroundProcess::start(&mut command, &directory.join(LOG))?;
     let log = File::open(directory.join(LOG))?;
     let (mut length, mut grown) = (0, Instant::now());
-    while !driver.has_ended()? && grown.elapsed() < SILENCE_LIMIT {
+    while !driver.has_ended()? && grown.elapsed() < NO_OUTPUT_TIMEOUT {
         std::thread::sleep(Duration::from_millis(50));
         let now = log.metadata()?.len();
         if now > length {

@@ -19,7 +19,7 @@ pub(super) const PLAIN_PAGES: [&str; 2] =
     ["docs/guides/local-ring.md", "docs/guides/plain-machines.md"];
 
 /// The timeout for one page. Without it, the page's wait loops would run for ever if a ring fails.
-const PAGE_LIMIT: &str = "6m";
+const PAGE_TIMEOUT: &str = "6m";
 
 /// Runs a page in its own PID namespace, so that the kernel kills the page's background jobs when
 /// it exits.
@@ -129,7 +129,7 @@ impl Reader {
                 "--foreground",
                 "--verbose",
                 "--kill-after=10s",
-                PAGE_LIMIT,
+                PAGE_TIMEOUT,
             ])
             .args(processes)
             .arg("bash")

@@ -18,11 +18,11 @@ use dynomite_e2e::dial::{Dial, Stream};
 use dynomite_e2e::{Tally, stop_flag};
 
 /// The interval between two pipelines of changes.
-const PACE: Duration = Duration::from_millis(25);
+const PIPELINE_INTERVAL: Duration = Duration::from_millis(25);
 const CHANGED_AT_ONCE: usize = 20;
 const READ_AT_ONCE: usize = 200;
 const TIMEOUT: Duration = Duration::from_secs(3);
-const RETRY_LIMIT: Duration = Duration::from_mins(1);
+const RETRY_TIMEOUT: Duration = Duration::from_mins(1);
 const EXAMPLES: usize = 10;
 
 type Connection = BufReader<Box<dyn Stream>>;
@@ -70,7 +70,7 @@ fn main() -> Result<()> {
             cache.versions[key] = (!deletes).then_some(version);
         }
         cache.write(&changed)?;
-        thread::sleep(PACE);
+        thread::sleep(PIPELINE_INTERVAL);
     }
     let during = std::mem::take(&mut cache.tally);
     for target in std::mem::take(&mut cache.targets) {
@@ -142,12 +142,12 @@ impl Cache {
                 Ok(replies)
             });
             match outcome {
-                Err(error) if began.elapsed() < RETRY_LIMIT => self.note(&error.to_string()),
+                Err(error) if began.elapsed() < RETRY_TIMEOUT => self.note(&error.to_string()),
                 outcome => return outcome,
             }
             self.tally.retried += 1;
             self.target = (self.target + 1) % self.targets.len();
-            thread::sleep(PACE);
+            thread::sleep(PIPELINE_INTERVAL);
         }
     }
 

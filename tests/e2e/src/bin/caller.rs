@@ -13,17 +13,17 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use dynomite_e2e::Tally;
-use dynomite_e2e::client::PATIENCE;
+use dynomite_e2e::client::REQUEST_TIMEOUT;
 use dynomite_e2e::dial::{Dial, Stream};
 use dynomite_e2e::stop_flag::until_input_ends;
 
 /// The interval between two requests of an application.
-const PAUSE: Duration = Duration::from_millis(20);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
 /// For each of the three applications: the number of writes after which it reconnects, even if the
 /// Secret is unchanged.
 const WRITES_PER_CONNECTION: [u64; 3] = [5, 50, u64::MAX];
 /// How long `ask` waits for further bytes before it considers an answer complete.
-const QUIET: Duration = Duration::from_secs(2);
+const IDLE_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Parser)]
 enum Command {
@@ -60,7 +60,11 @@ fn ask(dial: &Dial, message: &str) -> String {
     // if the server stalls.
     let closes = message.ends_with("QUIT\r\n") || message.contains("Connection: close");
     let asked = dial
-        .connect(if closes { PATIENCE } else { QUIET })
+        .connect(if closes {
+            REQUEST_TIMEOUT
+        } else {
+            IDLE_READ_TIMEOUT
+        })
         .and_then(|mut stream| {
             stream.write_all(message.as_bytes())?;
             Ok(stream.read_to_end(&mut answer)?)
@@ -97,7 +101,7 @@ fn follow(secret: &Path, prefix: &str) -> Tally {
                         }
                     }
                     drop(tally);
-                    thread::sleep(PAUSE);
+                    thread::sleep(REQUEST_INTERVAL);
                 }
             });
         }
@@ -117,7 +121,7 @@ impl Application {
         let secret: BTreeMap<String, String> = serde_json::from_slice(&fs::read(secret)?)?;
         if secret != self.secret {
             let dial = Dial::by_secret(&secret);
-            self.connection = Some(BufReader::new(dial.connect(PATIENCE)?));
+            self.connection = Some(BufReader::new(dial.connect(REQUEST_TIMEOUT)?));
             if let Some(password) = secret.get("password") {
                 self.expect(&format!("AUTH {} {password}", secret["username"]), "+OK")?;
             }

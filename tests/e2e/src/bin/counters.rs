@@ -14,7 +14,7 @@ use dynomite_e2e::{client, stop_flag};
 use redis::Connection;
 
 /// The shortest time between two pipelines.
-const PACE: Duration = Duration::from_millis(50);
+const PIPELINE_INTERVAL: Duration = Duration::from_millis(50);
 /// The backoff after a failed retry.
 const BACKOFF: Duration = Duration::from_millis(500);
 
@@ -73,7 +73,7 @@ fn main() -> Result<()> {
                     shared || answers == vec![count; width],
                     "{prefix}:{errors} answered {answers:?}, and not {count}"
                 );
-                thread::sleep(PACE.saturating_sub(began.elapsed()));
+                thread::sleep(PIPELINE_INTERVAL.saturating_sub(began.elapsed()));
             }
             Err(error) => {
                 if errors > 0 && count == 0 {

@@ -138,7 +138,7 @@ fn main() -> Result<()> {
         } => {
             let rate = Rate {
                 writers,
-                pause: Duration::from_millis(pause),
+                interval: Duration::from_millis(pause),
             };
             let written = chaos::write(&targets, seed, rate, &until_input_ends(seconds));
             let mut out = BufWriter::new(create(&history)?);

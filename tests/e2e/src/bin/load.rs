@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 use clap::{Parser, Subcommand};
 use dynomite_e2e::Tally;
-use dynomite_e2e::client::{PATIENCE, connect, once_routed};
+use dynomite_e2e::client::{REQUEST_TIMEOUT, connect, once_routed};
 use dynomite_e2e::stop_flag::until_input_ends;
 use redis::{Connection, RedisResult};
 
@@ -23,7 +23,7 @@ const BATCH: u64 = 500;
 /// The interval between two operations of a writer or reader. With four writers that is two hundred
 /// operations a second, enough to notice every outage. More would take CPU time from the ring and
 /// from other programs.
-const PAUSE: Duration = Duration::from_millis(20);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
 /// How many examples of failures are kept.
 const EXAMPLES: usize = 5;
 
@@ -98,7 +98,7 @@ enum Command {
 }
 
 /// The polling interval of `probe` and `read_back`.
-const PROBE_PERIOD: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
@@ -122,7 +122,7 @@ fn main() -> Result<()> {
             let ended = until_input_ends(seconds);
             let (mut tally, written) = hammer(&targets, writers, &ended, &prefix, retries, keys);
             let lag = if reads_may_lag {
-                PATIENCE
+                REQUEST_TIMEOUT
             } else {
                 Duration::ZERO
             };
@@ -295,7 +295,7 @@ fn write_on(
         if ended.load(Ordering::Relaxed) {
             break;
         }
-        thread::sleep(PAUSE);
+        thread::sleep(REQUEST_INTERVAL);
         let key = format!("{prefix}:{writer}:{}", round % keys);
         let mut tries = 0;
         loop {
@@ -347,12 +347,12 @@ fn read_back(target: &str, keys: &[(String, u64)], lag: Duration, tally: &mut Ta
                         && behind_since.get_or_insert_with(Instant::now).elapsed() < lag => {}
                 Ok(found) => break found,
                 // A node that is being replaced closes its connections.
-                Err(_) if begin.elapsed() < PATIENCE => {
+                Err(_) if begin.elapsed() < REQUEST_TIMEOUT => {
                     connection = connect(target).unwrap_or(connection);
                 }
                 Err(error) => return Err(error).context(format!("reading through {target}")),
             }
-            thread::sleep(PROBE_PERIOD);
+            thread::sleep(POLL_INTERVAL);
         };
         for ((key, written), found) in batch.iter().zip(found) {
             if found >= Some(*written) {
@@ -375,7 +375,7 @@ fn watch(target: &str, keys: u64, ended: &Arc<AtomicBool>) -> Tally {
         if ended.load(Ordering::Relaxed) {
             break;
         }
-        thread::sleep(PAUSE);
+        thread::sleep(REQUEST_INTERVAL);
         let index = round.wrapping_mul(7919) % keys;
         if connection.is_none() {
             connection = connect(target).ok();
@@ -412,15 +412,15 @@ fn probe(target: &str, path: &str, limit: Duration) -> Result<Tally> {
             Ok(status) => bail!("{target}{path}: {status}"),
             Err(error) => return Err(error).with_context(|| format!("{target}{path}")),
         }
-        thread::sleep(PROBE_PERIOD);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Sends an HTTP request, and returns the status line of the response.
 fn ask(target: &str, path: &str) -> Result<String> {
     let address = target.to_socket_addrs()?.next().context("no address")?;
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    let mut stream = TcpStream::connect_timeout(&address, REQUEST_TIMEOUT)?;
+    stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
     write!(
         stream,
         "GET {path} HTTP/1.1\r\nHost: {target}\r\nConnection: close\r\n\r\n"

@@ -14,11 +14,11 @@ use redis::{Connection, RedisResult, Value};
 
 const CONNECTIONS: u32 = 43;
 const WATCHERS: u32 = 18;
-const WATCH_TIME: Duration = Duration::from_millis(700);
+const WATCH_DURATION: Duration = Duration::from_millis(700);
 /// The manual promises that a planned handover does not abort transactions shorter than one second.
 /// A transaction that a busy machine has stretched beyond this duration is therefore allowed to
 /// fail.
-const SHORT: Duration = Duration::from_millis(900);
+const SHORT_TRANSACTION_THRESHOLD: Duration = Duration::from_millis(900);
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs until standard input closes.
@@ -68,11 +68,11 @@ impl Member {
     }
 
     fn work(mut self, target: &str, ended: &AtomicBool, seen: &Mutex<Watched>) -> Result<()> {
-        thread::sleep(WATCH_TIME * self.number / WATCHERS);
+        thread::sleep(WATCH_DURATION * self.number / WATCHERS);
         while !ended.load(Ordering::Relaxed) {
             let mut watched_for = None;
             let outcome = self.write(&mut watched_for);
-            let is_short = watched_for.is_some_and(|it| it <= SHORT);
+            let is_short = watched_for.is_some_and(|it| it <= SHORT_TRANSACTION_THRESHOLD);
             let mut seen = seen.lock().map_err(|_| anyhow!("a client panicked"))?;
             match outcome {
                 Ok(Value::Nil) if is_short => seen.failures.push(format!("nil at {}", self.pod)),
@@ -101,7 +101,7 @@ impl Member {
         }
         redis::cmd("WATCH").arg(&key).exec(&mut self.connection)?;
         let began = Instant::now();
-        thread::sleep(WATCH_TIME);
+        thread::sleep(WATCH_DURATION);
         *watched_for = Some(began.elapsed());
         redis::pipe()
             .atomic()

@@ -21,11 +21,11 @@ use super::{UNRECORDED, race};
 
 /// A write acknowledged this long before a snapshot began must be in it, because the
 /// node first asks its replicas. The margin covers clock skew and network delay.
-const ON_ITS_WAY_MS: u64 = 1000;
+const REPLICATION_MARGIN_MS: u64 = 1000;
 /// The same margin for a snapshot whose manifest reports that its node may have missed writes.
-const IN_DOUBT_MS: u64 = 60_000;
+const LAGGING_SOURCE_MARGIN_MS: u64 = 60_000;
 /// How far the clock of a node and that of the load may differ.
-const CLOCK_MS: u64 = 50;
+const CLOCK_SKEW_MARGIN_MS: u64 = 50;
 /// The maximum size of one value of the load, in bytes.
 const LARGEST_VALUE: usize = 16 << 20;
 
@@ -78,12 +78,14 @@ pub async fn judge(
             milliseconds(snapshot.finished_at),
         );
         let late = match snapshot.source.doubt {
-            None => ON_ITS_WAY_MS,
-            Some(_) => IN_DOUBT_MS,
+            None => REPLICATION_MARGIN_MS,
+            Some(_) => LAGGING_SOURCE_MARGIN_MS,
         };
-        let possible = history.between(from.saturating_sub(late), to + CLOCK_MS, |key| {
-            owned.owns(placement.token(key.as_bytes()))
-        });
+        let possible = history.between(
+            from.saturating_sub(late),
+            to + CLOCK_SKEW_MARGIN_MS,
+            |key| owned.owns(placement.token(key.as_bytes())),
+        );
         let state = read(&bucket, &manifest, snapshot, directory).await?;
         let written = possible.keys();
         let strange = state.keys().find(|key| !written.contains(key.as_str()));

@@ -18,7 +18,7 @@ use crate::client::connect;
 const ELEMENTS: usize = 30_000;
 /// The interval between two requests, which gives the stores time to rewrite their append-only
 /// files.
-const PAUSE: Duration = Duration::from_secs(4);
+const REQUEST_INTERVAL: Duration = Duration::from_secs(4);
 /// The requests rotate over this many keys, to reach every token.
 const KEYS: u64 = 4;
 
@@ -54,7 +54,7 @@ pub fn heavy_requests(
             Ok(()) => *answered.entry(name).or_default() += 1,
             Err(error) => eprintln!("a heavy {name} through {target} failed: {error:#}"),
         }
-        thread::sleep(PAUSE);
+        thread::sleep(REQUEST_INTERVAL);
     }
     answered
 }

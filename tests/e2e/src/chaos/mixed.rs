@@ -20,11 +20,11 @@ const PAGE: u64 = 10_000;
 /// The number of keys of each other kind. It is large enough that every hash range that moves in a
 /// rescale has some of them.
 const KEYS: usize = 16;
-const PAUSE: Duration = Duration::from_millis(40);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(40);
 /// The timeout of a blocking read. An element arrives about every second, so after this time the
 /// client checks whether the ring failed to wake it.
-const BLOCK_SECONDS: u64 = 5;
-const EXPIRED_WITHIN: Duration = Duration::from_secs(10);
+const BLOCK_TIMEOUT_SECONDS: u64 = 5;
+const EXPIRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
@@ -183,13 +183,13 @@ impl Client<'_> {
                         format!("{key} answers {answers:?} to write {allowed:?}")
                     })?;
                 }
-                thread::sleep(PAUSE);
+                thread::sleep(REQUEST_INTERVAL);
             }
         }
         for (key, (count, _)) in keys.iter().zip(counts) {
             match kind {
                 Kind::LongList => self.check_list(key, count)?,
-                Kind::ExpiringHash => wait_for("a hash to expire", EXPIRED_WITHIN, || {
+                Kind::ExpiringHash => wait_for("a hash to expire", EXPIRY_TIMEOUT, || {
                     let (exists,): (bool,) = self.attempt(pipe().exists(second_key(key)))?;
                     Ok(if exists { Err(second_key(key)) } else { Ok(()) })
                 })?,
@@ -220,7 +220,7 @@ impl Client<'_> {
         let mut request = pipe();
         request
             .cmd("BLMOVE")
-            .arg((key, second_key(key), "LEFT", "RIGHT", BLOCK_SECONDS));
+            .arg((key, second_key(key), "LEFT", "RIGHT", BLOCK_TIMEOUT_SECONDS));
         while !ended.load(Ordering::Relaxed) {
             // A timeout alone proves nothing: on a busy machine the writer may have pushed nothing,
             // or one element just after the timeout. So only two or more waiting elements count as
@@ -251,7 +251,7 @@ impl Client<'_> {
             }
             self.errors += 1;
             self.target += 1;
-            thread::sleep(PAUSE);
+            thread::sleep(REQUEST_INTERVAL);
         }
         self.tally.failed += 1;
         None

@@ -25,13 +25,13 @@ use crate::wait_for;
 pub(super) const KEY_PREFIX: &str = "race:";
 const CLIENTS_PER_TARGET: usize = 2;
 /// All clients send a request for the same key at the start of each tick, so that they collide.
-const TICK_MS: u64 = 40;
+const TICK_INTERVAL_MS: u64 = 40;
 /// The clients move to new keys after this many ticks, because the checker's memory grows with the
 /// square of the number of operations on a key.
 const TICKS_PER_KEY: u64 = 200;
-const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(200);
+const ERROR_BACKOFF: Duration = Duration::from_millis(200);
 /// The time limit for the last read of one key.
-const READ_WITHIN: Duration = Duration::from_mins(1);
+const FINAL_READ_TIMEOUT: Duration = Duration::from_mins(1);
 /// The minimum number of answers for each client. With fewer, the verdict would say nothing about
 /// that client's rack.
 const LEAST_ANSWERS: usize = 50;
@@ -115,12 +115,12 @@ struct Racer<'a> {
 impl Racer<'_> {
     fn run(mut self, ended: &AtomicBool) -> Result<Vec<Attempt>> {
         let mut random = ChaosRandom::new(self.seed.wrapping_add(self.number as u64));
-        let first = self.now() / 1000 / TICK_MS;
+        let first = self.now() / 1000 / TICK_INTERVAL_MS;
         let mut written = BTreeSet::new();
         while !ended.load(Ordering::Relaxed) {
             let now = self.now();
-            let tick = now / 1000 / TICK_MS + 1;
-            thread::sleep(Duration::from_micros(tick * TICK_MS * 1000 - now));
+            let tick = now / 1000 / TICK_INTERVAL_MS + 1;
+            thread::sleep(Duration::from_micros(tick * TICK_INTERVAL_MS * 1000 - now));
             let period = tick / TICKS_PER_KEY;
             let (key, verbs): (String, &[Verb]) = match tick % 3 {
                 0 => (format!("{KEY_PREFIX}lock:{tick}"), &[Verb::SetNx]),
@@ -141,12 +141,12 @@ impl Racer<'_> {
             match self.attempt(&key, verb, arg) {
                 Ok(answer) if verb == Verb::SetNx && answer.as_deref() == Some("0") => {}
                 Ok(_) => written.extend([key]),
-                Err(_) => thread::sleep(PAUSE_AFTER_ERROR),
+                Err(_) => thread::sleep(ERROR_BACKOFF),
             }
         }
         for key in written {
             let what = format!("{key} to be read through {}", self.target);
-            wait_for(&what, READ_WITHIN, || {
+            wait_for(&what, FINAL_READ_TIMEOUT, || {
                 self.attempt(&key, Verb::Get, None).map(Ok)
             })?;
         }

@@ -12,10 +12,10 @@ use super::status_samples::StatusSample;
 use super::token_probes::ProbeWrite;
 
 /// How long the status may differ from what clients see.
-const NOTICED_MS: u64 = 10_000;
+const STATUS_LAG_THRESHOLD_MS: u64 = 10_000;
 /// The longest time from a renewal of the lease to the sample that shows the next renewal. After a
 /// longer gap, the operator counts as having been down.
-const GAP_MS: u64 = 5000;
+const LEASE_GAP_THRESHOLD_MS: u64 = 5000;
 
 /// Returns a description of each violation. `samples` must be sorted by time.
 pub fn check_status(writes: &[ProbeWrite], samples: &[StatusSample]) -> Vec<String> {
@@ -26,7 +26,9 @@ pub fn check_status(writes: &[ProbeWrite], samples: &[StatusSample]) -> Vec<Stri
             .any(|it| it.failed && it.ended >= from && it.begun <= to)
     };
     let mut violations = Vec::new();
-    for watched in samples.chunk_by(|earlier, later| later.at <= earlier.renewed + GAP_MS) {
+    for watched in
+        samples.chunk_by(|earlier, later| later.at <= earlier.renewed + LEASE_GAP_THRESHOLD_MS)
+    {
         for (index, run) in watched
             .chunk_by(|a, b| a.available == b.available)
             .enumerate()
@@ -36,19 +38,24 @@ pub fn check_status(writes: &[ProbeWrite], samples: &[StatusSample]) -> Vec<Stri
             // right after it.
             let (from, to) = (first.at, last.renewed);
             if first.available == "True" {
-                let hidden = outages
-                    .iter()
-                    .filter(|(_, begin, end)| from.max(*begin) + NOTICED_MS <= to.min(*end));
+                let hidden = outages.iter().filter(|(_, begin, end)| {
+                    from.max(*begin) + STATUS_LAG_THRESHOLD_MS <= to.min(*end)
+                });
                 violations.extend(hidden.map(|(token, begin, end)| {
                     format!("token {token} refused all writes from {begin} to {end}, and Available was True from {from} to {to}")
                 }));
             } else if first.available == "False" {
                 // An operator that has just come back finds a stale status, and is given
-                // `NOTICED_MS` to correct it.
-                let is_own = index > 0 || from + NOTICED_MS <= to;
+                // `STATUS_LAG_THRESHOLD_MS` to correct it.
+                let is_own = index > 0 || from + STATUS_LAG_THRESHOLD_MS <= to;
                 // Terminating pods still serve for a moment, so the failed writes may also come
                 // after the condition turns `False`.
-                if is_own && !fails_between(to.saturating_sub(NOTICED_MS), last.at + NOTICED_MS) {
+                if is_own
+                    && !fails_between(
+                        to.saturating_sub(STATUS_LAG_THRESHOLD_MS),
+                        last.at + STATUS_LAG_THRESHOLD_MS,
+                    )
+                {
                     violations.push(format!(
                         "no write failed around {to}, and Available was False since {from}: {}",
                         last.message

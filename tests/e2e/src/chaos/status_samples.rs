@@ -11,7 +11,7 @@ use crate::power::now;
 use crate::ring::said;
 use crate::{TestCluster, TestRing};
 
-const PAUSE: Duration = Duration::from_millis(500);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The condition at one time. Times are milliseconds since 1970.
 #[derive(Clone, Debug)]
@@ -37,7 +37,7 @@ pub fn sample_status<T>(
         let (_working, done) = mpsc::channel::<()>();
         let samples = &mut samples;
         scope.spawn(move || {
-            while done.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) {
+            while done.recv_timeout(SAMPLE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 samples.extend(sample(cluster, ring));
             }
         });

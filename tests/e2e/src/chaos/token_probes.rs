@@ -16,7 +16,7 @@ use super::UNRECORDED;
 use crate::client::connect;
 use crate::power::now;
 
-const PAUSE: Duration = Duration::from_millis(250);
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// One attempt to write. A connection that cannot be made counts as a failed write.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -52,7 +52,7 @@ pub fn probe_tokens(
                 ended: now(),
                 failed: connection.is_none(),
             });
-            thread::sleep(PAUSE);
+            thread::sleep(PROBE_INTERVAL);
         }
     };
     thread::scope(|scope| {

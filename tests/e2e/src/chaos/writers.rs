@@ -26,7 +26,7 @@ pub struct Rate {
     /// The number of concurrent writers.
     pub writers: u64,
     /// The interval between two operations of a writer.
-    pub pause: Duration,
+    pub interval: Duration,
 }
 
 /// Writes until `ended` is set, and records every operation with its outcome.
@@ -41,7 +41,7 @@ pub fn write(targets: &[String], seed: u64, rate: Rate, ended: &AtomicBool) -> H
                 let mut writer = Writer::new(targets, number, seed, begin, elements);
                 while !ended.load(Ordering::Relaxed) {
                     writer.step();
-                    thread::sleep(rate.pause);
+                    thread::sleep(rate.interval);
                 }
                 if let Ok(mut all) = all.lock() {
                     all.append(&mut writer.done);

@@ -18,13 +18,13 @@ const ONE_IN: u64 = 10;
 /// One watch event in this many is lost.
 const LOST_IN: u64 = 5;
 /// How long an unanswered request hangs before its connection is closed.
-const HANG: Duration = Duration::from_secs(2);
+const HANG_DURATION: Duration = Duration::from_secs(2);
 /// How long a watch with an injected fault lasts before it expires.
-const WATCH_LASTS: Duration = Duration::from_secs(5);
+const WATCH_DURATION: Duration = Duration::from_secs(5);
 /// How long an operator sees a stale spec, counted from its first list request.
-const OLDER_LASTS: Duration = Duration::from_secs(3);
+const STALE_SPEC_DURATION: Duration = Duration::from_secs(3);
 /// How long the restarted operator may take to send that first list request.
-const STARTS_WITHIN: Duration = Duration::from_mins(1);
+const FIRST_LIST_TIMEOUT: Duration = Duration::from_mins(1);
 /// The maximum size of a request's head, in bytes.
 const HEAD_LIMIT: usize = 64 * 1024;
 /// The `410 Gone` event, which tells a watcher to list everything again.
@@ -228,7 +228,7 @@ impl Proxy {
             Fate::Pass => self.pass(operator, &request, client),
             Fate::Refuse(status) => refuse(client, status),
             Fate::Hang => {
-                thread::sleep(HANG);
+                thread::sleep(HANG_DURATION);
                 Ok(client.shutdown(Shutdown::Both)?)
             }
             Fate::LoseAnswer => {
@@ -243,7 +243,7 @@ impl Proxy {
             Fate::Gone => {
                 let ended = client.try_clone()?;
                 thread::spawn(move || {
-                    thread::sleep(WATCH_LASTS);
+                    thread::sleep(WATCH_DURATION);
                     let _ = ended.shutdown(Shutdown::Both);
                 });
                 answer(client, 200, GONE)
@@ -253,8 +253,8 @@ impl Proxy {
                 client.write_all(&answer)?;
                 Ok(client.shutdown(Shutdown::Both)?)
             }
-            Fate::Late(pause) => {
-                thread::sleep(pause);
+            Fate::Late(delay) => {
+                thread::sleep(delay);
                 self.pass(operator, &request, client)
             }
             Fate::After(other, signal) => {
@@ -280,12 +280,12 @@ impl Proxy {
     fn pass_some(&self, request: &Request, mut client: TcpStream) -> Result<()> {
         let begun = Instant::now();
         let upstream = self.send(request)?;
-        upstream.set_read_timeout(Some(WATCH_LASTS))?;
+        upstream.set_read_timeout(Some(WATCH_DURATION))?;
         let mut upstream = BufReader::new(upstream);
         let head = read_head(&mut upstream)?.unwrap_or_default();
         client.write_all(head.as_bytes())?;
         let mut event = Vec::new();
-        while begun.elapsed() < WATCH_LASTS
+        while begun.elapsed() < WATCH_DURATION
             && upstream
                 .read_until(b'\n', &mut event)
                 .is_ok_and(|count| count > 0)
@@ -367,7 +367,7 @@ impl ProxyState {
                 }
                 if of_the_ring && request.lists() {
                     if self.seen.older_lists == 0 {
-                        self.older_until = Some(now + OLDER_LASTS);
+                        self.older_until = Some(now + STALE_SPEC_DURATION);
                     }
                     return self.older(request);
                 }
@@ -379,7 +379,7 @@ impl ProxyState {
             None if request.deletes_a_pod() => {
                 // The ring's other nodes have the new spec by now, so start showing the old spec to
                 // the restarted operator.
-                self.older_until = Some(now + STARTS_WITHIN);
+                self.older_until = Some(now + FIRST_LIST_TIMEOUT);
                 Fate::Kill
             }
             _ if request.writes() => Fate::Kill,
@@ -605,7 +605,7 @@ mod tests {
         assert_eq!(tried.proxy.seen().astray.len(), 1);
         let begun = Instant::now();
         tried.ask(0, &RINGS.replace("limit=200", "watch=true"))?;
-        assert!(begun.elapsed() > OLDER_LASTS / 2);
+        assert!(begun.elapsed() > STALE_SPEC_DURATION / 2);
         assert_eq!(tried.ask(0, CHANGE)?, "");
         Ok(())
     }

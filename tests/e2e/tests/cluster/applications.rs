@@ -19,11 +19,11 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 
 /// The timeout for a ring to elect its leaders and get all replicas in sync.
-const SETTLED_WITHIN: Duration = Duration::from_mins(2);
+const SETTLE_TIMEOUT: Duration = Duration::from_mins(2);
 /// The time limit for each half of an application's work.
-const WORKED_WITHIN: Duration = Duration::from_mins(5);
+const WORK_TIMEOUT: Duration = Duration::from_mins(5);
 /// How long the applications work on their second half before the leaders are killed.
-const HEAD_START: Duration = Duration::from_millis(500);
+const KILL_DELAY: Duration = Duration::from_millis(500);
 
 const PAGE: &str = "docs/reference/clients.md";
 const TABLE_BEGIN: &str = "<!-- frameworks: begin -->\n";
@@ -208,8 +208,8 @@ fn try_applications(name: &str, nodes: usize) -> Result<Vec<String>> {
     install_all()?;
     reached("installed");
     ring.wait_ready()?;
-    wait_ordered(&cluster, &ring, SETTLED_WITHIN)?;
-    ring.wait_settled(3 * nodes, SETTLED_WITHIN)?;
+    wait_ordered(&cluster, &ring, SETTLE_TIMEOUT)?;
+    ring.wait_settled(3 * nodes, SETTLE_TIMEOUT)?;
     reached("ring ready");
 
     let start = |it: &Application| Running::start(it.folder, &ring, nodes, &[]);
@@ -219,7 +219,7 @@ fn try_applications(name: &str, nodes: usize) -> Result<Vec<String>> {
     }
     reached("halfway");
     // Kill the leader of every token, because an application's keys may all be on one token.
-    let leaders = wait_primaries(&ring, nodes, SETTLED_WITHIN)?;
+    let leaders = wait_primaries(&ring, nodes, SETTLE_TIMEOUT)?;
     let uids = ring.pod_uids()?;
     // Look up the processes first, because the lookup can take longer than an application's
     // remaining work.
@@ -232,7 +232,7 @@ fn try_applications(name: &str, nodes: usize) -> Result<Vec<String>> {
         }
     }
     running.iter_mut().for_each(Running::resume);
-    thread::sleep(HEAD_START);
+    thread::sleep(KILL_DELAY);
     harm::signal_each(&victims, "KILL")?;
     for application in &mut running {
         if application.line("finished").is_some() {
@@ -341,7 +341,7 @@ impl Running {
 
     /// Waits until the application has printed this word, or has exited.
     pub fn wait_for_line(&mut self, word: &str) {
-        let waited = wait_for(&format!("the line `{word}`"), WORKED_WITHIN, || {
+        let waited = wait_for(&format!("the line `{word}`"), WORK_TIMEOUT, || {
             let is_over = self.failure.is_some() || self.child.try_wait()?.is_some();
             Ok(match self.line(word) {
                 Some(_) => Ok(true),
@@ -370,7 +370,7 @@ impl Running {
         self.resume();
         let ended = match self.failure.take() {
             Some(error) => Err(error),
-            None => wait_for("the application to end", WORKED_WITHIN, || {
+            None => wait_for("the application to end", WORK_TIMEOUT, || {
                 Ok(self.child.try_wait()?.ok_or("it still runs".to_owned()))
             }),
         };

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, data, holds, prepare, wait_for};
 use serde_json::json;
 
-const WITHIN: Duration = Duration::from_mins(2);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(2);
 const RACKS: [&str; 2] = ["dc1-a", "dc1-b"];
 const PODS: [&str; 2] = ["ring-dc1-a-0", "ring-dc1-b-0"];
 const KEYS: &str = "200";
@@ -19,7 +19,7 @@ fn with_ring(
 ) -> Result<()> {
     let (cluster, namespace) = prepare(name)?;
     let ring = TestRing::small(&cluster, &namespace, "ring", &RACKS, "Volume")?;
-    ring.wait_settled(PODS.len(), WITHIN)?;
+    ring.wait_settled(PODS.len(), WAIT_TIMEOUT)?;
     Load::run(&["fill", "--target", &ring.rack_targets()?[0], "--keys", KEYS])?;
     test(&cluster, &namespace, &ring).map_err(|error| error.context(ring.describe()))
 }
@@ -27,7 +27,7 @@ fn with_ring(
 /// Checks that the ring is fully healthy, has all its keys, and has had no Event with one of these
 /// reasons.
 fn is_whole_without(ring: &TestRing<'_>, alarms: &[&str]) -> Result<()> {
-    ring.wait_settled(PODS.len(), WITHIN)?;
+    ring.wait_settled(PODS.len(), WAIT_TIMEOUT)?;
     for pod in PODS {
         ensure!(
             ring.redis_cli(pod, &["DBSIZE"])? == KEYS,
@@ -68,14 +68,18 @@ fn a_ring_that_loses_its_resource_or_certificates_alarms_nobody() -> Result<()> 
         let secrets = ["ring-ca", "ring-node-tls", "ring-admin-tls"];
         namespace.kubectl(&[&["delete", "secret"], &secrets[..]].concat())?;
         for name in secrets {
-            wait_for("the Secrets to be made again", WITHIN, || {
+            wait_for("the Secrets to be made again", WAIT_TIMEOUT, || {
                 ring.secret(name).map(Ok)
             })?;
         }
-        wait_for("the foreign field to leave the status", WITHIN, || {
-            let left = ring.get()?["status"]["refresh"].take();
-            Ok(holds(left.is_null(), left))
-        })?;
+        wait_for(
+            "the foreign field to leave the status",
+            WAIT_TIMEOUT,
+            || {
+                let left = ring.get()?["status"]["refresh"].take();
+                Ok(holds(left.is_null(), left))
+            },
+        )?;
         is_whole_without(ring, &alarms)?;
         ensure!(ring.pod_uids()? == pods, "a pod was replaced");
         Ok(())
@@ -89,20 +93,20 @@ fn a_person_is_asked_only_when_all_volumes_are_empty() -> Result<()> {
         for pod in PODS {
             namespace.kubectl(&["delete", "pod", pod])?;
         }
-        ring.wait_replaced(&pods, WITHIN)?;
+        ring.wait_replaced(&pods, WAIT_TIMEOUT)?;
         is_whole_without(ring, &["Stalled"])?;
 
         println!("the claims are pruned");
         let pods = ring.pod_uids()?;
         namespace.kubectl(&["delete", "pvc", "--all", "--wait=false"])?;
-        ring.wait_replaced(&pods, WITHIN)?;
+        ring.wait_replaced(&pods, WAIT_TIMEOUT)?;
         is_whole_without(ring, &["Stalled"])?;
 
         println!("only the token record is left, as in a copied namespace");
         namespace.kubectl(&["delete", "dyn", "ring", "--timeout=120s"])?;
         namespace.kubectl(&["delete", "pvc", "--all", "--timeout=120s"])?;
         TestRing::small(cluster, namespace, "ring", &RACKS, "Volume")?;
-        ring.wait_status(&["every volume that was found is empty"], WITHIN)
+        ring.wait_status(&["every volume that was found is empty"], WAIT_TIMEOUT)
     })
 }
 
@@ -119,7 +123,7 @@ fn wrong_seeds_and_schedules_are_named_and_no_write_is_doubled() -> Result<()> {
             "a node of datacenter dc1 answers there",
             "nobody.",
         ];
-        ring.wait_status(&words, WITHIN)?;
+        ring.wait_status(&words, WAIT_TIMEOUT)?;
         let incr = ["redis-cli", "-p", "8102", "-r", "3", "INCR", "n"];
         let drawn =
             namespace.kubectl(&[&["exec", PODS[0], "-c", "store", "--"], &incr[..]].concat())?;
@@ -138,7 +142,7 @@ fn wrong_seeds_and_schedules_are_named_and_no_write_is_doubled() -> Result<()> {
                 "stores": [{"name": "s3", "s3": s3, "credentialsSecret": "keys"}],
                 "schedules": [{"name": "nightly", "cron": cron, "timeZone": zone}],
             }}}))?;
-            ring.wait_status(&[named, "Secret keys does not exist"], WITHIN)?;
+            ring.wait_status(&[named, "Secret keys does not exist"], WAIT_TIMEOUT)?;
         }
         Ok(())
     })

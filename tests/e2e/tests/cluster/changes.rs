@@ -14,9 +14,9 @@ use dynomite_e2e::{Load, Namespace, SharedRing, TestRing, holds, wait_for};
 use serde_json::{Value, json};
 
 /// The time limit for rolling a change through all six nodes.
-const ROLLED_WITHIN: Duration = Duration::from_mins(5);
+const ROLL_TIMEOUT: Duration = Duration::from_mins(5);
 /// The time limit for repairing manual damage.
-const REPAIRED_WITHIN: Duration = Duration::from_secs(30);
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn setting_that_needs_a_restart_rolls_one_pod_at_a_time() -> Result<()> {
@@ -28,7 +28,7 @@ fn setting_that_needs_a_restart_rolls_one_pod_at_a_time() -> Result<()> {
     ring.patch(&json!({"spec": {"dynomite": {"settings": {"mbuf_size": "32768"}}}}))?;
     let mut saw_one_leave = false;
     let begin = Instant::now();
-    wait_for("every pod to be another one", ROLLED_WITHIN, || {
+    wait_for("every pod to be another one", ROLL_TIMEOUT, || {
         let endpoints = ring.endpoints(&ring.name)?;
         let away: Vec<_> = before.keys().filter(|it| !endpoints.contains(it)).collect();
         saw_one_leave |= away.len() == 1;
@@ -65,7 +65,7 @@ fn setting_that_needs_a_restart_rolls_one_pod_at_a_time() -> Result<()> {
     }
     let back = r#"[{"op":"remove","path":"/spec/dynomite/settings"}]"#;
     fixture.kubectl(&["patch", "dyn", "ring", "--type=json", "-p", back])?;
-    wait_for("the way back", ROLLED_WITHIN, || {
+    wait_for("the way back", ROLL_TIMEOUT, || {
         let (status, _, message) = ring.condition("Ready")?;
         let now = ring.pod_uids()?;
         let rolled = now
@@ -98,7 +98,7 @@ fn nodes_grow_in_place_and_their_stores_follow() -> Result<()> {
     };
     for pod in before.keys() {
         let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{pod}");
-        wait_for("the kubelet to grant the memory", ROLLED_WITHIN, || {
+        wait_for("the kubelet to grant the memory", ROLL_TIMEOUT, || {
             let all = fixture.cluster.read(&path)?["status"]["containerStatuses"].take();
             let mut all = all.as_array().into_iter().flatten();
             let store = all.find(|it| it["name"] == "store").context("a store")?;
@@ -106,7 +106,7 @@ fn nodes_grow_in_place_and_their_stores_follow() -> Result<()> {
             Ok(holds(limit == "320Mi", limit))
         })
         .map_err(|error| error.context(ring.describe()))?;
-        wait_for("the store to use it", REPAIRED_WITHIN, || {
+        wait_for("the store to use it", REPAIR_TIMEOUT, || {
             let max = has(pod)?;
             Ok(holds(max == MAX_MEMORY, max))
         })?;
@@ -114,7 +114,7 @@ fn nodes_grow_in_place_and_their_stores_follow() -> Result<()> {
     let wrote = writer.stop()?;
     assert_eq!((wrote.failed, wrote.lost), (0, 0), "{:?}", wrote.examples);
     ring.patch(&memory("256Mi"))?;
-    wait_for("the way back", ROLLED_WITHIN, || {
+    wait_for("the way back", ROLL_TIMEOUT, || {
         let mut limits = Vec::new();
         for pod in ring.pods()? {
             limits.push(pod["spec"]["containers"][0]["resources"]["limits"]["memory"].to_string());
@@ -154,7 +154,7 @@ fn more_than_any_node_has_is_told_and_reverting_heals() -> Result<()> {
     assert_eq!(ring.endpoints(&ring.name)?.len(), 6, "every node serves");
     assert_eq!(ring.pod_uids()?, before, "no pod goes for it");
     ring.patch(&memory("256Mi", "64Mi"))?;
-    wait_for("the ring to heal", ROLLED_WITHIN, || {
+    wait_for("the ring to heal", ROLL_TIMEOUT, || {
         let endpoints = ring.endpoints(&ring.name)?.len();
         let ready = ring.condition("Ready")?;
         let healed = endpoints == 6 && ready.0 == "True";
@@ -188,22 +188,18 @@ fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for() -> Result<()>
         let text = kubectl(&["get", kind, "-o", path])?;
         Ok(text.split_whitespace().map(str::to_owned).collect())
     };
-    wait_for(
-        "claims and templates to ask for more",
-        ROLLED_WITHIN,
-        || {
-            let claims = asked(
-                "pvc",
-                "jsonpath={.items[*].spec.resources.requests.storage}",
-            )?;
-            let path =
-                "jsonpath={.items[*].spec.volumeClaimTemplates[0].spec.resources.requests.storage}";
-            let templates = asked("statefulset", path)?;
-            let all = claims.iter().chain(&templates).all(|size| size == "1100Mi");
-            let made = claims.len() == 3 && templates.len() == 3;
-            Ok(holds(all && made, format!("{claims:?} {templates:?}")))
-        },
-    )
+    wait_for("claims and templates to ask for more", ROLL_TIMEOUT, || {
+        let claims = asked(
+            "pvc",
+            "jsonpath={.items[*].spec.resources.requests.storage}",
+        )?;
+        let path =
+            "jsonpath={.items[*].spec.volumeClaimTemplates[0].spec.resources.requests.storage}";
+        let templates = asked("statefulset", path)?;
+        let all = claims.iter().chain(&templates).all(|size| size == "1100Mi");
+        let made = claims.len() == 3 && templates.len() == 3;
+        Ok(holds(all && made, format!("{claims:?} {templates:?}")))
+    })
     .map_err(|error| error.context(ring.describe()))?;
     let new = sets()?;
     assert!(
@@ -212,7 +208,7 @@ fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for() -> Result<()>
     );
     wait_for(
         "the new sets to have adopted the pods",
-        REPAIRED_WITHIN,
+        REPAIR_TIMEOUT,
         || {
             let path = "jsonpath={.items[*].metadata.ownerReferences[0].uid}";
             let owners = asked("pods", path)?;
@@ -225,7 +221,7 @@ fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for() -> Result<()>
     assert_eq!(ring.restarts()?, restarted, "no container was restarted");
     let word = "kubectl.kubernetes.io/restartedAt=2026-01-01T00:00:00Z";
     kubectl(&["annotate", "dyn", "ring", word])?;
-    wait_for("every pod to be another one", ROLLED_WITHIN, || {
+    wait_for("every pod to be another one", ROLL_TIMEOUT, || {
         let endpoints = ring.endpoints(&ring.name)?.len();
         let now = ring.pod_uids()?;
         let old = now
@@ -249,7 +245,7 @@ fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for() -> Result<()>
 /// An added rack copies the data of the other racks, and a removed rack leaves no trace in them.
 fn racks_come_and_go(ring: &TestRing) -> Result<()> {
     const NEW: &str = "ring-dc1-d-0";
-    ring.wait_settled(3, ROLLED_WITHIN)?;
+    ring.wait_settled(3, ROLL_TIMEOUT)?;
     let before = ring.pod_uids()?;
     let targets = ring.rack_targets()?;
     let filled = Load::run(&["fill", "--target", &targets[0], "--keys", KEYS])?;
@@ -259,7 +255,7 @@ fn racks_come_and_go(ring: &TestRing) -> Result<()> {
     let mut racks = declared.as_array().cloned().context("a list of racks")?;
     racks.push(json!({"name": "dc1-d", "zone": "zone-a"}));
     ring.patch(&json!({"spec": {"racks": racks}}))?;
-    ring.wait_settled(4, ROLLED_WITHIN)?;
+    ring.wait_settled(4, ROLL_TIMEOUT)?;
     let own = ring.rack_targets()?[3].clone();
     Load::verify(&own, KEYS)?;
     let peers = |pod: &str| -> Result<String> {
@@ -272,8 +268,8 @@ fn racks_come_and_go(ring: &TestRing) -> Result<()> {
     let old = "ring-dc1-b-0";
     assert!(peers(old)?.contains("dc1-d"), "its peers know the new rack");
     ring.patch(&json!({"spec": {"racks": declared}}))?;
-    ring.wait_settled(3, ROLLED_WITHIN)?;
-    wait_for("the peers to forget the rack", REPAIRED_WITHIN, || {
+    ring.wait_settled(3, ROLL_TIMEOUT)?;
+    wait_for("the peers to forget the rack", REPAIR_TIMEOUT, || {
         let known = peers(old)?;
         Ok(if known.contains("dc1-d") {
             Err(known)
@@ -315,7 +311,7 @@ fn live_settings_restart_nothing() -> Result<()> {
         "store": {"settings": {"maxmemory-policy": "allkeys-lru"}},
     }}))?;
     for pod in before.keys() {
-        wait_for("the store to have the setting", REPAIRED_WITHIN, || {
+        wait_for("the store to have the setting", REPAIR_TIMEOUT, || {
             let said = ring.redis_cli(pod, &["config", "get", "maxmemory-policy"])?;
             Ok(holds(said.contains("allkeys-lru"), said))
         })?;
@@ -338,14 +334,14 @@ fn setting_with_a_typo_is_told_and_costs_nothing() -> Result<()> {
         "maxmemory-polcy": "allkeys-lru", "hz": "often",
     }}}}))?;
     for word in ["maxmemory-polcy", "hz", "take it out"] {
-        ring.wait_unready("SettingRefused", word, REPAIRED_WITHIN)?;
+        ring.wait_unready("SettingRefused", word, REPAIR_TIMEOUT)?;
     }
     // A change that would roll every pod, with a typo in an engine setting, which the
     // operator can check.
     ring.patch(&json!({"spec": {"dynomite": {"settings": {"max_mgs": "300000"}}}}))?;
-    ring.wait_unready("SettingRefused", "max_mgs", REPAIRED_WITHIN)?;
+    ring.wait_unready("SettingRefused", "max_mgs", REPAIR_TIMEOUT)?;
     ring.crash_store(victim)?;
-    wait_for("all six endpoints", REPAIRED_WITHIN, || {
+    wait_for("all six endpoints", REPAIR_TIMEOUT, || {
         let names = ring.endpoints(&ring.name)?;
         Ok(holds(names.len() == 6, names.join(" ")))
     })?;
@@ -354,7 +350,7 @@ fn setting_with_a_typo_is_told_and_costs_nothing() -> Result<()> {
         "store": {"settings": {"maxmemory-polcy": null, "hz": known["hz"].clone()}},
         "dynomite": {"settings": {"max_mgs": null}},
     }}))?;
-    ring.wait_settled(6, REPAIRED_WITHIN)?;
+    ring.wait_settled(6, REPAIR_TIMEOUT)?;
     assert_eq!(ring.pod_uids()?, before, "no pod was restarted");
     Ok(())
 }
@@ -395,7 +391,7 @@ fn upgrade_of_the_operator_restarts_no_ring_pod() -> Result<()> {
         },
     )
     .map_err(|error| error.context(ring.describe()))?;
-    ring.wait_settled(6, REPAIRED_WITHIN)?;
+    ring.wait_settled(6, REPAIR_TIMEOUT)?;
     assert_eq!(ring.pod_uids()?, before, "no pod was restarted");
     fixture.operator.upgrade(&[])
 }
@@ -443,7 +439,7 @@ fn wrong_manual_changes_are_undone() -> Result<()> {
         fixture.kubectl(&["delete", kind, name])?;
         wait_for(
             &format!("{kind} {name} to come back"),
-            REPAIRED_WITHIN,
+            REPAIR_TIMEOUT,
             || {
                 let now =
                     fixture.kubectl(&["get", kind, name, "-o", "jsonpath={.metadata.uid}"])?;
@@ -465,14 +461,10 @@ fn wrong_manual_changes_are_undone() -> Result<()> {
         selector,
     ])?;
     let path = r"jsonpath={.spec.selector.dynomite\.io/rack}";
-    wait_for(
-        "the Service to select its own rack",
-        REPAIRED_WITHIN,
-        || {
-            let rack = fixture.kubectl(&["get", "service", "ring-dc1-a", "-o", path])?;
-            Ok(if rack == "dc1-a" { Ok(()) } else { Err(rack) })
-        },
-    )?;
+    wait_for("the Service to select its own rack", REPAIR_TIMEOUT, || {
+        let rack = fixture.kubectl(&["get", "service", "ring-dc1-a", "-o", path])?;
+        Ok(if rack == "dc1-a" { Ok(()) } else { Err(rack) })
+    })?;
     ring.wait_ready()?;
     assert_eq!(ring.pod_uids()?, before, "no pod was restarted");
     Ok(())
@@ -570,7 +562,7 @@ fn bad_image_breaks_no_pod_and_reverting_heals() -> Result<()> {
     assert_eq!(ring.endpoints(&ring.name)?.len(), 6, "no pod is broken");
     Load::verify(&ring.rack_targets()?[1], KEYS)?;
     ring.patch(&json!({"spec": {"store": {"image": image}}}))?;
-    wait_for("the ring to heal", ROLLED_WITHIN, || {
+    wait_for("the ring to heal", ROLL_TIMEOUT, || {
         let endpoints = ring.endpoints(&ring.name)?.len();
         let ready = ring.condition("Ready")?;
         Ok(holds(

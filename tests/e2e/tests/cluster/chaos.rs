@@ -36,21 +36,21 @@ use serde_json::{Value, json};
 
 const NAMESPACE: &str = "e2e-chaos";
 /// The time limit for the ring to recover from a fault.
-const SETTLED_WITHIN: Duration = Duration::from_mins(3);
+const SETTLE_TIMEOUT: Duration = Duration::from_mins(3);
 /// The time limit for the ring to serve fully after a total outage.
-const BACK_WITHIN: Duration = Duration::from_mins(1);
+const RECOVERY_TIMEOUT: Duration = Duration::from_mins(1);
 /// The time limit for a fault to show in the pod's readiness. Kubelets are slow after an
 /// outage of the API server.
-const NOTICED_WITHIN: Duration = Duration::from_mins(1);
+const DETECTION_TIMEOUT: Duration = Duration::from_mins(1);
 /// The timeout after a network partition for the ring to report that replicas have diverged.
-const DIFFERS_WITHIN: Duration = Duration::from_secs(20);
+const DIVERGENCE_REPORT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time limit for rolling a change through all six nodes.
-const ROLLED_WITHIN: Duration = Duration::from_mins(6);
+const ROLL_TIMEOUT: Duration = Duration::from_mins(6);
 
 /// The share of lost packets, in percent.
 const LOST_PERCENT: u32 = 30;
 /// The time limit for restoring a backup of the load.
-const RESTORED_WITHIN: Duration = Duration::from_mins(3);
+const RESTORE_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// The `StorageClass` of the ring.
 const CLASS: &str = "e2e-chaos";
@@ -187,7 +187,7 @@ fn survive(order: Option<&str>) -> Result<()> {
     };
     let file = std::env::temp_dir().join(format!("dynomite-chaos-{}.jsonl", std::process::id()));
     if ordered {
-        world.settled(SETTLED_WITHIN)?;
+        world.settled(SETTLE_TIMEOUT)?;
     }
     let targets = lasting_targets(&ring)?.join(",");
     let load = start_load(&targets, &file, seed, minutes)?;
@@ -214,7 +214,7 @@ fn survive(order: Option<&str>) -> Result<()> {
         history.judge()?;
     }
     world.allow_loss(&file)?;
-    world.settled(SETTLED_WITHIN)?;
+    world.settled(SETTLE_TIMEOUT)?;
     world.judge(&file)?;
     let backups = world.judge_backups(&storage, &file, minutes)?;
     world.restore(&backups, &file)?;
@@ -254,10 +254,10 @@ fn copies_take_over_to_the_write_without_repairs() -> Result<()> {
     for pod in ["ring-dc1-a-0", "ring-dc1-b-1", "ring-dc1-a-0"].repeat(3) {
         let uids = ring.pod_uids()?;
         world.strike(Harm::KillStore, pod, &uids)?;
-        world.settled(SETTLED_WITHIN)?;
+        world.settled(SETTLE_TIMEOUT)?;
     }
     load.end()?;
-    world.settled(SETTLED_WITHIN)?;
+    world.settled(SETTLE_TIMEOUT)?;
     world.judge(&file)?;
     let events = cluster.json(&["get", "events", "-n", &namespace.name])?;
     let inexact = events.to_string().contains("CutNotExact");
@@ -394,9 +394,9 @@ impl World<'_> {
             })?;
             let on_again = self.on_again.take();
             let limit = match on_again {
-                Some(since) => BACK_WITHIN.saturating_sub(since.elapsed()),
-                None if harm == Harm::RollingChange => ROLLED_WITHIN,
-                None => SETTLED_WITHIN,
+                Some(since) => RECOVERY_TIMEOUT.saturating_sub(since.elapsed()),
+                None if harm == Harm::RollingChange => ROLL_TIMEOUT,
+                None => SETTLE_TIMEOUT,
             };
             self.settled(limit)
                 .with_context(|| format!("{what} after {at} s\n{}", self.ring.describe()))?;
@@ -502,7 +502,7 @@ impl World<'_> {
                 let size = (16384 + 512 * (self.changes % 16)).to_string();
                 self.ring
                     .patch(&json!({"spec": {"dynomite": {"settings": {"mbuf_size": size}}}}))?;
-                self.ring.wait_replaced(uids, ROLLED_WITHIN)?;
+                self.ring.wait_replaced(uids, ROLL_TIMEOUT)?;
                 return Ok(format!("mbuf_size {size} was rolled through"));
             }
             Harm::CutPower => {
@@ -529,7 +529,7 @@ impl World<'_> {
                 self.cluster.kubectl(&delete)?;
                 self.cluster.apply(namespace, &applied.to_string())?;
                 self.on_again = Some(Instant::now());
-                self.ring.wait_replaced(uids, BACK_WITHIN)?;
+                self.ring.wait_replaced(uids, RECOVERY_TIMEOUT)?;
                 return Ok("the ring was deleted and applied again".to_owned());
             }
         }
@@ -580,7 +580,7 @@ impl World<'_> {
     /// that only looks healthy. Pod readiness is no substitute, because Kubernetes marks all pods
     /// of an unreachable machine as not ready.
     fn left(&self, pod: &str, before: &(Value, Value)) -> Result<()> {
-        wait_for(&format!("{pod} to leave"), NOTICED_WITHIN, || {
+        wait_for(&format!("{pod} to leave"), DETECTION_TIMEOUT, || {
             let now = self.life(pod)?;
             Ok(if now == *before {
                 Err(format!("since {}", before.1))
@@ -594,7 +594,7 @@ impl World<'_> {
     /// run out of space. The disk must be refilled, because the node first deletes its backlog and
     /// the files that it had set aside.
     fn fill_until_told(&self, pod: &str, uid: &str) -> Result<()> {
-        wait_for("the full disk to be told", NOTICED_WITHIN, || {
+        wait_for("the full disk to be told", DETECTION_TIMEOUT, || {
             small_disk::fill(uid)?;
             let findings = self.node(pod)?["findings"].to_string();
             let told = ["StoreCannotSave", "the data volume is full"];
@@ -614,10 +614,14 @@ impl World<'_> {
             // the engines directly.
             return;
         }
-        let noticed = wait_for("missed writes to be noticed", DIFFERS_WITHIN, || {
-            let level = self.ring.condition("ReplicasLevel")?;
-            Ok(holds(level.0 == "False", level.2))
-        });
+        let noticed = wait_for(
+            "missed writes to be noticed",
+            DIVERGENCE_REPORT_TIMEOUT,
+            || {
+                let level = self.ring.condition("ReplicasLevel")?;
+                Ok(holds(level.0 == "False", level.2))
+            },
+        );
         if noticed.is_err() {
             println!("no replica has missed a write");
         }
@@ -743,7 +747,7 @@ impl World<'_> {
         });
         let namespace = self.ring.namespace();
         self.cluster.apply(namespace, &restore.to_string())?;
-        wait_for("the backup to be restored", RESTORED_WITHIN, || {
+        wait_for("the backup to be restored", RESTORE_TIMEOUT, || {
             let args = ["get", "dynr", "back", "-n", namespace];
             let status = self.cluster.json(&args)?["status"].clone();
             let phase = status["phase"].as_str().unwrap_or_default();

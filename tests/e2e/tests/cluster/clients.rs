@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::{run, variable};
 use dynomite_e2e::harm::{self, ENGINE};
-use dynomite_e2e::ring::READY_WITHIN;
+use dynomite_e2e::ring::READY_TIMEOUT;
 use dynomite_e2e::{Load, TestCluster, TestRing, data, prepare, wait_for};
 
 /// A long-running pod that has Redis' command-line tools.
@@ -57,7 +57,7 @@ fn clients_of_others_work_through_the_service() -> Result<()> {
         cluster.kubectl(&all)
     };
     // kube-proxy updates a Service's rules a moment after its endpoints change.
-    wait_for("the Service to take connections", READY_WITHIN, || {
+    wait_for("the Service to take connections", READY_TIMEOUT, || {
         client(&["redis-cli", "-h", &service, "-p", "8102", "PING"]).map(Ok)
     })?;
     redis_cli(&cluster, &ring)?;
@@ -322,7 +322,7 @@ assert ring.set("greeting", "again") and ring.get("greeting") == b"again"
 /// applications.
 fn close_and_mount_secret(ring: &TestRing) -> Result<String> {
     ring.patch(&serde_json::json!({"spec": {"access": {"overlapSeconds": 0}, "tls": {}}}))?;
-    ring.wait_status(&["AllClosed"], READY_WITHIN)?;
+    ring.wait_status(&["AllClosed"], READY_TIMEOUT)?;
     let name = format!("{}-app", ring.name);
     let folder = format!("{}/{name}", env!("CARGO_TARGET_TMPDIR"));
     std::fs::create_dir_all(&folder)?;

@@ -14,11 +14,11 @@ use serde_json::json;
 
 use crate::order::{manifest, under_load, wait_whole};
 
-const WITHIN: Duration = Duration::from_mins(2);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(2);
 const RACKS: [&str; 3] = ["a", "b", "c"];
 
 pub(crate) fn wait_durable(ring: &TestRing<'_>) -> Result<()> {
-    wait_for("the ring to be durable", WITHIN, || {
+    wait_for("the ring to be durable", WAIT_TIMEOUT, || {
         let durable = ring.condition(ConditionType::Durable.name())?;
         Ok(holds(durable.0 == "True", format!("{durable:?}")))
     })
@@ -27,7 +27,7 @@ pub(crate) fn wait_durable(ring: &TestRing<'_>) -> Result<()> {
 
 fn wait_new_keys(ring: &TestRing<'_>) -> Result<()> {
     let mut first = None;
-    wait_for("the load to write new keys", WITHIN, || {
+    wait_for("the load to write new keys", WAIT_TIMEOUT, || {
         let keys: u64 = ring.redis_cli("ring-a-0", &["DBSIZE"])?.parse()?;
         Ok(holds(keys >= *first.get_or_insert(keys) + 50, keys))
     })
@@ -61,7 +61,7 @@ fn a_ring_switches_to_disk_and_keeps_every_write_when_all_pods_are_killed() -> R
     // cleanly.
     harm::signal_all(pods.values(), "KILL")?;
     namespace.kubectl(&["delete", "pod", "--all", "--force", "--grace-period=0"])?;
-    ring.wait_replaced(&pods, WITHIN)?;
+    ring.wait_replaced(&pods, WAIT_TIMEOUT)?;
     wait_whole(&cluster, &ring, RACKS.len())?;
     wait_durable(&ring)?;
     wait_new_keys(&ring)?;

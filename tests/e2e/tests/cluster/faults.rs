@@ -16,18 +16,18 @@ use dynomite_e2e::{canary, order};
 use serde_json::json;
 
 /// The time limit for a node that cannot serve to leave the endpoints.
-const WITHDRAWN_WITHIN: Duration = Duration::from_secs(3);
+const ENDPOINT_REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time limit for a node to serve again after it lost a process or its pod.
-const BACK_WITHIN: Duration = Duration::from_mins(1);
+const RECOVERY_TIMEOUT: Duration = Duration::from_mins(1);
 /// The timeout for a ring to be fully healthy and in sync after a partition or an outage of the
 /// operator.
-const SETTLED_WITHIN: Duration = Duration::from_mins(2);
+const SETTLE_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The time limit for Kubernetes to notice that a node is ready.
-const NOTICED_WITHIN: Duration = Duration::from_secs(30);
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time limit for a node to get a fresh pod, a fresh volume and all data.
-const REPLACED_WITHIN: Duration = Duration::from_mins(3);
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// The clients that run during a fault: a writer through every rack, and a reader at the affected
 /// node.
@@ -88,13 +88,13 @@ fn harmed(
         ring.namespace(),
         &ring.name,
         victim,
-        BACK_WITHIN,
+        RECOVERY_TIMEOUT,
     )?;
     let begin = Instant::now();
     harm(&ring)?;
     let seen = |at: Instant| at.saturating_duration_since(begin);
-    let withdrawn = seen(endpoints.wait(victim, false, WITHDRAWN_WITHIN)?);
-    let back = seen(endpoints.wait(victim, true, BACK_WITHIN)?);
+    let withdrawn = seen(endpoints.wait(victim, false, ENDPOINT_REMOVAL_TIMEOUT)?);
+    let back = seen(endpoints.wait(victim, true, RECOVERY_TIMEOUT)?);
     ring.wait_ready()?;
     let wrote = witnesses.judge()?;
     assert_eq!(
@@ -206,10 +206,14 @@ fn harmed_sidecar(signal: &str) -> Result<()> {
         Ok(ready.context("the pod has the condition")?.clone())
     };
     // The ring knows that a node is ready before Kubernetes does.
-    wait_for("Kubernetes to call the pod ready", NOTICED_WITHIN, || {
-        let ready = ready(&ring)?;
-        Ok(holds(ready["status"] == "True", &ready))
-    })?;
+    wait_for(
+        "Kubernetes to call the pod ready",
+        DETECTION_TIMEOUT,
+        || {
+            let ready = ready(&ring)?;
+            Ok(holds(ready["status"] == "True", &ready))
+        },
+    )?;
     let before = ready(&ring)?["lastTransitionTime"].clone();
     harm::replace_sidecar(&uid, signal)?;
     Load::wait_node_ready(&ring.address(victim)?, Duration::from_secs(10))?;
@@ -252,7 +256,7 @@ fn zone_cut_off_leaves_two_that_serve_and_comes_back() -> Result<()> {
         let (available, reason, _) = ring.condition("Available")?;
         assert_eq!(available, "True", "two racks are a quorum: {reason}");
     }
-    ring.wait_settled(6, SETTLED_WITHIN)?;
+    ring.wait_settled(6, SETTLE_TIMEOUT)?;
     let wrote = writer.stop()?;
     assert_eq!((wrote.lost, wrote.failed), (0, 0), "{:?}", wrote.examples);
     assert_eq!(ring.pod_uids()?, uids, "no pod was restarted");
@@ -273,7 +277,7 @@ fn lost_packets_cost_time_and_no_write() -> Result<()> {
             Load::verify(target, KEYS)?;
         }
     }
-    ring.wait_settled(6, SETTLED_WITHIN)?;
+    ring.wait_settled(6, SETTLE_TIMEOUT)?;
     let wrote = writer.stop()?;
     assert_eq!((wrote.lost, wrote.failed), (0, 0), "{:?}", wrote.examples);
     assert_eq!(ring.pod_uids()?, uids, "no pod was restarted");
@@ -304,7 +308,7 @@ fn replaced(
     let writer = Load::hammer(&ring, &targets, name)?;
     let begin = Instant::now();
     harm(&ring)?;
-    wait_for("fresh pods and volumes", REPLACED_WITHIN, || {
+    wait_for("fresh pods and volumes", REPLACEMENT_TIMEOUT, || {
         let now = ring.pod_uids()?;
         for (victim, old) in victims.iter().zip(&claims) {
             let same = now.get(*victim).is_none_or(|uid| *uid == uids[*victim]);
@@ -315,7 +319,7 @@ fn replaced(
         Ok(Ok(()))
     })
     .map_err(|error| error.context(ring.describe()))?;
-    ring.wait_settled(6, REPLACED_WITHIN)?;
+    ring.wait_settled(6, REPLACEMENT_TIMEOUT)?;
     println!(
         "{name}: replaced after {:.1} s",
         begin.elapsed().as_secs_f64()
@@ -394,7 +398,7 @@ fn nodes_of_a_machine_that_is_gone_are_replaced() -> Result<()> {
     replaced(&victims, "machine", |ring| {
         let cluster = &SharedRing::get()?.cluster;
         let gone = Gone::node(cluster, "node3")?;
-        ring.wait_unready("Unschedulable", "dc1-c", REPLACED_WITHIN)?;
+        ring.wait_unready("Unschedulable", "dc1-c", REPLACEMENT_TIMEOUT)?;
         assert_eq!(
             ring.condition("Available")?.0,
             "True",
@@ -425,7 +429,7 @@ fn eviction_takes_one_replica_at_a_time() -> Result<()> {
     fixture.ring()?;
     // After the previous test, the disruption budget may count the recovered pods later than the
     // ring's status does.
-    wait_for("the budget to allow an eviction", NOTICED_WITHIN, || {
+    wait_for("the budget to allow an eviction", DETECTION_TIMEOUT, || {
         let budget = fixture
             .cluster
             .json(&["get", "pdb", "ring-token-1", "-n", NAMESPACE])?;
@@ -473,7 +477,7 @@ fn drained_zone_leaves_the_others_serving_and_returns_warm() -> Result<()> {
         // evicting both at once.
         fixture.cluster.kubectl(&drain)?;
         for pod in ["ring-dc1-c-0", "ring-dc1-c-1"] {
-            ring.wait_endpoint(pod, false, NOTICED_WITHIN)?;
+            ring.wait_endpoint(pod, false, DETECTION_TIMEOUT)?;
         }
         assert_eq!(ring.endpoints(&ring.name)?.len(), 4, "{}", ring.describe());
         assert_eq!(ring.condition("Available")?.0, "True");
@@ -481,7 +485,7 @@ fn drained_zone_leaves_the_others_serving_and_returns_warm() -> Result<()> {
             Load::verify(target, KEYS)?;
         }
     }
-    ring.wait_settled(6, SETTLED_WITHIN)?;
+    ring.wait_settled(6, SETTLE_TIMEOUT)?;
     let wrote = writer.stop()?;
     assert_eq!((wrote.failed, wrote.lost), (0, 0), "{:?}", wrote.examples);
     for (pod, uid) in ring.pod_uids()? {
@@ -505,7 +509,7 @@ fn ring_lives_without_operator_and_api_server() -> Result<()> {
     {
         let _stopped = NoApiServer::begin()?;
         harm::kill(&uids[victim], STORE)?;
-        Load::wait_node_ready(&address, BACK_WITHIN)?;
+        Load::wait_node_ready(&address, RECOVERY_TIMEOUT)?;
         println!(
             "the node was back after {:.1} s",
             begin.elapsed().as_secs_f64()
@@ -524,7 +528,7 @@ fn ring_lives_without_operator_and_api_server() -> Result<()> {
     // Change the spec, so that the wait below needs a fresh status, and cannot pass on the status
     // from before the outage.
     ring.patch(&json!({"spec": {"store": {"settings": {"hz": "12"}}}}))?;
-    ring.wait_settled(6, SETTLED_WITHIN)?;
+    ring.wait_settled(6, SETTLE_TIMEOUT)?;
     assert_eq!(ring.pod_uids()?, uids, "no pod was restarted");
     in_sync(&ring).map(drop)
 }

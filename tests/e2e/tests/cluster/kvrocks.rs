@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::order::complete;
 
-const SETTLED_WITHIN: Duration = Duration::from_mins(3);
+const SETTLE_TIMEOUT: Duration = Duration::from_mins(3);
 const MEMORY_MIB: u64 = 128;
 const STORE: &[&str] = &["kvrocks"];
 
@@ -73,9 +73,9 @@ impl Scene<'_> {
     }
 
     fn wait_whole(&self) -> Result<()> {
-        wait_ordered(self.cluster, &self.ring, SETTLED_WITHIN)?;
+        wait_ordered(self.cluster, &self.ring, SETTLE_TIMEOUT)?;
         self.ring
-            .wait_settled(self.ring.tokens()?.len(), SETTLED_WITHIN)
+            .wait_settled(self.ring.tokens()?.len(), SETTLE_TIMEOUT)
     }
 
     /// Starts a client that has the ring's password and CA.
@@ -109,7 +109,7 @@ impl Scene<'_> {
 
     /// The name and the UID of the leader's pod.
     fn leader(&self) -> Result<(String, String)> {
-        wait_for("a leader", SETTLED_WITHIN, || {
+        wait_for("a leader", SETTLE_TIMEOUT, || {
             let leads = |pod: &str| {
                 facts(self.cluster, &self.ring, pod).is_ok_and(|it| it["role"] == "Leader")
             };
@@ -124,7 +124,7 @@ impl Scene<'_> {
 
     fn kill_leader(&self) -> Result<()> {
         let (_, uid) = self.leader()?;
-        harm::kill_and_see_others(&uid, &[STORE, harm::ENGINE].concat(), SETTLED_WITHIN)
+        harm::kill_and_see_others(&uid, &[STORE, harm::ENGINE].concat(), SETTLE_TIMEOUT)
     }
 
     fn lose_volume(&self) -> Result<()> {
@@ -151,7 +151,7 @@ impl Scene<'_> {
         // Measure each new pod as soon as the roll reaches it, because the load keeps adding to its
         // received bytes.
         while !pods.is_empty() {
-            let (pod, uid) = wait_for("the next pod to go", SETTLED_WITHIN, || {
+            let (pod, uid) = wait_for("the next pod to go", SETTLE_TIMEOUT, || {
                 let now = self.ring.pod_uids()?;
                 let mut old = pods.clone().into_iter();
                 let gone = old.find(|(pod, uid)| now.get(pod) != Some(uid));
@@ -172,8 +172,8 @@ impl Scene<'_> {
     /// percentage of the data size.
     fn received_by_successor(&self, pod: &str, uid: String) -> Result<u64> {
         self.ring
-            .wait_replaced(&[(pod.to_owned(), uid)].into(), SETTLED_WITHIN)?;
-        self.ring.wait_endpoint(pod, true, SETTLED_WITHIN)?;
+            .wait_replaced(&[(pod.to_owned(), uid)].into(), SETTLE_TIMEOUT)?;
+        self.ring.wait_endpoint(pod, true, SETTLE_TIMEOUT)?;
         let sidecar = harm::sidecar(&self.ring.pod_uids()?[pod])?;
         let devices = fs::read_to_string(format!("/proc/{sidecar}/net/dev"))?;
         let (_, counters) = devices.split_once("eth0:").context("the pod has no eth0")?;
@@ -193,7 +193,7 @@ impl Scene<'_> {
             "DynomiteBackup",
             &json!({"cluster": "ring", "verify": true}),
         )?;
-        let verification = wait_for("the verification", SETTLED_WITHIN, || {
+        let verification = wait_for("the verification", SETTLE_TIMEOUT, || {
             let backup =
                 self.cluster
                     .json(&["get", "dynb", "saved", "-n", self.ring.namespace()])?;
@@ -284,7 +284,7 @@ fn survives_and_is_restored(mebibytes: u64, new_rings: &[usize], in_place: bool)
         assert_eq!(again.data()?, data);
         assert_eq!(again.ring.events("ImagesNotChecked")?, [""; 0]);
     }
-    namespace.delete(SETTLED_WITHIN)
+    namespace.delete(SETTLE_TIMEOUT)
 }
 
 #[test]

@@ -10,12 +10,12 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 /// The maximum time from the start of the last container that a ring needs until the ring serves.
-const SERVES_WITHIN: SignedDuration = SignedDuration::from_secs(15);
+const SERVING_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
 /// Starting the other rings' containers can overload a small machine. A ring that has reported this
 /// may take until this long after the last container of any ring has started.
-const AFTER_ALL_STARTS: SignedDuration = SignedDuration::from_secs(5);
+const BUSY_MACHINE_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(5);
 /// How long Kubernetes may take to start the pods of all rings on one machine.
-const STARTED_WITHIN: Duration = Duration::from_mins(5);
+const POD_START_TIMEOUT: Duration = Duration::from_mins(5);
 const RACKS: [&str; 2] = ["dc1-a", "dc1-b"];
 /// Only this many rings get writes when they go down. More writers would leave the pods no CPU time
 /// on two cores.
@@ -32,7 +32,7 @@ fn small_rings_that_were_off_together_come_back_together() -> Result<()> {
     };
     let rings = apply()?;
     for ring in &rings {
-        ring.wait_settled(RACKS.len(), STARTED_WITHIN)?;
+        ring.wait_settled(RACKS.len(), POD_START_TIMEOUT)?;
         Load::run(&["fill", "--target", &ring.rack_targets()?[0], "--keys", KEYS])?;
     }
 
@@ -88,7 +88,7 @@ fn come_back(
     switch_off()?;
     let mut times = Vec::new();
     for ring in rings {
-        let back = wait_for(what, STARTED_WITHIN, || {
+        let back = wait_for(what, POD_START_TIMEOUT, || {
             started_and_ready(ring, off).map(Ok)
         });
         times.push(back.with_context(|| ring.describe())?);
@@ -101,14 +101,14 @@ fn come_back(
         seconds.push(format!("{:3}", took.as_secs()));
         let findings = ring.events("NodeFinding")?.concat();
         let is_excused = findings.contains("because its machine is busy")
-            && ready.duration_since(all_started) <= AFTER_ALL_STARTS;
-        if took > SERVES_WITHIN && !is_excused {
+            && ready.duration_since(all_started) <= BUSY_MACHINE_GRACE_PERIOD;
+        if took > SERVING_TIMEOUT && !is_excused {
             late.push(format!("{what}: {} took {took:#}", ring.name));
         }
     }
     println!("{what:26} seconds to serve, by ring:{}", seconds.concat());
     for ring in rings {
-        ring.wait_settled(RACKS.len(), STARTED_WITHIN)?;
+        ring.wait_settled(RACKS.len(), POD_START_TIMEOUT)?;
         let asked = ring.events("Stalled")?;
         ensure!(asked.is_empty(), "{what}: a person was asked: {asked:?}");
     }

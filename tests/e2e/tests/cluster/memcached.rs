@@ -9,7 +9,7 @@ use dynomite_e2e::{Load, Namespace, Tally, TestCluster, TestRing, prepare, wait_
 use serde_json::{Value, json};
 
 const EXAMPLE: &str = include_str!("../../../../deploy/examples/memcached.yaml");
-const SETTLED_WITHIN: Duration = Duration::from_mins(3);
+const SETTLE_TIMEOUT: Duration = Duration::from_mins(3);
 const PODS: usize = 3;
 
 /// The example with one node in each rack. A read asks only its own rack, so the load sees every replica.
@@ -22,7 +22,7 @@ fn start<'a>(
     ring["spec"]["nodesPerRack"] = json!(1);
     ring["spec"]["consistency"] = json!({"read": "DC_ONE", "write": write});
     let ring = TestRing::manifest(cluster, namespace, &ring.to_string())?;
-    ring.wait_settled(PODS, SETTLED_WITHIN)?;
+    ring.wait_settled(PODS, SETTLE_TIMEOUT)?;
     Ok(ring)
 }
 
@@ -66,8 +66,8 @@ fn a_roll_under_load_keeps_the_cache_warm_and_a_backup_is_refused() -> Result<()
 
     let (load, before) = (load(&ring, "30")?, ring.pod_uids()?);
     ring.patch(&json!({"spec": {"store": {"settings": {"threads": "3"}}}}))?;
-    ring.wait_replaced(&before, SETTLED_WITHIN)?;
-    ring.wait_settled(PODS, SETTLED_WITHIN)?;
+    ring.wait_replaced(&before, SETTLE_TIMEOUT)?;
+    ring.wait_settled(PODS, SETTLE_TIMEOUT)?;
     end(load)?.iter().try_for_each(ensure_warm)?;
 
     let status = namespace.kubectl(&["get", "dynb", "refused", "-o", "jsonpath={.status}"])?;
@@ -92,11 +92,11 @@ fn heals(
     };
     let before = copies()?;
     harm()?;
-    wait_for("the node to copy a replica", SETTLED_WITHIN, || {
+    wait_for("the node to copy a replica", SETTLE_TIMEOUT, || {
         Ok((copies()? > before).then_some(()).ok_or_else(String::new))
     })
     .with_context(|| ring.logs(pod))?;
-    ring.wait_settled(PODS, SETTLED_WITHIN)
+    ring.wait_settled(PODS, SETTLE_TIMEOUT)
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn crashes_and_a_partition_bring_no_value_back() -> Result<()> {
     heals(&namespace, &ring, a, || harm::kill(a_uid, ENGINE))?;
     heals(&namespace, &ring, b, || {
         harm::kill(b_uid, &["memcached"])?;
-        ring.wait_endpoint(b, false, SETTLED_WITHIN)?;
+        ring.wait_endpoint(b, false, SETTLE_TIMEOUT)?;
         // Kill all sidecars, which interrupts the copy on both sides, whichever node is the donor.
         pods.iter()
             .try_for_each(|(_, uid)| harm::replace_sidecar(uid, "KILL"))
@@ -119,7 +119,7 @@ fn crashes_and_a_partition_bring_no_value_back() -> Result<()> {
     heals(&namespace, &ring, c, || {
         let machine = namespace.kubectl(&["get", "pod", c, "-o", "jsonpath={.spec.nodeName}"])?;
         let _cut = CutOff::node(&machine)?;
-        ring.wait_endpoint(c, false, SETTLED_WITHIN)
+        ring.wait_endpoint(c, false, SETTLE_TIMEOUT)
     })?;
     ensure_warm(&end(running)?[1])?;
 
@@ -130,7 +130,7 @@ fn crashes_and_a_partition_bring_no_value_back() -> Result<()> {
     pods.iter()
         .try_for_each(|(_, uid)| harm::kill(uid, ENGINE))?;
     let running = load(&ring, "1")?;
-    ring.wait_settled(PODS, SETTLED_WITHIN)?;
+    ring.wait_settled(PODS, SETTLE_TIMEOUT)?;
     let [_, after]: [Tally; 2] = serde_json::from_slice(&running.end()?)?;
     ensure_warm(&after)
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::order::{manifest, under_load, wait_whole};
 
-const WITHIN: Duration = Duration::from_mins(3);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(3);
 
 #[test]
 fn a_module_comes_with_a_roll_and_stays_while_a_key_needs_it() -> Result<()> {
@@ -38,25 +38,25 @@ fn a_module_comes_with_a_roll_and_stays_while_a_key_needs_it() -> Result<()> {
 
     let plain = ring.pod_uids()?;
     name(json!([{"name": "JSON"}]))?;
-    ring.wait_status(&["ModuleRefused", "loads no module JSON"], WITHIN)?;
+    ring.wait_status(&["ModuleRefused", "loads no module JSON"], WAIT_TIMEOUT)?;
     let mut nodes = ring.pod_uids()?;
     nodes.retain(|name, _| !name.contains("image-check"));
     assert_eq!(nodes, plain);
     under_load(&ring, "add", || {
         name(json!([{"name": "JSON", "path": "/opt/test-module.so"}]))?;
-        ring.wait_replaced(&plain, WITHIN)?;
+        ring.wait_replaced(&plain, WAIT_TIMEOUT)?;
         wait_whole(&cluster, &ring, 3)
     })?;
     assert_eq!(ask(&["JSON.SET", "document", "$", "kept"])?, "OK");
 
     let with_module = ring.pod_uids()?;
     name(json!([]))?;
-    ring.wait_status(&["ModuleKept", "keys need it"], WITHIN)?;
+    ring.wait_status(&["ModuleKept", "keys need it"], WAIT_TIMEOUT)?;
     assert_eq!(ring.pod_uids()?, with_module);
     assert_eq!(ask(&["JSON.GET", "document"])?, "kept");
     under_load(&ring, "remove", || {
         assert_eq!(ask(&["DEL", "document"])?, "1");
-        ring.wait_replaced(&with_module, WITHIN)?;
+        ring.wait_replaced(&with_module, WAIT_TIMEOUT)?;
         wait_whole(&cluster, &ring, 3)
     })?;
     assert!(ask(&["JSON.GET", "document"])?.contains("unknown command"));

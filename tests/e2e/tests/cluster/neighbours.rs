@@ -8,9 +8,9 @@ use dynomite_e2e::{Namespace, TestRing, data, harm, holds, prepare, wait_for};
 use serde_json::{Value, json};
 
 const PODS: usize = 6;
-const WITHIN: Duration = Duration::from_mins(6);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(6);
 /// The neighbours exit by themselves after this time, even if the test is killed.
-const NEIGHBOURS_LIVE: Duration = Duration::from_mins(15);
+const NEIGHBOUR_RUN_DURATION: Duration = Duration::from_mins(15);
 
 /// The ring of README, with two nodes in each rack.
 fn readme_ring() -> Result<Value> {
@@ -29,7 +29,7 @@ fn neighbour(machine: &str) -> Result<Value> {
     let busy_loop = |number: usize| {
         json!({
             "name": format!("loop-{number}"), "image": image,
-            "command": ["redis-cli", "--intrinsic-latency", NEIGHBOURS_LIVE.as_secs().to_string()],
+            "command": ["redis-cli", "--intrinsic-latency", NEIGHBOUR_RUN_DURATION.as_secs().to_string()],
             "resources": {"requests": {"cpu": "600m"}},
             "securityContext": {"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}},
         })
@@ -61,7 +61,7 @@ fn wait_for_neighbours(namespace: &Namespace) -> Result<()> {
 fn wake(namespace: &Namespace, ring: &TestRing<'_>) -> Result<()> {
     wait_for_neighbours(namespace)?;
     ring.patch(&json!({"spec": {"hibernated": false}}))?;
-    ring.wait_settled(PODS, WITHIN)?;
+    ring.wait_settled(PODS, WAIT_TIMEOUT)?;
     for (pod, restarts) in ring.restarts()? {
         ensure!(restarts == 0, "a container of {pod} has restarted");
         let log = namespace.kubectl(&["logs", &pod, "--all-containers"])?;
@@ -70,7 +70,7 @@ fn wake(namespace: &Namespace, ring: &TestRing<'_>) -> Result<()> {
         ensure!(kills.is_empty(), "{pod}: {kills:?}");
     }
     harm::replace_sidecar(&ring.pod_uids()?["ring-dc1-a-1"], "STOP")?;
-    ring.wait_settled(PODS, WITHIN)?;
+    ring.wait_settled(PODS, WAIT_TIMEOUT)?;
     // Check that the neighbours have been running throughout the test.
     wait_for_neighbours(namespace)
 }
@@ -79,11 +79,11 @@ fn wake(namespace: &Namespace, ring: &TestRing<'_>) -> Result<()> {
 fn a_ring_wakes_beside_busy_neighbours_and_only_a_hung_sidecar_is_killed() -> Result<()> {
     let (cluster, namespace) = prepare("e2e-neighbours")?;
     let ring = TestRing::manifest(&cluster, &namespace, &readme_ring()?.to_string())?;
-    ring.wait_settled(PODS, WITHIN)?;
+    ring.wait_settled(PODS, WAIT_TIMEOUT)?;
     data::fill(&cluster, &ring, "ring-dc1-a-0", "neighbours", 4000)?;
     let written = data::in_sync(&ring)?;
     ring.patch(&json!({"spec": {"hibernated": true}}))?;
-    wait_for("the pods to end", WITHIN, || {
+    wait_for("the pods to end", WAIT_TIMEOUT, || {
         let pods = ring.pods()?.len();
         Ok(holds(pods == 0, pods))
     })?;

@@ -13,9 +13,9 @@ use dynomite_e2e::{Load, ObjectStorage, TestCluster, TestRing, prepare, wait_for
 use serde_json::{Value, json};
 
 /// The time limit for the ring to recover from a change or a fault.
-const SETTLED_WITHIN: Duration = Duration::from_mins(2);
+const SETTLE_TIMEOUT: Duration = Duration::from_mins(2);
 /// The time limit for an election, on a machine that is busy with two clusters.
-const ELECTED_WITHIN: Duration = Duration::from_secs(5);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The `keys` argument of each call of `fill`: how many keys it writes besides its fixed samples.
 const KEYS: usize = 200;
 
@@ -38,12 +38,12 @@ pub(crate) fn manifest(racks: &[&str], write: &str, order: &str) -> Value {
 }
 
 pub(crate) fn wait_whole(cluster: &TestCluster, ring: &TestRing, pods: usize) -> Result<()> {
-    wait_ordered(cluster, ring, SETTLED_WITHIN)?;
-    ring.wait_settled(pods, SETTLED_WITHIN)
+    wait_ordered(cluster, ring, SETTLE_TIMEOUT)?;
+    ring.wait_settled(pods, SETTLE_TIMEOUT)
 }
 
 fn leader(ring: &TestRing) -> Result<String> {
-    let mut primaries = wait_primaries(ring, 1, SETTLED_WITHIN)?;
+    let mut primaries = wait_primaries(ring, 1, SETTLE_TIMEOUT)?;
     primaries.pop().context("a token has a leader")
 }
 
@@ -94,13 +94,13 @@ fn a_ring_takes_up_one_order_survives_its_leaders_and_goes_back() -> Result<()> 
     let (pod, mut deleted) = (leader(&ring)?, uids);
     deleted.retain(|name, _| *name == pod);
     namespace.kubectl(&["delete", "pod", &pod])?;
-    ring.wait_replaced(&deleted, SETTLED_WITHIN)?;
+    ring.wait_replaced(&deleted, SETTLE_TIMEOUT)?;
     wait_whole(&cluster, &ring, 3)?;
     let (pod, uids) = (leader(&ring)?, ring.pod_uids()?);
     let before = since(&ring, &pod)?;
     harm::kill(&uids[&pod], ENGINE)?;
     // Until the operator notices the crash, the status still shows a healthy ring.
-    wait_for("the engine's end to be noticed", SETTLED_WITHIN, || {
+    wait_for("the engine's end to be noticed", SETTLE_TIMEOUT, || {
         Ok(if since(&ring, &pod)? == before {
             Err(format!("{pod} is unchanged since {before}"))
         } else {
@@ -111,18 +111,18 @@ fn a_ring_takes_up_one_order_survives_its_leaders_and_goes_back() -> Result<()> 
     let history: RaceHistory = serde_json::from_slice(&race.end()?)?;
     history.judge()?;
     let stall = history.longest_stall();
-    assert!(stall < ELECTED_WITHIN, "no rack answered for {stall:?}");
+    assert!(stall < ELECTION_TIMEOUT, "no rack answered for {stall:?}");
     let data = in_sync(&ring)?;
 
     namespace.kubectl(&["delete", "pod", "ring-a-0", "ring-b-0", "ring-c-0"])?;
-    ring.wait_replaced(&uids, SETTLED_WITHIN)?;
+    ring.wait_replaced(&uids, SETTLE_TIMEOUT)?;
     wait_whole(&cluster, &ring, 3)?;
     assert_eq!(in_sync(&ring)?, data, "the ring returns with all its data");
 
     under_load(&ring, "off", || {
         ring.patch(&json!({"spec": {"consistency": {"order": "Classical"}}}))?;
-        wait_primaries(&ring, 3, SETTLED_WITHIN)?;
-        ring.wait_settled(3, SETTLED_WITHIN)
+        wait_primaries(&ring, 3, SETTLE_TIMEOUT)?;
+        ring.wait_settled(3, SETTLE_TIMEOUT)
     })?;
     assert_ne!(ring.condition("OneOrder")?.0, "True");
     assert!(in_sync(&ring)?[0].keys > data[0].keys);
@@ -147,7 +147,7 @@ fn a_new_ring_in_one_order_is_rolled_and_restored() -> Result<()> {
     let uids = ring.pod_uids()?;
     under_load(&ring, "rolled", || {
         ring.patch(&json!({"spec": {"dynomite": {"settings": {"mbuf_size": "16896"}}}}))?;
-        ring.wait_replaced(&uids, 2 * SETTLED_WITHIN)?;
+        ring.wait_replaced(&uids, 2 * SETTLE_TIMEOUT)?;
         wait_whole(&cluster, &ring, 2)
     })?;
     let saved = in_sync(&ring)?;
@@ -184,7 +184,7 @@ pub(crate) fn complete(
     });
     let namespace = ring.namespace();
     cluster.apply(namespace, &object.to_string())?;
-    let limit = format!("--timeout={}s", SETTLED_WITHIN.as_secs());
+    let limit = format!("--timeout={}s", SETTLE_TIMEOUT.as_secs());
     let finished = "--for=condition=Finished";
     let wait = ["wait", finished, &limit, kind, "saved", "-n", namespace];
     let waited = cluster.try_kubectl(&wait, None)?;

@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::applications::{Running, install, manifest};
 use crate::plugin::programs::Plugin;
 
-const LIMIT: Duration = Duration::from_mins(3);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(3);
 
 #[test]
 fn no_short_transaction_fails_and_arq_drops_no_job_in_long_runs() -> Result<()> {
@@ -37,11 +37,11 @@ fn no_short_transaction_fails_and_arq_drops_no_job_in_long_runs() -> Result<()> 
     );
     // Simulate a drain of the leader's machine by deleting the leader's pod.
     let drain = || {
-        let leaders = wait_primaries(&ring, 1, LIMIT)?;
+        let leaders = wait_primaries(&ring, 1, WAIT_TIMEOUT)?;
         let mut pods = ring.pod_uids()?;
         pods.retain(|name, _| leaders.contains(name));
         namespace.kubectl(&["delete", "pod", &leaders[0], "--wait=false"])?;
-        ring.wait_replaced(&pods, LIMIT)
+        ring.wait_replaced(&pods, WAIT_TIMEOUT)
     };
     ensure_gone(&ring, &watched("drain", 3, &drain)?)?;
     // Closed connections are not checked here, because the ring may close some to balance its
@@ -67,8 +67,8 @@ fn no_short_transaction_fails_and_arq_drops_no_job_in_long_runs() -> Result<()> 
 }
 
 fn settle(cluster: &TestCluster, ring: &TestRing, pods: usize) -> Result<()> {
-    ring.wait_settled(pods, LIMIT)?;
-    wait_ordered(cluster, ring, LIMIT)
+    ring.wait_settled(pods, WAIT_TIMEOUT)?;
+    wait_ordered(cluster, ring, WAIT_TIMEOUT)
 }
 
 /// Runs `step` while a busy connection pool uses the ring. For each connection that was closed,
@@ -92,11 +92,11 @@ fn watch(
 }
 
 fn move_leader(ring: &TestRing) -> Result<()> {
-    let before = wait_primaries(ring, 1, LIMIT)?;
+    let before = wait_primaries(ring, 1, WAIT_TIMEOUT)?;
     let rack = before[0].split('-').nth(1);
     ring.patch(&json!({"metadata": {"annotations": {"dynomite.io/no-leaders-in": rack}}}))?;
-    wait_for("the leader to move", LIMIT, || {
-        let now = wait_primaries(ring, 1, LIMIT)?;
+    wait_for("the leader to move", WAIT_TIMEOUT, || {
+        let now = wait_primaries(ring, 1, WAIT_TIMEOUT)?;
         Ok((now != before)
             .then_some(())
             .ok_or(format!("{now:?} leads")))

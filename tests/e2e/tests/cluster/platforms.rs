@@ -10,7 +10,7 @@ use dynomite_e2e::cluster::{run, variable};
 use dynomite_e2e::{Operator, TestCluster, TestRing, holds, operator, prepare, wait_for};
 use serde_json::{Value, json};
 
-const WITHIN: Duration = Duration::from_mins(3);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(3);
 const PAGE: &str = include_str!("../../../../docs/guides/platforms.md");
 
 /// The YAML block of the page that contains these words.
@@ -113,13 +113,13 @@ fn a_ring_without_zones_follows_the_recipes() -> Result<()> {
             "dynomite.resources",
             "pod.sidecarResources",
         ],
-        WITHIN,
+        WAIT_TIMEOUT,
     )?;
     let refused = ring.get()?;
     ring.patch(&recipe("sidecarResources")?)?;
     ring.patch(&recipe("LoadBalancer")?)?;
     cluster.apply(&namespace.name, &recipe("kind: Service")?.to_string())?;
-    ring.wait_settled(3, WITHIN)?;
+    ring.wait_settled(3, WAIT_TIMEOUT)?;
 
     let hosts = namespace.kubectl(&["get", "pods", "-o=jsonpath={.items[*].spec.nodeName}"])?;
     ensure!(
@@ -130,7 +130,7 @@ fn a_ring_without_zones_follows_the_recipes() -> Result<()> {
     );
     let service = cluster.json(&["get", "service", "ring", "-n", &namespace.name])?;
     assert_eq!(service["spec"]["type"], "LoadBalancer");
-    wait_for("the own Service to have all nodes", WITHIN, || {
+    wait_for("the own Service to have all nodes", WAIT_TIMEOUT, || {
         let nodes = ring.endpoints("redis")?;
         Ok(holds(nodes.len() == 3, format!("{nodes:?}")))
     })?;
@@ -159,7 +159,7 @@ fn replicas_of_each_token_get_different_machines_without_zones() -> Result<()> {
     let mut manifest = read("deploy/examples/three-zones.yaml")?;
     manifest["spec"]["racks"] = json!([{"name": "a"}, {"name": "b"}, {"name": "c"}]);
     let ring = TestRing::manifest(&cluster, &namespace, &manifest.to_string())?;
-    let placed = wait_for("six pods to have machines", WITHIN, || {
+    let placed = wait_for("six pods to have machines", WAIT_TIMEOUT, || {
         let place = |pod: &Value| {
             let index = pod["metadata"]["labels"]["apps.kubernetes.io/pod-index"].as_str()?;
             Some(format!("{index} on {}", pod["spec"]["nodeName"].as_str()?))
@@ -275,13 +275,13 @@ fn a_newer_store_is_rolled_in_and_an_older_one_is_refused_with_both_versions() -
     let set_image = |image: &str| ring.patch(&json!({"spec": {"store": {"image": image}}}));
     let first = ring.pod_uids()?;
     set_image("localhost/valkey:dev")?;
-    ring.wait_replaced(&first, WITHIN)?;
-    ring.wait_settled(1, WITHIN)?;
+    ring.wait_replaced(&first, WAIT_TIMEOUT)?;
+    ring.wait_settled(1, WAIT_TIMEOUT)?;
     let second = ring.pod_uids()?;
     set_image(&variable("DYNOMITE_E2E_STORE_IMAGE")?)?;
     ring.wait_status(
         &["StoreImageRefused", "Redis 7.0", "the data of Valkey 9.1"],
-        WITHIN,
+        WAIT_TIMEOUT,
     )?;
     assert_eq!(ring.pod_uids()?["ring-a-0"], second["ring-a-0"]);
     assert_eq!(ring.redis_cli("ring-a-0", &["GET", "key"])?.trim(), "kept");

@@ -9,7 +9,7 @@ use dynomite_e2e::storage::{BUCKET, ENDPOINT, SECRET};
 use dynomite_e2e::{Namespace, ObjectStorage, TestRing, data, holds, prepare, wait_for};
 use serde_json::{Value, json};
 
-const WITHIN: Duration = Duration::from_mins(4);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(4);
 
 /// The production example, with this cluster's bucket and smaller resources.
 fn manifest() -> Result<String> {
@@ -59,8 +59,8 @@ fn configure_shipper(namespace: &Namespace, text: &str) -> Result<()> {
 fn roll(ring: &TestRing<'_>, patch: &Value) -> Result<()> {
     let before = ring.pod_uids()?;
     ring.patch(patch)?;
-    ring.wait_replaced(&before, WITHIN)?;
-    ring.wait_settled(3, WITHIN)
+    ring.wait_replaced(&before, WAIT_TIMEOUT)?;
+    ring.wait_settled(3, WAIT_TIMEOUT)
 }
 
 #[test]
@@ -100,12 +100,12 @@ fn a_ring_with_a_shipper_rolls_backs_up_restores_and_outlasts_its_crashes() -> R
         restore,
         "jsonpath={.status.phase}=Completed",
     )?;
-    ring.wait_settled(3, WITHIN)?;
+    ring.wait_settled(3, WAIT_TIMEOUT)?;
     ensure!(ask("GET k\n")? == "saved");
 
     let pods = ring.pod_uids()?;
     configure_shipper(&namespace, "nonsense")?;
-    wait_for("all shippers to crash in a loop", WITHIN, || {
+    wait_for("all shippers to crash in a loop", WAIT_TIMEOUT, || {
         for pod in pods.keys() {
             let end = ["redis-cli", "-p", "2020", "SHUTDOWN"];
             // A shipper that has crashed already refuses the connection.
@@ -127,5 +127,5 @@ fn a_ring_with_a_shipper_rolls_backs_up_restores_and_outlasts_its_crashes() -> R
     ensure!(ring.pod_uids()? == pods, "{}", ring.describe());
     roll(&ring, &shipper(&[])?)?;
     ensure!(ask("GET n\n")? == "1");
-    namespace.delete(WITHIN)
+    namespace.delete(WAIT_TIMEOUT)
 }

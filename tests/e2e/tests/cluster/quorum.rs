@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use dynomite_e2e::ring::READY_WITHIN;
+use dynomite_e2e::ring::READY_TIMEOUT;
 use dynomite_e2e::{Load, Namespace, Tally, TestCluster, TestRing, holds, prepare, wait_for};
 use serde_json::{Value, json};
 
 /// The time limit for exchanging or adding racks.
-const CHANGED_WITHIN: Duration = Duration::from_mins(4);
+const CHANGE_TIMEOUT: Duration = Duration::from_mins(4);
 
 fn ring<'a>(
     cluster: &'a TestCluster,
@@ -68,16 +68,16 @@ fn racks_that_cannot_start_yet_fail_no_write() -> Result<()> {
     let mut racks = named(&["a", "b", "c"]);
     racks.extend(["d", "e", "f"].map(|name| json!({"name": name, "zone": "nowhere"})));
     ring.patch(&json!({"spec": {"racks": racks}}))?;
-    ring.wait_unready("ZoneWithoutNodes", "nowhere", READY_WITHIN)?;
+    ring.wait_unready("ZoneWithoutNodes", "nowhere", READY_TIMEOUT)?;
     let pods = ring.pods()?.len();
     assert_eq!(pods, 6, "the engines know of all of them");
     // Three racks tolerate the loss of one.
     cluster.kubectl(&["delete", "pod", "ring-c-0", "-n", ring.namespace()])?;
-    ring.wait_endpoint("ring-c-0", true, READY_WITHIN)?;
+    ring.wait_endpoint("ring-c-0", true, READY_TIMEOUT)?;
     let available = ring.condition("Available")?;
     assert_eq!(available.0, "True", "{available:?}");
     ring.patch(&json!({"spec": {"racks": named(&["a", "b", "c"])}}))?;
-    ring.wait_settled(3, CHANGED_WITHIN)?;
+    ring.wait_settled(3, CHANGE_TIMEOUT)?;
     assert_whole(&writer.stop()?);
     namespace.delete(Duration::from_mins(2))
 }
@@ -89,7 +89,7 @@ fn racks_are_added_and_exchanged_without_a_failed_write() -> Result<()> {
     let writer = write(&cluster, &ring, "ring-a", "0")?;
     let racks = ["a", "b", "c"];
     ring.patch(&json!({"spec": {"racks": named(&racks), "consistency": level(3)}}))?;
-    ring.wait_settled(3, CHANGED_WITHIN)?;
+    ring.wait_settled(3, CHANGE_TIMEOUT)?;
     counted(&cluster, &ring, &racks)?;
     assert_whole(&writer.stop()?);
 
@@ -97,7 +97,7 @@ fn racks_are_added_and_exchanged_without_a_failed_write() -> Result<()> {
     let writer = write(&cluster, &ring, "ring", "2")?;
     let racks = ["x", "y", "z"];
     ring.patch(&json!({"spec": {"racks": named(&racks)}}))?;
-    ring.wait_settled(3, CHANGED_WITHIN)?;
+    ring.wait_settled(3, CHANGE_TIMEOUT)?;
     counted(&cluster, &ring, &racks)?;
     assert_whole(&writer.stop()?);
     namespace.delete(Duration::from_mins(2))
@@ -107,7 +107,7 @@ fn racks_are_added_and_exchanged_without_a_failed_write() -> Result<()> {
 fn counted(cluster: &TestCluster, ring: &TestRing, racks: &[&str]) -> Result<()> {
     for rack in racks {
         let pod = format!("ring-{rack}-0");
-        wait_for("the racks to count", CHANGED_WITHIN, || {
+        wait_for("the racks to count", CHANGE_TIMEOUT, || {
             let path = format!(
                 "/api/v1/namespaces/{}/pods/{pod}:8080/proxy/REST/v1/admin/info",
                 ring.namespace()

@@ -8,7 +8,7 @@ use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, databases, holds, pre
 use serde_json::json;
 
 /// The timeout for a ring to recover fully after a total outage.
-const BACK_WITHIN: Duration = Duration::from_mins(2);
+const RECOVERY_TIMEOUT: Duration = Duration::from_mins(2);
 const RACKS: [&str; 3] = ["dc1-a", "dc1-b", "dc1-c"];
 
 /// The cluster and namespace of a test.
@@ -35,7 +35,7 @@ impl Place {
 /// Waits until the ring is fully healthy, and checks that it never asked for an administrator's
 /// decision.
 fn comes_back(ring: &TestRing<'_>, pods: usize) -> Result<()> {
-    ring.wait_settled(pods, BACK_WITHIN)?;
+    ring.wait_settled(pods, RECOVERY_TIMEOUT)?;
     let asked = ring.events("Stalled")?;
     ensure!(asked.is_empty(), "a person was asked: {asked:?}");
     Ok(())
@@ -173,12 +173,12 @@ fn ring_and_cache_serve_when_a_machine_stays_off_after_a_power_cut() -> Result<(
     // apart, and a short wait from the beginning would also give up on the slower one.
     for ring in [&ring, &cache] {
         let only_missing = format!("serves: {}-{rack}-0 may have the freshest data", ring.name);
-        ring.wait_status(&[&only_missing], 2 * BACK_WITHIN)?;
+        ring.wait_status(&[&only_missing], 2 * RECOVERY_TIMEOUT)?;
         ring.patch(&json!({"spec": {"recovery": {"waitSeconds": 10}}}))?;
     }
     for (ring, reason) in [(&ring, "FreshestServes"), (&cache, "BeganEmpty")] {
         let missing = format!("any longer: {}-{rack}-0", ring.name);
-        wait_for("two racks to serve", BACK_WITHIN, || {
+        wait_for("two racks to serve", RECOVERY_TIMEOUT, || {
             let (heard, endpoints) = (ring.events(reason)?.concat(), ring.endpoints(&ring.name)?);
             Ok(holds(
                 heard.contains(&missing) && endpoints.len() == 2,
@@ -218,7 +218,7 @@ fn ring_keeps_every_acknowledged_write_when_all_pods_are_deleted() -> Result<()>
 
     // The resource is deleted and applied again, and its volumes are kept.
     place.kubectl(&["delete", "dyn", "ring", "--timeout=60s"])?;
-    wait_for("the pods to be gone", BACK_WITHIN, || {
+    wait_for("the pods to be gone", RECOVERY_TIMEOUT, || {
         let left = ring.pods()?.len();
         Ok(holds(left == 0, format!("{left} pods")))
     })?;

@@ -24,7 +24,7 @@ use crate::order::complete;
 use crate::plugin::programs::Background;
 
 /// The timeout for one rescale. On a busy machine, the long list takes minutes to move.
-const RESCALED_WITHIN: Duration = Duration::from_mins(8);
+const RESCALE_TIMEOUT: Duration = Duration::from_mins(8);
 const RACKS: [&str; 3] = ["dc1-a", "dc1-b", "dc1-c"];
 const FIRST_POD: &str = "ring-dc1-a-0";
 
@@ -88,7 +88,7 @@ impl<'a> Scene<'a> {
         ObjectStorage::start(cluster, namespace)?;
         ring.wait_ready()?;
         if racks > 1 {
-            wait_ordered(cluster, &ring, RESCALED_WITHIN)?;
+            wait_ordered(cluster, &ring, RESCALE_TIMEOUT)?;
             databases::fill(cluster, &ring, "resting")?;
         }
         fill(cluster, &ring, FIRST_POD, "resting", 200)?;
@@ -138,7 +138,7 @@ impl<'a> Scene<'a> {
     /// the rescale on the way.
     fn wait(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Result<Value> {
         let mut last = Value::Null;
-        wait_for(what, RESCALED_WITHIN, || {
+        wait_for(what, RESCALE_TIMEOUT, || {
             let ring = self.ring.get()?;
             let (status, change) = (&ring["status"], &ring["status"]["rescale"]);
             if change["reason"] != last {
@@ -163,7 +163,7 @@ impl<'a> Scene<'a> {
         self.wait("the change to end", |status| {
             status["rescale"].is_null() && range_count(status) == nodes
         })?;
-        self.ring.wait_settled(self.racks * nodes, RESCALED_WITHIN)
+        self.ring.wait_settled(self.racks * nodes, RESCALE_TIMEOUT)
     }
 
     fn resize(&self, nodes: usize) -> Result<()> {
@@ -268,12 +268,12 @@ impl<'a> Scene<'a> {
             .cluster
             .command(&replace.split(' ').collect::<Vec<_>>());
         let _client = Background::start(client.stdout(Stdio::null()))?;
-        wait_for("the client to change the key", RESCALED_WITHIN, || {
+        wait_for("the client to change the key", RESCALE_TIMEOUT, || {
             let first = self.ask(&["GETBIT", &key, "0"])?;
             Ok(holds(first == "1", "it is unchanged"))
         })?;
         self.scale(1)?;
-        wait_for("the key to stop the move", RESCALED_WITHIN, || {
+        wait_for("the key to stop the move", RESCALE_TIMEOUT, || {
             let change = self.ring.get()?["status"]["rescale"].to_string();
             let has_failed =
                 change.contains("cannot move") && change.contains("dynomite obstacles");
@@ -310,7 +310,7 @@ impl<'a> Scene<'a> {
     fn leader_in_move(&self, side: &str) -> Result<String> {
         let status = self.wait("a copy", |status| status["rescale"]["moving"].is_object())?;
         let ordinal = &status["rescale"]["moving"][side];
-        wait_for("a leader", RESCALED_WITHIN, || {
+        wait_for("a leader", RESCALE_TIMEOUT, || {
             let facts = facts(self.cluster, &self.ring, &format!("ring-dc1-a-{ordinal}"))?;
             let rack = facts["leader"].as_str().filter(|rack| !rack.is_empty());
             Ok(rack
@@ -395,11 +395,11 @@ fn one_rack_with_snapshots_grows_restores_and_shrinks() -> Result<()> {
 
     // The new node has no replica, so only its snapshot has the moved keys.
     let new = &scene.ring.pod_uids()?["ring-dc1-a-1"];
-    harm::kill_and_see_others(new, STORE, RESCALED_WITHIN)?;
+    harm::kill_and_see_others(new, STORE, RESCALE_TIMEOUT)?;
     scene.wait_size(2)?;
     // The snapshot still has keys that the last sweep (the deletion of keys that a node does not
     // own) removed. So the operator starts another sweep.
-    wait_for("the sweep after the restart", RESCALED_WITHIN, || {
+    wait_for("the sweep after the restart", RESCALE_TIMEOUT, || {
         scene.check_stores().map(Ok)
     })?;
     scene.restore()?;
@@ -434,7 +434,7 @@ fn five_nodes_come_and_go_while_pods_are_killed() -> Result<()> {
     // All replicas stop at once, and come back from their volumes.
     let (pods, data) = (scene.ring.pod_uids()?, in_sync(&scene.ring)?);
     namespace.kubectl(&["delete", "pod", "-l", "app.kubernetes.io/instance=ring"])?;
-    scene.ring.wait_replaced(&pods, RESCALED_WITHIN)?;
+    scene.ring.wait_replaced(&pods, RESCALE_TIMEOUT)?;
     scene.wait_size(2)?;
     assert_eq!(in_sync(&scene.ring)?, data);
     scene.restore()

@@ -12,10 +12,10 @@ use dynomite_e2e::{Load, Namespace, TestCluster, TestRing, operator, prepare, wa
 use jiff::Timestamp;
 use serde_json::json;
 
-const SETTLED_WITHIN: Duration = Duration::from_mins(2);
+const SETTLE_TIMEOUT: Duration = Duration::from_mins(2);
 /// The maximum time from when a store has loaded its files until the next answer, on a machine that
 /// is busy with two clusters.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(15);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 const ZONES: [&str; 3] = ["a", "b", "c"];
 
 fn apply<'a>(
@@ -46,7 +46,7 @@ fn lead_in(ring: &TestRing, rack: &str) -> Result<()> {
     ring.patch(
         &json!({"metadata": {"annotations": {"dynomite.io/no-leaders-in": others.join(",")}}}),
     )?;
-    wait_for("the leader to move", SETTLED_WITHIN, || {
+    wait_for("the leader to move", SETTLE_TIMEOUT, || {
         let role = ring.redis_cli(&format!("ring-{rack}-0"), &["ROLE"])?;
         Ok(role.starts_with("master").then_some(()).ok_or(role))
     })
@@ -54,8 +54,8 @@ fn lead_in(ring: &TestRing, rack: &str) -> Result<()> {
 
 /// Waits until a restarted node serves, votes again, and is part of a majority.
 fn returns(cluster: &TestCluster, ring: &TestRing, pod: &str, since: Timestamp) -> Result<Restart> {
-    let restart = Restart::after(cluster, ring, pod, since, SETTLED_WITHIN)?;
-    wait_for(&format!("{pod} to count"), SETTLED_WITHIN, || {
+    let restart = Restart::after(cluster, ring, pod, since, SETTLE_TIMEOUT)?;
+    wait_for(&format!("{pod} to count"), SETTLE_TIMEOUT, || {
         let facts = facts(cluster, ring, pod)?;
         Ok((facts["admitted"] == true && facts["majority"] == true)
             .then_some(())
@@ -74,7 +74,7 @@ fn writes_go_on_after_restarts_while_a_machine_is_off() -> Result<()> {
     );
     for ring in [&ring, &cache] {
         ring.wait_ready()?;
-        wait_ordered(&cluster, ring, SETTLED_WITHIN)?;
+        wait_ordered(&cluster, ring, SETTLE_TIMEOUT)?;
     }
     // Keep the operator's machine on: Kubernetes takes five minutes to move a pod off a machine
     // that is powered off.
@@ -115,7 +115,7 @@ fn writes_go_on_after_restarts_while_a_machine_is_off() -> Result<()> {
     let deleted = returns(&cluster, &ring, "ring-a-0", off_since)?;
     let copied = returns(&cluster, &cache, "cache-a-0", off_since)?;
     lead_in(&ring, ZONES[stays])?;
-    wait_for("the follower to have a position", SETTLED_WITHIN, || {
+    wait_for("the follower to have a position", SETTLE_TIMEOUT, || {
         let exists = ring.redis_cli("ring-a-0", &["-n", "1", "DBSIZE"])?;
         Ok((exists == "1").then_some(()).ok_or(exists))
     })?;
@@ -139,9 +139,9 @@ fn writes_go_on_after_restarts_while_a_machine_is_off() -> Result<()> {
             ring,
             &format!("{}-{}-0", ring.name, ZONES[away]),
             since,
-            SETTLED_WITHIN,
+            SETTLE_TIMEOUT,
         )?;
-        wait_ordered(&cluster, ring, SETTLED_WITHIN)?;
+        wait_ordered(&cluster, ring, SETTLE_TIMEOUT)?;
         let history: RaceHistory = serde_json::from_slice(&race.end()?)?;
         history.judge()?;
         for restart in restarts {
@@ -152,7 +152,7 @@ fn writes_go_on_after_restarts_while_a_machine_is_off() -> Result<()> {
                 "{}: the first answer came {waited:?} after the store had loaded",
                 ring.name
             );
-            ensure!(waited < ANSWERS_WITHIN, "{restart:?}: {waited:?}");
+            ensure!(waited < ANSWER_TIMEOUT, "{restart:?}: {waited:?}");
         }
         in_sync(ring)?;
     }

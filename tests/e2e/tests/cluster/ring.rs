@@ -9,7 +9,7 @@ use dynomite_api::Token;
 use dynomite_e2e::canary;
 use dynomite_e2e::data::in_sync;
 use dynomite_e2e::order::{wait_ordered, wait_primaries};
-use dynomite_e2e::ring::READY_WITHIN;
+use dynomite_e2e::ring::READY_TIMEOUT;
 use dynomite_e2e::{Load, SharedRing, TestCluster, TestRing, holds, wait_for};
 use serde_json::json;
 
@@ -21,10 +21,10 @@ fn three_zones_serve_what_one_rack_has_written() -> Result<()> {
     let (ring, took) = (shared.ring()?, shared.startup);
     println!("from apply to Ready: {:.1} s", took.as_secs_f64());
     ensure!(took < Duration::from_mins(1), "took {} s", took.as_secs());
-    ring.wait_settled(6, READY_WITHIN)?;
+    ring.wait_settled(6, READY_TIMEOUT)?;
     check_tokens(&ring)?;
     check_data(&ring)?;
-    ring.wait_settled(6, READY_WITHIN)?;
+    ring.wait_settled(6, READY_TIMEOUT)?;
     check_words(&shared.cluster, &ring)
 }
 
@@ -34,7 +34,7 @@ fn three_zones_serve_what_one_rack_has_written() -> Result<()> {
 fn differences_are_told_and_repaired() -> Result<()> {
     let shared = SharedRing::get()?;
     let (cluster, ring) = (&shared.cluster, &shared.ring()?);
-    ring.wait_settled(6, READY_WITHIN)?;
+    ring.wait_settled(6, READY_TIMEOUT)?;
     let uids = ring.pod_uids()?;
     let compare = |repair: bool| {
         let spec = json!({"enabled": true, "intervalSeconds": 10, "repair": repair});
@@ -191,7 +191,7 @@ fn tokens_survive_a_wiped_status() -> Result<()> {
     }
     assert!(ring.tokens()?.is_empty(), "the status is wiped");
     operator.scale(1)?;
-    ring.wait_settled(6, READY_WITHIN)?;
+    ring.wait_settled(6, READY_TIMEOUT)?;
     assert_eq!(ring.tokens()?, before);
     for (name, uid) in ring.pod_uids()? {
         let same = pods.get(&name) == Some(&uid);

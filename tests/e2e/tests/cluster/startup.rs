@@ -13,9 +13,9 @@ const ROUNDS: usize = 3;
 /// The maximum ratio of a ring's start time to that of the bare pods.
 const RATIO: f64 = 1.5;
 /// The limit on the CPU time of all reconciles of a ring until it is Ready, in seconds.
-const OWN_SHARE: f64 = 2.0;
+const RECONCILE_CPU_THRESHOLD_SECONDS: f64 = 2.0;
 /// The time limit for a ring, or the bare pods, to be up.
-const LIMIT: Duration = Duration::from_mins(1);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Six pods with the containers, volumes and probes of a ring's pods, and
 /// no operator that configures them.
@@ -94,7 +94,7 @@ fn ring_comes_up_about_as_fast_as_bare_pods() -> Result<()> {
         let namespace = Namespace::create(&cluster, &format!("e2e-bare-{round}"))?;
         let begin = Instant::now();
         cluster.apply(&namespace.name, &bare(&image, "docker.io/valkey/valkey:8"))?;
-        wait_for("the bare pods", LIMIT, || {
+        wait_for("the bare pods", WAIT_TIMEOUT, || {
             let path = "jsonpath={.status.readyReplicas}";
             let args = [
                 "get",
@@ -109,7 +109,7 @@ fn ring_comes_up_about_as_fast_as_bare_pods() -> Result<()> {
             Ok(if ready == "6" { Ok(()) } else { Err(ready) })
         })?;
         bares.push(begin.elapsed().as_secs_f64());
-        namespace.delete(LIMIT)?;
+        namespace.delete(WAIT_TIMEOUT)?;
 
         let namespace = Namespace::create(&cluster, &format!("e2e-startup-{round}"))?;
         let before = thread_time(&operator)?;
@@ -118,7 +118,7 @@ fn ring_comes_up_about_as_fast_as_bare_pods() -> Result<()> {
         ring.wait_ready()?;
         rings.push(begin.elapsed().as_secs_f64());
         shares.push(thread_time(&operator)? - before);
-        namespace.delete(LIMIT * 2)?;
+        namespace.delete(WAIT_TIMEOUT * 2)?;
     }
     let (ring, bare) = (median(rings.clone()), median(bares.clone()));
     println!(
@@ -127,10 +127,10 @@ fn ring_comes_up_about_as_fast_as_bare_pods() -> Result<()> {
     );
     let share = median(shares);
     assert!(
-        share <= OWN_SHARE,
+        share <= RECONCILE_CPU_THRESHOLD_SECONDS,
         "the operator took {share:.2} s of processor time"
     );
-    assert!(ring < LIMIT.as_secs_f64(), "{ring} s");
+    assert!(ring < WAIT_TIMEOUT.as_secs_f64(), "{ring} s");
     assert!(
         ring <= bare * RATIO,
         "a ring took {ring:.1} s, bare pods {bare:.1} s"

@@ -9,9 +9,9 @@ use dynomite_e2e::{Namespace, TestCluster, TestRing, holds, prepare, wait_for};
 use serde_json::{Value, json};
 
 /// The time limit for the operator to notice and report a change.
-const TOLD_WITHIN: Duration = Duration::from_mins(1);
+const REPORT_TIMEOUT: Duration = Duration::from_mins(1);
 /// The time limit for replacing or resizing one pod.
-const CHANGED_WITHIN: Duration = Duration::from_mins(3);
+const CHANGE_TIMEOUT: Duration = Duration::from_mins(3);
 /// The only pod of a ring of one rack: without it the ring is down.
 const POD: &str = "ring-dc1-a-0";
 
@@ -43,7 +43,7 @@ impl World {
 
     fn ring(&self) -> Result<TestRing<'_>> {
         let ring = TestRing::manifest(&self.cluster, &self.namespace, &manifest())?;
-        ring.wait_settled(1, CHANGED_WITHIN)?;
+        ring.wait_settled(1, CHANGE_TIMEOUT)?;
         Ok(ring)
     }
 
@@ -69,7 +69,7 @@ impl World {
 
     /// Waits until an Event with this reason contains these texts.
     fn wait_event(&self, reason: &str, words: &[&str]) -> Result<()> {
-        wait_for(&format!("an Event {reason}"), TOLD_WITHIN, || {
+        wait_for(&format!("an Event {reason}"), REPORT_TIMEOUT, || {
             let said = self
                 .read(&format!("events?fieldSelector=reason%3D{reason}"))?
                 .to_string();
@@ -81,17 +81,21 @@ impl World {
 
 /// Waits until `status.plan` of the ring contains these texts.
 fn wait_told(ring: &TestRing<'_>, words: &[&str]) -> Result<()> {
-    wait_for(&format!("the ring to say {words:?}"), TOLD_WITHIN, || {
-        let plan = ring.get()?["status"]["plan"].to_string();
-        let told = words.iter().all(|word| plan.contains(word));
-        Ok(if told { Ok(()) } else { Err(plan) })
-    })
+    wait_for(
+        &format!("the ring to say {words:?}"),
+        REPORT_TIMEOUT,
+        || {
+            let plan = ring.get()?["status"]["plan"].to_string();
+            let told = words.iter().all(|word| plan.contains(word));
+            Ok(if told { Ok(()) } else { Err(plan) })
+        },
+    )
     .map_err(|error| error.context(ring.describe()))
 }
 
 /// Waits until the ring's only pod has been replaced.
 fn wait_replaced(ring: &TestRing<'_>, before: &BTreeMap<String, String>, what: &str) -> Result<()> {
-    wait_for(what, CHANGED_WITHIN, || {
+    wait_for(what, CHANGE_TIMEOUT, || {
         let now = ring.pod_uids()?;
         Ok(holds(now != *before && now.len() == 1, format!("{now:?}")))
     })
@@ -200,7 +204,7 @@ fn a_healthy_pod_stays_while_no_other_can_come() -> Result<()> {
             // Delete the pod, as a drain would. It must come back without the rejected change.
             world.kubectl(&["delete", "pod", POD])?;
             wait_replaced(&ring, &before, "the deleted pod to come back")?;
-            ring.wait_endpoint(POD, true, CHANGED_WITHIN)?;
+            ring.wait_endpoint(POD, true, CHANGE_TIMEOUT)?;
             wait_told(&ring, slip.words)?;
             before = ring.pod_uids()?;
         }
@@ -211,7 +215,7 @@ fn a_healthy_pod_stays_while_no_other_can_come() -> Result<()> {
         // Reverting the change leaves nothing behind.
         let back = json!([{"op": "replace", "path": "/spec", "value": declared}]).to_string();
         world.kubectl(&["patch", "dyn", "ring", "--type=json", "-p", &back])?;
-        ring.wait_settled(1, CHANGED_WITHIN)?;
+        ring.wait_settled(1, CHANGE_TIMEOUT)?;
         assert_eq!(ring.pod_uids()?, before, "{}", slip.change);
     }
     // A quota that allows only the existing pod must not block a change, because the new pod
@@ -222,7 +226,7 @@ fn a_healthy_pod_stays_while_no_other_can_come() -> Result<()> {
     ring.patch(&json!({"spec": {"pod": {"labels": {"example.com/team": "blue"}}}}))?;
     wait_replaced(&ring, &before, "another pod")?;
     world.kubectl(&["delete", "quota", "full"])?;
-    ring.wait_settled(1, CHANGED_WITHIN)
+    ring.wait_settled(1, CHANGE_TIMEOUT)
 }
 
 #[test]
@@ -244,14 +248,14 @@ fn writes_of_other_tools_are_kept() -> Result<()> {
     ])?;
     for amount in ["200Mi", "180Mi"] {
         ring.patch(&json!({"spec": {"store": {"resources": {"limits": {"memory": amount}}}}}))?;
-        wait_for("the pod to have the memory", CHANGED_WITHIN, || {
+        wait_for("the pod to have the memory", CHANGE_TIMEOUT, || {
             let pod = world.read(&format!("pods/{POD}"))?;
             let has = &pod["spec"]["containers"][0]["resources"];
             let is_set = has["limits"]["memory"] == amount && has["requests"]["memory"] == amount;
             Ok(holds(is_set, has))
         })
         .map_err(|error| error.context(ring.describe()))?;
-        ring.wait_settled(1, CHANGED_WITHIN)?;
+        ring.wait_settled(1, CHANGE_TIMEOUT)?;
         assert_eq!(ring.pod_uids()?, before, "in place, to {amount}");
     }
     world.kubectl(&["scale", "statefulset", "ring-dc1-a", "--replicas=2"])?;
@@ -261,11 +265,11 @@ fn writes_of_other_tools_are_kept() -> Result<()> {
     )?;
     world.kubectl(&["set", "image", "statefulset/ring-dc1-a", "store=valkey:9"])?;
     world.wait_event("ChangeTakenBack", &["valkey:9", "spec.store.image"])?;
-    ring.wait_settled(1, CHANGED_WITHIN)?;
+    ring.wait_settled(1, CHANGE_TIMEOUT)?;
     assert_eq!(ring.pod_uids()?, before, "manual edits change no pod");
     world.kubectl(&["rollout", "restart", "statefulset/ring-dc1-a"])?;
     wait_replaced(&ring, &before, "the restart that was asked for")?;
-    ring.wait_settled(1, CHANGED_WITHIN)
+    ring.wait_settled(1, CHANGE_TIMEOUT)
 }
 
 #[test]
@@ -280,7 +284,7 @@ fn a_size_that_was_mistyped_is_taken_back_and_a_local_store_reaches_the_pods() -
     size("1000Ti")?;
     wait_told(&ring, &["exceeded quota"])?;
     size("1Gi")?;
-    ring.wait_settled(1, CHANGED_WITHIN)?;
+    ring.wait_settled(1, CHANGE_TIMEOUT)?;
     ensure!(size("1Mi").is_err(), "a volume never shrinks");
     let before = ring.pod_uids()?;
     world.apply(
@@ -290,11 +294,11 @@ fn a_size_that_was_mistyped_is_taken_back_and_a_local_store_reaches_the_pods() -
     ring.patch(
         &json!({"spec": {"backup": {"stores": [{"name": "l", "local": {"claimName": "bk"}}]}}}),
     )?;
-    wait_for("the pod to have the volume", CHANGED_WITHIN, || {
+    wait_for("the pod to have the volume", CHANGE_TIMEOUT, || {
         let volumes = world.read(&format!("pods/{POD}"))?["spec"]["volumes"].to_string();
         let now = ring.pod_uids()?;
         Ok(holds(volumes.contains("\"bk\"") && now != before, volumes))
     })
     .map_err(|error| error.context(ring.describe()))?;
-    ring.wait_settled(1, CHANGED_WITHIN)
+    ring.wait_settled(1, CHANGE_TIMEOUT)
 }

@@ -14,7 +14,7 @@ use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, holds, wait
 use serde_json::{Value, json};
 
 /// The time limit for a ring to be Ready, or rolled, in spite of the faults.
-const DONE_WITHIN: Duration = Duration::from_mins(5);
+const COMPLETION_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// A small ring that has every kind of child object.
 const RING: &str = r"
@@ -117,24 +117,28 @@ fn volumes(ring: &TestRing, cluster: &TestCluster) -> Result<Vec<Value>> {
 /// Creates a ring, rolls a change through it, and returns its final objects.
 fn life(cluster: &TestCluster, namespace: &Namespace) -> Result<BTreeMap<String, Value>> {
     let ring = TestRing::manifest(cluster, namespace, RING)?;
-    wait_for("the ring to be Ready", DONE_WITHIN, || {
+    wait_for("the ring to be Ready", COMPLETION_TIMEOUT, || {
         let (status, _, message) = ring.condition("Ready")?;
         Ok(holds(status == "True", message))
     })
     .map_err(|error| error.context(ring.describe()))?;
     let (before, volumes_before) = (ring.pod_uids()?, volumes(&ring, cluster)?);
     ring.patch(&json!({"spec": {"dynomite": {"settings": {"mbuf_size": "32768"}}}}))?;
-    wait_for("the change to be rolled through", DONE_WITHIN, || {
-        let now = ring.pod_uids()?;
-        let old = now
-            .iter()
-            .filter(|(name, uid)| before.get(*name) == Some(*uid));
-        let old = old.count();
-        let (ready, _, message) = ring.condition("Ready")?;
-        let (reconciling, _, _) = ring.condition("Reconciling")?;
-        let done = old == 0 && now.len() == 3 && ready == "True" && reconciling == "False";
-        Ok(holds(done, format!("{old} old pods; {message}")))
-    })
+    wait_for(
+        "the change to be rolled through",
+        COMPLETION_TIMEOUT,
+        || {
+            let now = ring.pod_uids()?;
+            let old = now
+                .iter()
+                .filter(|(name, uid)| before.get(*name) == Some(*uid));
+            let old = old.count();
+            let (ready, _, message) = ring.condition("Ready")?;
+            let (reconciling, _, _) = ring.condition("Reconciling")?;
+            let done = old == 0 && now.len() == 3 && ready == "True" && reconciling == "False";
+            Ok(holds(done, format!("{old} old pods; {message}")))
+        },
+    )
     .map_err(|error| error.context(ring.describe()))?;
     let rolled = ring.pod_uids()?;
     let objects = objects(&ring, cluster)?;

@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 
 const KEYS: &str = "500";
 /// The time limit for a problem to be reported or to end.
-const TOLD_WITHIN: Duration = Duration::from_mins(1);
+const REPORT_TIMEOUT: Duration = Duration::from_mins(1);
 /// The time limit for a ring to recover.
-const WHOLE_WITHIN: Duration = Duration::from_mins(2);
+const RECOVERY_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A ring of racks with one node each, and volumes of a class.
 fn manifest(name: &str, racks: usize, class: &str) -> String {
@@ -52,9 +52,9 @@ fn volume_that_cannot_be_bound_is_told_and_heals_when_it_can() -> Result<()> {
     let (cluster, namespace) = prepare("e2e-unbound")?;
     delete_class(&cluster, CLASS)?;
     let ring = TestRing::manifest(&cluster, &namespace, &manifest("late", 2, CLASS))?;
-    ring.wait_unready("VolumeNotBound", CLASS, TOLD_WITHIN)?;
+    ring.wait_unready("VolumeNotBound", CLASS, REPORT_TIMEOUT)?;
     make_class(&cluster, CLASS)?;
-    ring.wait_settled(2, WHOLE_WITHIN)?;
+    ring.wait_settled(2, RECOVERY_TIMEOUT)?;
     let targets = ring.rack_targets()?;
     let filled = Load::run(&["fill", "--target", &targets[0], "--keys", KEYS])?;
     assert_eq!(filled.acknowledged.to_string(), KEYS);
@@ -72,15 +72,15 @@ fn volume_that_cannot_be_bound_is_told_and_heals_when_it_can() -> Result<()> {
         "--wait=false",
     ];
     cluster.kubectl(&gone)?;
-    ring.wait_unready("VolumeNotBound", claim, TOLD_WITHIN)?;
+    ring.wait_unready("VolumeNotBound", claim, REPORT_TIMEOUT)?;
     assert_eq!(ring.condition("Available")?.0, "True");
     Load::verify(&targets[0], KEYS)?;
     make_class(&cluster, CLASS)?;
-    ring.wait_settled(2, WHOLE_WITHIN)?;
+    ring.wait_settled(2, RECOVERY_TIMEOUT)?;
     for target in &targets {
         Load::verify(target, KEYS)?;
     }
-    namespace.delete(WHOLE_WITHIN)?;
+    namespace.delete(RECOVERY_TIMEOUT)?;
     delete_class(&cluster, CLASS)
 }
 
@@ -107,14 +107,14 @@ fn full_disk_is_told_costs_no_write_and_heals_with_room() -> Result<()> {
     let disks = SmallDisks::make(&cluster, CLASS, 1, 48)?;
     let namespace = Namespace::create(&cluster, "e2e-full")?;
     let ring = TestRing::manifest(&cluster, &namespace, &manifest("full", 3, CLASS))?;
-    ring.wait_settled(3, WHOLE_WITHIN)?;
+    ring.wait_settled(3, RECOVERY_TIMEOUT)?;
     let targets = ring.rack_targets()?;
     Load::run(&["fill", "--target", &targets[0], "--keys", KEYS])?;
     let all = targets.join(",");
     let writer = Load::hammer(&ring, &all, "full")?;
     let victim = "full-dc1-b-0";
     let uids = ring.pod_uids()?;
-    wait_for("the full disk to be told", TOLD_WITHIN, || {
+    wait_for("the full disk to be told", REPORT_TIMEOUT, || {
         small_disk::fill(&uids[victim])?;
         let found = findings(&ring, victim)?;
         let told = ["StoreCannotSave", "VolumeNearlyFull"]
@@ -124,19 +124,19 @@ fn full_disk_is_told_costs_no_write_and_heals_with_room() -> Result<()> {
     })
     .map_err(|error| error.context(ring.describe()))?;
     small_disk::free(&uids[victim])?;
-    ring.wait_settled(3, WHOLE_WITHIN)?;
+    ring.wait_settled(3, RECOVERY_TIMEOUT)?;
 
     // There is free space, but no free inode. So a node that restarts now cannot write its proof,
     // the file that marks its data as complete.
     small_disk::fill_inodes(&uids[victim])?;
     harm::kill(&uids[victim], STORE)?;
-    ring.wait_endpoint(victim, false, TOLD_WITHIN)?;
-    ring.wait_unready("NodeFailed", victim, TOLD_WITHIN)?;
+    ring.wait_endpoint(victim, false, REPORT_TIMEOUT)?;
+    ring.wait_unready("NodeFailed", victim, REPORT_TIMEOUT)?;
     small_disk::free_inodes(&uids[victim])?;
-    ring.wait_settled(3, WHOLE_WITHIN)?;
+    ring.wait_settled(3, RECOVERY_TIMEOUT)?;
     let wrote = writer.stop()?;
     assert_eq!((wrote.failed, wrote.lost), (0, 0), "{:?}", wrote.examples);
-    wait_for("the replicas to be in sync", WHOLE_WITHIN, || {
+    wait_for("the replicas to be in sync", RECOVERY_TIMEOUT, || {
         let mut counts = Vec::new();
         for pod in uids.keys() {
             counts.push(ring.redis_cli(pod, &["dbsize"])?);
@@ -152,7 +152,7 @@ fn full_disk_is_told_costs_no_write_and_heals_with_room() -> Result<()> {
         let read = Load::run(&["verify", "--target", target, "--keys", KEYS])?;
         ensure!(read.wrong == 0, "through {target}: {:?}", read.examples);
     }
-    namespace.delete(WHOLE_WITHIN)?;
+    namespace.delete(RECOVERY_TIMEOUT)?;
     drop(disks);
     Ok(())
 }

@@ -29,13 +29,13 @@ const NAMESPACE: &str = "bench-rings";
 /// The address of the operator's metrics endpoint.
 const METRICS: &str = "127.0.0.1:18080";
 /// The timeout for all rings of a round to start serving.
-const SERVE_WITHIN: Duration = Duration::from_hours(1);
+const SERVE_TIMEOUT: Duration = Duration::from_hours(1);
 /// The quiet period before the operator is measured, in which its last timers expire.
-const SETTLE: Duration = Duration::from_secs(70);
+const SETTLE_DELAY: Duration = Duration::from_secs(70);
 /// The minimum length of the measurement.
-const MEASURED: Duration = Duration::from_mins(1);
+const MIN_MEASUREMENT_DURATION: Duration = Duration::from_mins(1);
 /// The operator checks all idle rings in a cycle. Each ring makes that cycle longer by this time.
-const CYCLE_PER_RING: Duration = Duration::from_millis(100);
+const CYCLE_DURATION_PER_RING: Duration = Duration::from_millis(100);
 
 #[derive(clap::Args)]
 pub struct RingsOptions {
@@ -169,7 +169,7 @@ pub async fn run(arguments: &RingsOptions) -> Result<()> {
 
 async fn round(arguments: &RingsOptions, player: &Player, rings: usize) -> Result<Round> {
     let operator = OperatorProcess::start(arguments)?;
-    player.play_until_settled(SERVE_WITHIN).await?;
+    player.play_until_settled(SERVE_TIMEOUT).await?;
     let rush = operator.memory("VmHWM")?;
     drop(operator);
 
@@ -181,7 +181,7 @@ async fn round(arguments: &RingsOptions, player: &Player, rings: usize) -> Resul
     let (mut known, mut helped) = (None, None);
     while known.is_none() || helped.is_none() {
         ensure!(
-            begun.elapsed() < SERVE_WITHIN,
+            begun.elapsed() < SERVE_TIMEOUT,
             "the operator does not come up"
         );
         sleep(Duration::from_millis(500)).await;
@@ -193,13 +193,13 @@ async fn round(arguments: &RingsOptions, player: &Player, rings: usize) -> Resul
             known = Some(begun.elapsed());
         }
     }
-    player.play_until_settled(SERVE_WITHIN).await?;
-    sleep(SETTLE).await;
+    player.play_until_settled(SERVE_TIMEOUT).await?;
+    sleep(SETTLE_DELAY).await;
     let (spent, passes) = (operator.spent()?, metric(PASSES).await?.0);
     // After a restart the reconciles come in bursts, so a true average needs a whole number of
     // cycles.
-    let cycle = CYCLE_PER_RING * u32::try_from(rings + 1)?;
-    let measured = cycle.mul_f64(MEASURED.div_duration_f64(cycle).ceil());
+    let cycle = CYCLE_DURATION_PER_RING * u32::try_from(rings + 1)?;
+    let measured = cycle.mul_f64(MIN_MEASUREMENT_DURATION.div_duration_f64(cycle).ceil());
     sleep(measured).await;
     let measured = measured.as_secs_f64();
     Ok(Round {

@@ -39,7 +39,7 @@ use crate::command::{Catalog, Command, StoreAbility};
 use crate::interface::Range;
 use crate::interface::{Attempt, LinkId, SessionId};
 use crate::job::JobOrAnswer;
-use crate::limits::{BLOCKED_RETRY, BOOKKEEPING_BYTES, SILENT_COORDINATOR};
+use crate::limits::{BLOCKED_RETRY_INTERVAL, BOOKKEEPING_BYTES, UNRESPONSIVE_COORDINATOR_TIMEOUT};
 use crate::link::{Asker, Links, Notice};
 use crate::ring::Place;
 use crate::route::Router;
@@ -223,7 +223,7 @@ impl Blocking {
         let Some(blocked) = self.by_ticket.get_mut(&ticket) else {
             return;
         };
-        let (id, retry_at) = (blocked.session, cx.now.since_start + BLOCKED_RETRY);
+        let (id, retry_at) = (blocked.session, cx.now.since_start + BLOCKED_RETRY_INTERVAL);
         match std::mem::replace(&mut blocked.step, AttemptState::Waiting) {
             AttemptState::Trying => return blocked.step = AttemptState::Trying,
             AttemptState::Waiting => {}
@@ -370,7 +370,7 @@ impl Blocking {
     ) -> bool {
         let heard = |asker: Asker| {
             let peer = asker.and_then(|id| cx.sessions.peer(id));
-            peer.is_none_or(|it| it.silence(cx.now) < SILENT_COORDINATOR)
+            peer.is_none_or(|it| it.silence(cx.now) < UNRESPONSIVE_COORDINATOR_TIMEOUT)
         };
         let Some(woken) = self.lines.handle(attempt, event, heard) else {
             return false;

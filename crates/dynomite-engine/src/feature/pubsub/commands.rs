@@ -14,8 +14,8 @@ use crate::error_text::wrong_arity;
 use crate::feature::context::{Context, Correspondent as _};
 use crate::interface::{LinkId, SessionId};
 use crate::job::RequestPlan;
-use crate::limits::{BOOKKEEPING_BYTES, MAX_TOPIC_BYTES, SUBSCRIBE_PATIENCE};
-use crate::link::{Link, Notice, Publication, Topic, TopicKind, silence_max};
+use crate::limits::{BOOKKEEPING_BYTES, MAX_TOPIC_BYTES, SUBSCRIBE_TIMEOUT};
+use crate::link::{Link, Notice, Publication, Topic, TopicKind, reconnect_timeout};
 use crate::session::{Mode, Session};
 
 /// A subscribe command that waits for its confirmation. It is confirmed when all nodes know its
@@ -190,7 +190,7 @@ impl Topics {
             sequence: cx.sessions.newest(id),
             answer,
             awaited: nodes.clone(),
-            deadline: cx.now.since_start + SUBSCRIBE_PATIENCE,
+            deadline: cx.now.since_start + SUBSCRIBE_TIMEOUT,
         };
         self.subscribing.insert(number, subscribing);
         for node in nodes {
@@ -328,7 +328,7 @@ impl Topics {
         };
         let is_heard = |session: &Session| {
             let silence = session.peer().map(|peer| peer.silence(cx.now));
-            session.is_paused() || silence.is_some_and(|it| it < silence_max(cx.timeout))
+            session.is_paused() || silence.is_some_and(|it| it < reconnect_timeout(cx.timeout))
         };
         let peers = audience.peers.iter();
         let heard = peers.filter(|(id, _)| cx.sessions.get(**id).is_some_and(is_heard));

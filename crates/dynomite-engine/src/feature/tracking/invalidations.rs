@@ -11,7 +11,9 @@ use crate::command::{Access, Class, Command};
 use crate::feature::context::{Context, Correspondent as _};
 use crate::interface::{LinkId, Now, SessionId};
 use crate::job::RequestPlan;
-use crate::limits::{BOOKKEEPING_BYTES, MAX_TRACKED_BYTES, SUBSCRIBE_PATIENCE, UNREPORTED_CACHE};
+use crate::limits::{
+    BOOKKEEPING_BYTES, MAX_TRACKED_BYTES, SUBSCRIBE_TIMEOUT, UNREPORTED_CACHE_TTL,
+};
 use crate::link::{Links, Notice};
 use crate::session::{Mode, Parked};
 
@@ -105,7 +107,7 @@ impl Tracker {
         }
         let waiting = (
             cx.sessions.newest(id),
-            cx.now.since_start + SUBSCRIBE_PATIENCE,
+            cx.now.since_start + SUBSCRIBE_TIMEOUT,
         );
         self.starting.insert(id, waiting);
         cx.sessions.park(id, Parked::Answers);
@@ -277,7 +279,7 @@ impl Tracker {
             return self.ask_for_reports(cx, false);
         }
         if cx.now.since_start >= self.next_drop && !self.has_all_reports(cx) {
-            self.next_drop = cx.now.since_start + UNREPORTED_CACHE;
+            self.next_drop = cx.now.since_start + UNREPORTED_CACHE_TTL;
             self.take_changed(cx, &[]);
         }
         self.confirm_tracking(cx, cx.now.since_start);

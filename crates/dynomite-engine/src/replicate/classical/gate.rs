@@ -8,7 +8,7 @@ use dynomite_protocol::received::Received;
 
 use super::Classical;
 use super::held_writes::HeldWrite;
-use super::numbers::{Capture, RECONNECTS};
+use super::numbers::{Capture, RECONNECT_WINDOW};
 use crate::command::Access;
 use crate::error_text;
 use crate::interface::{Committed, LinkId, Protection, RunState};
@@ -189,7 +189,7 @@ impl Classical {
     pub(crate) fn covers(&self, now: Duration, donor: &Received) -> bool {
         let mut first = self.numbers.captured_from();
         for name in donor.sources().keys() {
-            if self.numbers.absence(now, name) >= RECONNECTS
+            if self.numbers.absence(now, name) >= RECONNECT_WINDOW
                 && self.protections.has(Protection::AbsentCoordinator)
             {
                 first.insert(name.clone(), 0);

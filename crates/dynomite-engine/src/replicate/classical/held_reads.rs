@@ -8,7 +8,7 @@ use super::Classical;
 use crate::command::is_named;
 use crate::interface::Now;
 use crate::job::{JobPart, Vote};
-use crate::link::{Leg, Message, suspect_after};
+use crate::link::{Leg, Message, suspect_timeout};
 use crate::replicate::context::Context;
 use crate::replicate::ordered::Replica;
 
@@ -86,7 +86,7 @@ impl Classical {
             return;
         };
         self.reads.legs.retain(|leg| is_open(cx, *leg));
-        if cx.now.since_start >= since + suspect_after(cx.timeout) && !self.reads.is_overdue {
+        if cx.now.since_start >= since + suspect_timeout(cx.timeout) && !self.reads.is_overdue {
             self.reads.is_overdue = true;
             for leg in self.reads.legs.clone() {
                 self.vote(cx, replica, leg, Vote::Doubtful);

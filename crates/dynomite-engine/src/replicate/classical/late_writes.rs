@@ -28,7 +28,7 @@ use crate::replicate::context::Context;
 /// A write is refused only if the write that overtook it was sent at least this much later. Two
 /// clients that write one key at the same moment have no known order, and a busy ring delays
 /// messages.
-const OVERTAKEN: Duration = Duration::from_millis(500);
+const OVERTAKEN_THRESHOLD: Duration = Duration::from_millis(500);
 
 /// The number of slots for recently written keys, 384 KiB in all. A key's digest selects its slot,
 /// and the last key written to a slot wins.
@@ -107,7 +107,7 @@ impl RecentWrites {
     }
 
     fn arrival(&self, key: KeyDigest, sent: Duration, effect: Effect) -> WriteArrival {
-        let limit = units(sent + OVERTAKEN);
+        let limit = units(sent + OVERTAKEN_THRESHOLD);
         let written = self.0[key.place()];
         if written.key != key {
             WriteArrival::InOrder
@@ -220,7 +220,7 @@ mod tests {
             (Replaces, Replaces, 0, InOrder),
         ] {
             let mut newest = RecentWrites::default();
-            newest.note(KEY, SENT + OVERTAKEN * by, later);
+            newest.note(KEY, SENT + OVERTAKEN_THRESHOLD * by, later);
             let found = newest.arrival(KEY, SENT, late);
             assert_eq!(found, expected, "{late:?}, {later:?}");
             // Neither a different key nor a different key in the same slot is affected.
@@ -234,7 +234,7 @@ mod tests {
     fn an_older_write_makes_a_key_no_older() {
         let mut newest = RecentWrites::default();
         newest.note(KEY, SENT * 2, Changes);
-        newest.note(KEY, SENT + OVERTAKEN / 2, Changes);
+        newest.note(KEY, SENT + OVERTAKEN_THRESHOLD / 2, Changes);
         assert_eq!(newest.arrival(KEY, SENT, Changes), Overtaken);
     }
 }

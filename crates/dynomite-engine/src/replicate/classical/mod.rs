@@ -31,7 +31,7 @@ use self::cuts::Cuts;
 use self::held_reads::HeldReads;
 use self::held_writes::HeldWrites;
 use self::late_writes::RecentWrites;
-use self::numbers::{Numbers, RECONNECTS};
+use self::numbers::{Numbers, RECONNECT_WINDOW};
 use self::staleness::Staleness;
 use super::context::Context;
 use super::ordered::{Replica, StoreUse};
@@ -40,7 +40,7 @@ use crate::command::{Access, StoreAbility, is_heavy, without_pxat};
 use crate::error_text;
 use crate::interface::{LinkId, Now, Protection, Protections, RunState, SessionId, Settings};
 use crate::job::{JobPart, JobPlan, Numbering, Rule, Verdict, Vote};
-use crate::limits::{PROBE_INTERVAL, SILENCE_MIN};
+use crate::limits::{MIN_RECONNECT_TIMEOUT, PROBE_INTERVAL};
 use crate::link::{InFlight, Leg, Link, Links, Message, PartId, Purpose, SourceId, WriteNumber};
 use crate::session::{PeerSpeaks, Sessions};
 use crate::store::memcached::WriteStamp;
@@ -294,7 +294,7 @@ impl Classical {
         // keys of their delayed writes. If those writes arrived afterwards, they would take effect
         // twice.
         if !replica.holds_store() {
-            cx.sessions.abort_silent_peers(cx.now, RECONNECTS);
+            cx.sessions.abort_silent_peers(cx.now, RECONNECT_WINDOW);
         }
         if cx.links.is_idle() {
             return;
@@ -418,7 +418,7 @@ impl Classical {
             if let PeerSpeaks::Source(source) = peer.speaks()
                 && self.protections.has(Protection::AbsentCoordinator)
                 && sessions.takes_input(id)
-                && peer.silence(now) >= PROBE_INTERVAL + SILENCE_MIN
+                && peer.silence(now) >= PROBE_INTERVAL + MIN_RECONNECT_TIMEOUT
             {
                 let source = received.source_mut(self.numbers.name(source));
                 source.closed_seconds = Some(peer.silence(now).as_secs());

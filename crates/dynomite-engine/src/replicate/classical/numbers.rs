@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynomite_protocol::received::{MAX_SOURCES, Received, SOURCE_KEPT, Source};
+use dynomite_protocol::received::{MAX_SOURCES, Received, SOURCE_RETENTION, Source};
 use dynomite_protocol::token::Token;
 use slotmap::SlotMap;
 
@@ -23,7 +23,7 @@ use crate::interface::SessionId;
 use crate::link::{SourceId, WriteNumber};
 
 /// Every coordinator that is running and can reach this node connects within this time.
-pub(super) const RECONNECTS: Duration = Duration::from_secs(10);
+pub(super) const RECONNECT_WINDOW: Duration = Duration::from_secs(10);
 
 /// Since when a coordinator has had no connection to this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -270,7 +270,7 @@ impl Numbers {
         // Forget a long-disconnected coordinator that the donor does not know. Another copy from
         // this donor could never fill a gap in its numbers.
         let is_kept = |it: &Coordinator| {
-            it.closed.is_none_or(|it| it.age(now) < RECONNECTS)
+            it.closed.is_none_or(|it| it.age(now) < RECONNECT_WINDOW)
                 || donor.sources().contains_key(&*it.name)
         };
         self.sources.retain(|_, it| is_kept(it));
@@ -328,11 +328,11 @@ impl Numbers {
             .sources
             .iter()
             .filter_map(|(id, known)| Some((age(known)?, id)))
-            .filter(|(age, _)| surplus > 0 || *age >= SOURCE_KEPT)
+            .filter(|(age, _)| surplus > 0 || *age >= SOURCE_RETENTION)
             .collect();
         gone.sort_unstable_by(|a, b| b.cmp(a));
         for (index, (age, id)) in gone.into_iter().enumerate() {
-            if index >= surplus && age < SOURCE_KEPT {
+            if index >= surplus && age < SOURCE_RETENTION {
                 return;
             }
             if let Some(known) = self.sources.remove(id) {
@@ -359,9 +359,9 @@ mod tests {
         let (gone, _) = numbers.introduced("gone", SessionId::default(), 3);
         numbers.introduced("here", SessionId::default(), 3);
         numbers.session_ended(SECOND, gone, SessionId::default());
-        numbers.prune(SOURCE_KEPT);
+        numbers.prune(SOURCE_RETENTION);
         assert_eq!(names(&numbers), ["gone", "here", "own"]);
-        numbers.prune(SOURCE_KEPT + SECOND);
+        numbers.prune(SOURCE_RETENTION + SECOND);
         assert_eq!(names(&numbers), ["here", "own"]);
         numbers.introduced("gone", SessionId::default(), 4);
         let again = numbers.received(Duration::ZERO);
@@ -408,11 +408,11 @@ mod tests {
     #[test]
     fn a_copy_forgets_the_ended_coordinators_that_its_donor_does_not_know() {
         let mut numbers = Numbers::new("own");
-        for (name, ended) in [("gone", SECOND), ("just gone", RECONNECTS)] {
+        for (name, ended) in [("gone", SECOND), ("just gone", RECONNECT_WINDOW)] {
             let (source, _) = numbers.introduced(name, SessionId::default(), 3);
             numbers.session_ended(ended, source, SessionId::default());
         }
-        numbers.adopt(RECONNECTS + SECOND, &Received::default());
+        numbers.adopt(RECONNECT_WINDOW + SECOND, &Received::default());
         assert_eq!(names(&numbers), ["just gone", "own"]);
     }
 

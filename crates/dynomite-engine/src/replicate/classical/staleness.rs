@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::Classical;
 use crate::interface::{LinkId, RunState};
 use crate::job::{JobPart, Vote};
-use crate::limits::BEHIND_MAX;
+use crate::limits::STALE_READ_BYPASS_DURATION;
 use crate::link::{Link, Links};
 use crate::replicate::context::Context;
 use crate::replicate::ordered::Replica;
@@ -65,7 +65,7 @@ impl Classical {
         // a while that the other replicas are more up to date.
         let since = cx.now.since_start.saturating_sub(own.rose_at);
         let has_replicas = cx.ring.topology().racks().len() > 1;
-        own.is_behind = has_replicas && missing > 0 && since < BEHIND_MAX;
+        own.is_behind = has_replicas && missing > 0 && since < STALE_READ_BYPASS_DURATION;
         let reports = || {
             let peers = cx.links.iter().filter_map(|(id, link)| {
                 Some((id, cx.links.token_of(id)?, link.missing_writes()?))

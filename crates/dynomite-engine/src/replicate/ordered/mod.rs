@@ -236,10 +236,10 @@ impl Ordered {
         holding: Option<&Holding>,
     ) -> Option<Vec<PartId>> {
         let recorder = self.holders.recorder(cx.links.token_of(from)?, holding);
-        let patience = |view: View<'_>| self.switch.patience(view);
+        let fallback_timeout = |view: View<'_>| self.switch.fallback_timeout(view);
         let returned = self
             .routes
-            .take_reply(cx, from, reply, patience, recorder)?;
+            .take_reply(cx, from, reply, fallback_timeout, recorder)?;
         // The other engines have not started one order. Withdraw this engine's agreement until all
         // of them have sent their hellos.
         self.switch.withdraw();
@@ -285,7 +285,7 @@ impl Ordered {
     /// such duplicates only within the request timeout. A newly started order does not detect them
     /// at all.
     fn is_outdated(&self, sent: Duration) -> bool {
-        let has_turned = self.replica.now().since_start >= sent + routes::PATIENCE;
+        let has_turned = self.replica.now().since_start >= sent + routes::FAILOVER_TIMEOUT;
         sent < self.replica.timed_out_before() || has_turned && sent < self.entered_at
     }
 

@@ -18,21 +18,21 @@ use crate::command::{Access, split_database};
 use crate::error_text;
 use crate::interface::{LinkId, SessionId};
 use crate::job::Job;
-use crate::limits::{BUSY_BYTES, STUCK_AFTER};
+use crate::limits::{BUSY_BYTES, STALL_TIMEOUT};
 use crate::link::{Link, Links, OrderMessage, PartId};
 use crate::replicate::context::{Context, View};
 use crate::ring::Ring;
 use crate::store::{ask_for_effects, is_block};
 
 /// How long requests wait before their replica is probed.
-const PROBE_AFTER: Duration = Duration::from_millis(150);
+const PROBE_DELAY: Duration = Duration::from_millis(150);
 
 /// How long a replica may be unresponsive before the coordinator fails over. One second is added
 /// for every [`BUSY_BYTES`] in flight.
-pub(super) const PATIENCE: Duration = Duration::from_millis(500);
+pub(super) const FAILOVER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long a replica gets no requests after it has refused a request.
-const REFUSAL_HOLDS: Duration = Duration::from_millis(250);
+const REFUSAL_BACKOFF: Duration = Duration::from_millis(250);
 
 /// See [`Operation::repeatable`], [`Operation::local`] and [`Operation::in_rack`].
 #[derive(Debug, Clone, Copy)]
@@ -85,7 +85,7 @@ impl Routes {
     /// Whether to apply backpressure to clients: many bytes are in flight on routes that still make
     /// progress.
     pub(crate) fn is_busy(&self, now: Duration, share: usize) -> bool {
-        let moves = |route: &&Route| now.saturating_sub(route.since) < 3 * STUCK_AFTER;
+        let moves = |route: &&Route| now.saturating_sub(route.since) < 3 * STALL_TIMEOUT;
         let bytes: usize = self
             .by_token
             .values()
@@ -241,14 +241,14 @@ impl Routes {
     }
 
     /// Handles a replica's reply to the requests that it was sent. A replica that does not run one
-    /// order hands requests back. Once they have waited for `patience`, this returns their parts,
+    /// order hands requests back. Once they have waited for `fallback_timeout`, this returns their parts,
     /// to be sent without a leader.
     pub(super) fn take_reply(
         &mut self,
         cx: &mut Context<'_>,
         from: LinkId,
         reply: Reply,
-        patience: impl Fn(View<'_>) -> Duration,
+        fallback_timeout: impl Fn(View<'_>) -> Duration,
         mut note_answered: impl FnMut(&Context<'_>, PartId, &Operation),
     ) -> Option<Vec<PartId>> {
         let route = self.by_token.get_mut(&cx.links.token_of(from)?)?;
@@ -282,7 +282,7 @@ impl Routes {
             // The replica may not yet have received all the hellos that this engine has. Other
             // replicas may already have started one order, and they would never execute a classical
             // write. So resend these requests at the next tick.
-            Reply::Returned(_) if now.saturating_sub(route.since) < patience(cx.view()) => {
+            Reply::Returned(_) if now.saturating_sub(route.since) < fallback_timeout(cx.view()) => {
                 route.give_up_local_writes(cx);
                 route.sent = 0;
             }
@@ -327,10 +327,10 @@ impl Routes {
             let since = route.since.max(link.last_progress());
             let silence = cx.now.since_start.saturating_sub(since);
             let for_size = Duration::from_secs((route.bytes / BUSY_BYTES) as u64);
-            if silence >= PATIENCE + for_size {
+            if silence >= FAILOVER_TIMEOUT + for_size {
                 route.silent.retain(|(who, _)| *who != target);
                 route.silent.push((target, cx.now.since_start));
-            } else if silence >= PROBE_AFTER && link.in_flight().is_empty() {
+            } else if silence >= PROBE_DELAY && link.in_flight().is_empty() {
                 cx.links.probe(cx.now, target, cx.counters);
             }
         }
@@ -419,7 +419,7 @@ impl Route {
     /// graceful shutdown fails no local write.
     fn awaits_local_writes(&mut self, now: Duration) -> bool {
         self.is_leaving = self.target.is_some()
-            && now < self.since + PATIENCE
+            && now < self.since + FAILOVER_TIMEOUT
             && self.requests.iter().any(|it| it.is_bound);
         self.is_leaving
     }
@@ -476,7 +476,7 @@ impl Route {
             let link = cx.links.get(replica)?;
             let is_own = replica == LinkId::STORE;
             let has_refused =
-                |(who, at): &(LinkId, Duration)| *who == replica && now < *at + REFUSAL_HOLDS;
+                |(who, at): &(LinkId, Duration)| *who == replica && now < *at + REFUSAL_BACKOFF;
             let is_open = if is_own {
                 own.is_available()
             } else {

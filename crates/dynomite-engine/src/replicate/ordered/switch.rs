@@ -27,19 +27,19 @@ use dynomite_protocol::token::Token;
 use super::Replica;
 use crate::command::StoreAbility;
 use crate::interface::{LinkId, SessionId};
-use crate::limits::{PROBE_INTERVAL, SHORT_TRANSACTION, SILENCE_MIN};
+use crate::limits::{MIN_RECONNECT_TIMEOUT, PROBE_INTERVAL, TRANSACTION_GRACE_PERIOD};
 use crate::link::{Hello, Link, Links, MapStatus, OrderMessage};
 use crate::replicate::context::{Context, View};
 use crate::session::{PeerSpeaks, Sessions, WatchEnd};
 
 /// How long an engine that has agreed to one order waits for an engine that still sends classical
 /// writes.
-const PATIENCE: Duration = Duration::from_millis(500);
+const AGREEMENT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long newly missed writes block the start of one order. Within that time the operator notices
 /// them, and postpones the switch until it has repaired them. A gap that lasts longer is one that
 /// all replicas have, so no copy can fill it.
-const REPAIR_TIME: Duration = Duration::from_secs(30);
+const REPAIR_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// How classical replication is using the store. The replica must know this before it takes over
 /// the store.
@@ -66,7 +66,7 @@ impl Gaps {
         if writes > std::mem::replace(&mut self.writes, writes) {
             self.grown_at = now;
         }
-        writes > 0 && now < self.grown_at + REPAIR_TIME
+        writes > 0 && now < self.grown_at + REPAIR_GRACE_PERIOD
     }
 }
 
@@ -212,7 +212,7 @@ impl Switch {
         // on the basis of an outdated hello.
         if desired.is_some() {
             cx.sessions
-                .abort_silent_peers(cx.now, PROBE_INTERVAL + SILENCE_MIN);
+                .abort_silent_peers(cx.now, PROBE_INTERVAL + MIN_RECONNECT_TIMEOUT);
         }
         let begins = self.agreed && is_idle(cx.links, store) && self.do_peers_allow(cx, store);
         if begins {
@@ -244,7 +244,7 @@ impl Switch {
     fn await_watches(&mut self, cx: &mut Context<'_>, has_cause: bool) -> bool {
         let since = self.awaits_watches_since.unwrap_or(cx.now.since_start);
         let waits = has_cause
-            && cx.now.since_start < since + SHORT_TRANSACTION
+            && cx.now.since_start < since + TRANSACTION_GRACE_PERIOD
             && cx.sessions.has_watches();
         self.awaits_watches_since = waits.then_some(since);
         cx.sessions.hold_new_watches(WatchEnd::FirstLeader, waits);
@@ -255,7 +255,7 @@ impl Switch {
         let has_begun = has_begun_elsewhere(cx.links);
         // An engine that cannot reach the first replica that started agrees only once it sees this
         // replica start. So after a delay, do not wait for its agreement.
-        let follows_first = has_begun && cx.now.since_start >= self.said_at + 2 * PATIENCE;
+        let follows_first = has_begun && cx.now.since_start >= self.said_at + 2 * AGREEMENT_TIMEOUT;
         // Replicas that this engine cannot reach may still accept classical writes, and a first
         // leader would overwrite those writes. So at least half of the replicas must be connected.
         let may_lead = !store.has_distributed || has_begun || self.hears_half(cx);
@@ -278,7 +278,7 @@ impl Switch {
     }
 
     /// How long requests wait for a replica to begin its log, before this engine distributes them.
-    pub(super) fn patience(&self, view: View<'_>) -> Duration {
+    pub(super) fn fallback_timeout(&self, view: View<'_>) -> Duration {
         let is_any_classical = || {
             view.links.local_peers().any(Link::is_earlier_engine)
                 || view.sessions.has_plain_peer()
@@ -287,7 +287,7 @@ impl Switch {
         if !self.agreed {
             Duration::ZERO
         } else if is_any_classical() {
-            PATIENCE
+            AGREEMENT_TIMEOUT
         } else {
             // Wait indefinitely: an engine whose hello has merely not arrived may already have
             // started its log.
@@ -353,7 +353,7 @@ impl Switch {
         // After a network partition, the unresponsive sessions time out one after the other. Until
         // all have, their hellos are outdated.
         let is_current = self.absent_peer(cx.links).is_none()
-            || cx.now.since_start >= self.lost_at + PROBE_INTERVAL + PATIENCE;
+            || cx.now.since_start >= self.lost_at + PROBE_INTERVAL + AGREEMENT_TIMEOUT;
         let heard = replicas().filter(|it| self.has_spoken(it)).count();
         is_current && 2 * (1 + heard) > replicas().count()
     }

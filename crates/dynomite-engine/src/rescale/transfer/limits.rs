@@ -42,7 +42,7 @@ pub(super) const CHANGES_INTERVAL: Duration = Duration::from_millis(10);
 /// milliseconds to send.
 pub(super) const CAUGHT_UP_BYTES: usize = 4 << 20;
 /// The move fails if a backlog above [`CAUGHT_UP_BYTES`] does not shrink for this long.
-pub(super) const OUTRUN_AFTER: Duration = Duration::from_secs(30);
+pub(super) const OUTRUN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Copying a large key that clients have written during the move counts as progress, but only for
 /// this many keys. The count restarts when the backlog is small again.
 pub(super) const MAX_LATE_KEYS: u32 = 64;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use dynomite_protocol::rescale::FailureCause;
 
 use super::changed_keys::Reason;
-use super::limits::{CAUGHT_UP_BYTES, LARGE_KEY, MAX_LATE_KEYS, OUTRUN_AFTER};
+use super::limits::{CAUGHT_UP_BYTES, LARGE_KEY, MAX_LATE_KEYS, OUTRUN_TIMEOUT};
 use crate::interface::{Now, millis};
 use crate::rescale::work::Failure;
 
@@ -66,7 +66,7 @@ impl Pace {
     }
 
     pub(super) fn is_outrun(&self, now: Now) -> bool {
-        now.since_start > self.last_progress + OUTRUN_AFTER
+        now.since_start > self.last_progress + OUTRUN_TIMEOUT
     }
 
     pub(super) fn failure(&self, now: Now, sent_bytes: u64, busiest: Option<&Bytes>) -> Failure {

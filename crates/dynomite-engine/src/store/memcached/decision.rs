@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use dynomite_protocol::memcached::reply::{first_line, is_error};
 use dynomite_protocol::memcached::{
-    Change, ChangeKind, MAX_RELATIVE_LIFETIME, TOO_LARGE, number, words,
+    Change, ChangeKind, MAX_RELATIVE_TTL_SECONDS, TOO_LARGE, number, words,
 };
 
 use super::operation::{Action, Envelope, Operation, Ruling, is_meta};
@@ -169,7 +169,7 @@ fn set_of(now: Now, key: &[u8], item: &Bytes) -> Option<Change> {
         b"-1" => 0,
         seconds => match u64::try_from(number::<i32>(seconds)?).ok()? {
             0 => return None,
-            seconds @ ..=MAX_RELATIVE_LIFETIME => seconds,
+            seconds @ ..=MAX_RELATIVE_TTL_SECONDS => seconds,
             seconds => now.unix_millis / 1000 + seconds,
         },
     };

@@ -1,8 +1,8 @@
 //! Classifies a store with an outstanding answer: fast, working on a slow request, or stuck.
 
-use dynomite_protocol::limits::ENDLESS_SCRIPT;
+use dynomite_protocol::limits::ENDLESS_SCRIPT_THRESHOLD;
 
-use crate::limits::{ASK_IF_BUSY_AFTER, SLOW_REQUEST, TICK};
+use crate::limits::{BUSY_PROBE_DELAY, SLOW_REQUEST_THRESHOLD, TICK};
 
 #[derive(Debug, Default)]
 pub(super) struct StorePace {
@@ -29,7 +29,7 @@ impl StorePace {
     /// Records a sign of progress: the store has used CPU time, answered `BUSY`, or read part of a
     /// large request.
     pub(super) fn note_work(&mut self) {
-        if TICK * self.awaited < ENDLESS_SCRIPT {
+        if TICK * self.awaited < ENDLESS_SCRIPT_THRESHOLD {
             self.silent = 0;
         }
     }
@@ -39,15 +39,15 @@ impl StorePace {
     }
 
     pub(super) fn is_awaited(&self) -> bool {
-        TICK * self.awaited >= ASK_IF_BUSY_AFTER
+        TICK * self.awaited >= BUSY_PROBE_DELAY
     }
 
     pub(super) fn is_slow(&self) -> bool {
-        TICK * (self.awaited - self.silent) >= SLOW_REQUEST
+        TICK * (self.awaited - self.silent) >= SLOW_REQUEST_THRESHOLD
     }
 
     /// Whether the store has worked on one request for longer than any request may take.
     pub(super) fn is_endless(&self) -> bool {
-        self.is_slow() && TICK * self.awaited >= ENDLESS_SCRIPT
+        self.is_slow() && TICK * self.awaited >= ENDLESS_SCRIPT_THRESHOLD
     }
 }

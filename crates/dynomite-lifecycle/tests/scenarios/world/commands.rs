@@ -223,8 +223,8 @@ order: None,
     /// Whether the engine has connected to the store since the store's socket was exposed.
     pub(super) fn has_link(&self) -> bool {
         /// The steps until the engine tries to reconnect.
-        const LINK_STEPS: u64 = 3;
-        let found = |at| self.step - at >= LINK_STEPS;
+        const RECONNECT_DELAY_STEPS: u64 = 3;
+        let found = |at| self.step - at >= RECONNECT_DELAY_STEPS;
         self.exposed_at.is_some_and(found)
     }
 

@@ -39,7 +39,7 @@ const DONOR_DELAY: u64 = 4;
 /// Steps by which a replica is behind its donor.
 const REPLICA_LAG: usize = 3;
 /// The steps that a full sync takes.
-const COPY_STEPS: u64 = 5;
+const COPY_DURATION_STEPS: u64 = 5;
 /// Bytes of the replication stream for one write.
 const WRITE_BYTES: u64 = 100;
 /// The steps until a coordinator has sent its latest sequence number.
@@ -48,9 +48,9 @@ const POSITION_DELAY: u64 = 2;
 pub const COORDINATOR: &str = "c";
 /// Steps until an engine without numbered writes has connected to its store. It tries once a
 /// second, and buffers no writes before that.
-const CONNECT_STEPS: u64 = 20;
+const CONNECT_DELAY_STEPS: u64 = 20;
 /// Steps after which an engine drops its buffered writes (its `timeout`, 5 s).
-const HOLD_STEPS: u64 = 100;
+const HOLD_TIMEOUT_STEPS: u64 = 100;
 
 /// One run of the store process.
 pub struct Store {

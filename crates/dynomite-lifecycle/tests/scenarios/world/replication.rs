@@ -6,8 +6,8 @@ use dynomite_api::contract::{CutPoint, EngineState, Received, StoreRole};
 use dynomite_lifecycle::{CommandId, CutObservation, Event, FillProgress};
 
 use super::{
-    CONNECT_STEPS, COORDINATOR, COPY_STEPS, DONOR_DELAY, HOLD_STEPS, POSITION_DELAY, REPLICA_LAG,
-    WRITE_BYTES, World,
+    CONNECT_DELAY_STEPS, COORDINATOR, COPY_DURATION_STEPS, DONOR_DELAY, HOLD_TIMEOUT_STEPS,
+    POSITION_DELAY, REPLICA_LAG, WRITE_BYTES, World,
 };
 
 impl World {
@@ -21,7 +21,7 @@ impl World {
             self.ring.next += 1;
             self.ring.coming.push_back((self.step + DONOR_DELAY, write));
             let reaches = self.exposed;
-            let connected = |at| self.numbered || self.step - at >= CONNECT_STEPS;
+            let connected = |at| self.numbered || self.step - at >= CONNECT_DELAY_STEPS;
             let holds = !self.cut_off && self.exposed_at.is_some_and(connected);
             if let Some(engine) = &mut self.engine {
                 engine.requests += 1;
@@ -95,7 +95,7 @@ impl World {
         if store.copied_at.is_none() {
             self.copies += 1;
         }
-        let copied_at = *store.copied_at.get_or_insert(step + COPY_STEPS);
+        let copied_at = *store.copied_at.get_or_insert(step + COPY_DURATION_STEPS);
         if self.no_room {
             store.copied_at = Some(copied_at).filter(|at| *at > step);
             return;
@@ -118,7 +118,7 @@ impl World {
         if store.copied_at.is_none() {
             self.copies += 1;
         }
-        let copied_at = *store.copied_at.get_or_insert(step + COPY_STEPS);
+        let copied_at = *store.copied_at.get_or_insert(step + COPY_DURATION_STEPS);
         if self.no_room {
             store.copied_at = Some(copied_at).filter(|at| *at > step);
             return;
@@ -126,7 +126,7 @@ impl World {
         if copied_at <= step && store.history != history {
             (store.has, store.history, store.offset) = (has, history, 0);
             let never = self.log_fails.then_some(u64::MAX);
-            store.durable_at = never.or(Some(step + COPY_STEPS));
+            store.durable_at = never.or(Some(step + COPY_DURATION_STEPS));
         }
         if let (Some(files), Some(at)) = (&mut self.files, store.durable_at)
             && at <= step
@@ -185,7 +185,9 @@ impl World {
             }
             _ => {}
         }
-        engine.held.retain(|(since, _)| step - since < HOLD_STEPS);
+        engine
+            .held
+            .retain(|(since, _)| step - since < HOLD_TIMEOUT_STEPS);
         if !matches!(engine.state, EngineState::Resuming | EngineState::Normal) || !exposed {
             return;
         }

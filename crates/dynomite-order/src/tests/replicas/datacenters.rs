@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use dynomite_protocol::home::{DesiredHome, HomeFacts, HomeRole};
 
 use super::judge::{Judge, Violation, require};
-use super::world::{FAILOVER, Fault, World};
+use super::world::{FAILOVER_DURATION_ROUNDS, Fault, World};
 use super::{chosen, is_long, seeds};
 use crate::{CallerId, Message, Output, Protection};
 
@@ -226,7 +226,7 @@ impl Globe {
     }
 
     fn run_until(&mut self, is_done: impl Fn(&Self) -> bool) -> Result<(), Violation> {
-        let limit = self.round + u64::from(15 * FAILOVER);
+        let limit = self.round + u64::from(15 * FAILOVER_DURATION_ROUNDS);
         while !is_done(self) {
             require(self.round < limit, Violation::NoRecovery)?;
             self.run(4)?;
@@ -241,7 +241,7 @@ impl Globe {
         self.sides
             .iter_mut()
             .for_each(|it| it.inject(Fault::MendAll));
-        self.run(FAILOVER / 4)?;
+        self.run(FAILOVER_DURATION_ROUNDS / 4)?;
         self.run_until(|globe| {
             globe.places().into_iter().all(|place @ (side, index)| {
                 let (facts, first) = (globe.sides[side].facts(index), globe.sides[0].facts(0));
@@ -346,7 +346,7 @@ fn no_reader_asks_for_a_copy_at_any_step_of_a_handover_in_the_home() -> Result<(
     for slow_from in 0..12 {
         let mut globe = calm.clone();
         globe.inject(Trouble::Local(0, Fault::Stop(leader)));
-        for round in 0..FAILOVER {
+        for round in 0..FAILOVER_DURATION_ROUNDS {
             for index in calm.sides[0].others(leader) {
                 if round == slow_from {
                     globe.inject(Trouble::Local(0, Fault::FreezeStore(index)));
@@ -374,7 +374,7 @@ fn rejected_effects_cost_no_datacenter_a_copy() -> Result<(), Violation> {
         globe.inject(trouble);
         globe.inject(Trouble::Local(0, Fault::LoseKey));
         globe.load(0);
-        globe.run(3 * FAILOVER)?;
+        globe.run(3 * FAILOVER_DURATION_ROUNDS)?;
         globe.recover()?;
     }
     assert_eq!(globe.sides[0].repairs_and_copies(), (4, 0));
@@ -434,7 +434,7 @@ fn an_heir_that_copies_the_sealed_home_fails_no_write() -> Result<(), Violation>
         globe.run(1)?;
     }
     globe.inject(Trouble::Partition(1));
-    globe.run(FAILOVER)?;
+    globe.run(FAILOVER_DURATION_ROUNDS)?;
     for index in 0..3 {
         assert_eq!(globe.facts((1, index)).role, HomeRole::TakingOver);
         let copy = globe.sides[0].copy_of(index).unwrap();
@@ -521,9 +521,9 @@ fn a_switchover_waits_while_it_would_cut_a_datacenter_off() -> Result<(), Violat
         .channels
         .extract_if(.., |it| it.ends[0].0.0 == 1)
         .collect();
-    globe.run(3 * FAILOVER)?;
+    globe.run(3 * FAILOVER_DURATION_ROUNDS)?;
     globe.inject(Trouble::Switch(1));
-    globe.run(FAILOVER)?;
+    globe.run(FAILOVER_DURATION_ROUNDS)?;
     assert_eq!(globe.facts((0, 0)).role, HomeRole::Home);
     assert!(globe.facts((1, 0)).misses_datacenter);
     for channel in &mut unlinked {
@@ -541,14 +541,14 @@ fn a_deposed_home_counts_the_writes_that_it_did_not_deliver() -> Result<(), Viol
     let arrived = globe.facts((0, 0)).last_write_at;
     globe.inject(Trouble::Partition(0));
     globe.load(0);
-    globe.run(3 * FAILOVER)?;
+    globe.run(3 * FAILOVER_DURATION_ROUNDS)?;
     assert_eq!(globe.facts((1, 0)).last_write_at, arrived);
     let lag = globe.facts((0, 0)).remotes[0].lag.unwrap();
     assert_eq!((lag.writes, lag.millis / 1000), (6, 5));
     assert!(lag.overflow_seconds > Some(60));
 
     globe.inject(Trouble::Force(1));
-    globe.run(FAILOVER)?;
+    globe.run(FAILOVER_DURATION_ROUNDS)?;
     globe.load(1);
     globe.recover()?;
     let facts = globe.facts((0, 0));
@@ -561,12 +561,12 @@ fn a_promoted_side_counts_its_writes_when_the_old_home_outbids_it() -> Result<()
     let mut globe = Globe::new([3, 3, 1], true, None);
     globe.inject(Trouble::Partition(0));
     globe.inject(Trouble::Force(1));
-    globe.run(3 * FAILOVER)?;
+    globe.run(3 * FAILOVER_DURATION_ROUNDS)?;
     globe.load(0);
     globe.load(1);
-    globe.run(FAILOVER)?;
+    globe.run(FAILOVER_DURATION_ROUNDS)?;
     globe.inject(Trouble::Force(0));
-    globe.run(FAILOVER)?;
+    globe.run(FAILOVER_DURATION_ROUNDS)?;
     globe.recover()?;
     let facts = globe.facts((1, 0));
     assert_eq!(facts.undelivered, Some((facts.epoch, 6)));
@@ -596,7 +596,7 @@ fn handovers_in_trouble() -> impl Iterator<Item = Vec<(Trouble, u32)>> {
             let mut schedule = vec![(Trouble::Switch(1), first)];
             schedule.extend(troubles.iter().map(|it| (*it, 0)));
             schedule[troubles.len() - 1].1 = second;
-            schedule.extend([(Trouble::Partition(2), FAILOVER); 3]);
+            schedule.extend([(Trouble::Partition(2), FAILOVER_DURATION_ROUNDS); 3]);
             schedule
         })
     })
@@ -606,7 +606,7 @@ fn handovers_in_trouble() -> impl Iterator<Item = Vec<(Trouble, u32)>> {
 fn each_protection_of_a_handover_is_needed() {
     for without in [None, Some(Protection::Heir), Some(Protection::Seal)] {
         let mut globe = Globe::new([3, 3, 1], true, without);
-        globe.run(FAILOVER).unwrap();
+        globe.run(FAILOVER_DURATION_ROUNDS).unwrap();
         let mut failures =
             handovers_in_trouble().filter_map(|it| Some((globe.clone().play(&it).err()?, it)));
         let found = failures.find(|it| without.is_none() || it.0 != Violation::NoRecovery);

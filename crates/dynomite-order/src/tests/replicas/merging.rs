@@ -1,19 +1,19 @@
 //! Unreplicated writes: writes at `DC_ONE` that only one replica has. Replica 0 leads at first.
 
 use super::judge::Violation;
-use super::world::{FAILOVER, Fault, World};
+use super::world::{FAILOVER_DURATION_ROUNDS, Fault, World};
 use crate::Protection;
 
 /// Whether a write of the cut-off replica 2 survives, if the leader's log begins after the partition.
 fn survives_new_leader(without: Option<Protection>) -> Result<bool, Violation> {
     let mut world = World::new(3, without);
     world.inject(Fault::Isolate(2));
-    world.run(FAILOVER)?;
+    world.run(FAILOVER_DURATION_ROUNDS)?;
     let item = world.submit(2, true, false);
     world.write(1)?;
     for fault in [Fault::Restart(0), Fault::Standby(1), Fault::Mend(0, 1)] {
         world.inject(fault);
-        world.run(2 * FAILOVER)?;
+        world.run(2 * FAILOVER_DURATION_ROUNDS)?;
     }
     assert!(world.is_leader(0));
     assert!(has_item(&mut world, 2, item));
@@ -41,16 +41,16 @@ fn passes_through_copy(without: Option<Protection>) -> Result<bool, Violation> {
     world.inject(Fault::Isolate(2));
     world.write(1)?;
     world.inject(Fault::Isolate(1));
-    world.run(FAILOVER)?;
+    world.run(FAILOVER_DURATION_ROUNDS)?;
     let item = world.submit(2, true, false);
-    world.run(FAILOVER)?;
+    world.run(FAILOVER_DURATION_ROUNDS)?;
     for fault in [Fault::Restart(1), Fault::Mend(1, 2), Fault::Isolate(2)] {
         world.inject(fault);
-        world.run(FAILOVER)?;
+        world.run(FAILOVER_DURATION_ROUNDS)?;
     }
     assert!(has_item(&mut world, 1, item));
     world.inject(Fault::Mend(0, 1));
-    world.run(4 * FAILOVER)?;
+    world.run(4 * FAILOVER_DURATION_ROUNDS)?;
     Ok(has_item(&mut world, 0, item))
 }
 
@@ -67,7 +67,7 @@ fn a_copy_gets_the_entries_that_a_merge_needs() {
 fn a_replica_that_is_heard_again_is_awaited_until_its_writes_are_merged() -> Result<(), Violation> {
     let mut world = World::new(3, None);
     world.inject(Fault::Isolate(2));
-    world.run(FAILOVER)?;
+    world.run(FAILOVER_DURATION_ROUNDS)?;
     let item = world.submit(2, true, false);
     world.run(8)?;
     world.inject(Fault::MendAll);
@@ -90,7 +90,7 @@ fn a_deposed_leader_that_stops_before_its_merge_leaves_a_record() -> Result<(), 
     assert!(has_item(&mut world, 0, item));
     world.inject(Fault::MendAll);
     world.inject(Fault::Stop(0));
-    world.run(FAILOVER)?;
+    world.run(FAILOVER_DURATION_ROUNDS)?;
     world.recover()?;
     assert!(!has_item(&mut world, 1, item));
     assert_ne!(world.replica(1).losses(), []);

@@ -16,7 +16,7 @@ mod world;
 use test_tier::{is_long, seeds};
 
 use self::judge::Violation;
-use self::world::{FAILOVER, Fault, World};
+use self::world::{FAILOVER_DURATION_ROUNDS, Fault, World};
 use crate::{Membership, Protection, identify};
 
 /// Faults, each with the number of rounds until the next fault.
@@ -50,7 +50,7 @@ fn chosen<F: Copy>(faults: &[F], seed: u64) -> Vec<(F, u32)> {
     let pick = |step, count: usize| {
         usize::try_from(identify(&[seed, step, count as u64]) % count as u64).unwrap()
     };
-    let pauses = [1, 2, 3, 5, 8, 22, 25, FAILOVER];
+    let pauses = [1, 2, 3, 5, 8, 22, 25, FAILOVER_DURATION_ROUNDS];
     (0..12)
         .map(|step| {
             (
@@ -67,14 +67,14 @@ fn three_replicas_survive_every_pair_of_faults() {
     // The second fault strikes during writes in flight, during an election, or under the next
     // leader.
     let pauses = if is_long() {
-        (1..=30).chain([FAILOVER]).collect()
+        (1..=30).chain([FAILOVER_DURATION_ROUNDS]).collect()
     } else {
-        vec![2, 22, FAILOVER]
+        vec![2, 22, FAILOVER_DURATION_ROUNDS]
     };
     for first in world.faults() {
         for second in world.faults() {
             for &pause in &pauses {
-                let schedule = [(first, pause), (second, FAILOVER)];
+                let schedule = [(first, pause), (second, FAILOVER_DURATION_ROUNDS)];
                 assert_eq!(play(world.clone(), &schedule), Ok(()), "{schedule:?}");
             }
         }
@@ -150,19 +150,19 @@ fn a_stalled_candidate_does_not_win_with_the_votes_of_a_later_term() -> Result<(
             world.run(rounds)?;
             world.inject(Fault::Freeze(candidate));
             world.inject(Fault::Isolate(candidate));
-            world.run(FAILOVER)?;
+            world.run(FAILOVER_DURATION_ROUNDS)?;
             let rest = world.others(first).filter(|it| *it != candidate);
             let followers: Vec<_> = rest.filter(|it| !world.is_leader(*it)).collect();
             for &follower in &followers {
                 world.inject(Fault::Isolate(follower));
             }
-            world.run(FAILOVER)?;
+            world.run(FAILOVER_DURATION_ROUNDS)?;
             for &follower in &followers {
                 world.inject(Fault::Mend(candidate, follower));
             }
-            world.run(FAILOVER)?;
+            world.run(FAILOVER_DURATION_ROUNDS)?;
             world.load();
-            world.run(FAILOVER)?;
+            world.run(FAILOVER_DURATION_ROUNDS)?;
             world.recover()?;
         }
     }
@@ -175,7 +175,7 @@ fn a_candidate_that_stops_being_a_voter_does_not_count_its_own_vote() -> Result<
     let mut world = World::new(3, None);
     world.inject(Fault::Isolate(0));
     assert!(
-        (0..FAILOVER)
+        (0..FAILOVER_DURATION_ROUNDS)
             .any(|_| world.run(1).is_ok() && world.replica(1).view().election.is_candidate())
     );
     let membership = Membership {
@@ -184,7 +184,7 @@ fn a_candidate_that_stops_being_a_voter_does_not_count_its_own_vote() -> Result<
         ..world.membership(1)
     };
     world.replica(1).set_membership(membership);
-    for _ in 0..FAILOVER {
+    for _ in 0..FAILOVER_DURATION_ROUNDS {
         world.run(1)?;
         assert_eq!(world.replica(1).elected_term(), None);
     }
@@ -267,7 +267,7 @@ fn each_protection_of_the_volume_is_needed() {
 fn no_client_waits_for_a_deferred_message() -> Result<(), Violation> {
     for size in 2..=5 {
         let mut world = World::new(size, None);
-        world.run(FAILOVER)?;
+        world.run(FAILOVER_DURATION_ROUNDS)?;
         for first in 0..size {
             let mut world = world.clone();
             // The follower's confirmation is deferred, and so is the entry for the third replica.

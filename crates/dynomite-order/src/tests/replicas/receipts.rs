@@ -3,7 +3,7 @@
 use dynomite_protocol::order::LossCause;
 
 use super::judge::Violation;
-use super::world::{FAILOVER, Fault, World};
+use super::world::{FAILOVER_DURATION_ROUNDS, Fault, World};
 use super::{chosen, play, seeds};
 use crate::Protection;
 
@@ -22,7 +22,7 @@ fn lose_leader(mut world: World) -> Result<World, Violation> {
     world.inject(Fault::Isolate(0));
     world.inject(Fault::Mend(1, 2));
     for _ in 0..3 {
-        world.run(FAILOVER)?;
+        world.run(FAILOVER_DURATION_ROUNDS)?;
         world.load();
     }
     world.recover()?;
@@ -158,7 +158,7 @@ fn the_id_of_a_merged_write_does_not_pass_for_all_ids_of_a_copy() {
     world.run(4).unwrap();
     let schedule = [
         (Fault::Stop(0), 1),
-        (Fault::Delay(2, 0), FAILOVER),
+        (Fault::Delay(2, 0), FAILOVER_DURATION_ROUNDS),
         (Fault::MendAll, 1),
         (Fault::Delay(1, 0), 8),
         (Fault::Standby(2), 5),

@@ -3,7 +3,7 @@
 use dynomite_protocol::order::LossCause;
 
 use super::judge::Violation;
-use super::world::{FAILOVER, Fault, World};
+use super::world::{FAILOVER_DURATION_ROUNDS, Fault, World};
 use super::{Schedule, after, chosen, play, seeds};
 use crate::Protection;
 
@@ -20,7 +20,7 @@ fn an_effect_that_all_followers_reject_fails_no_request() -> Result<(), Violatio
             world.load();
             world.run(3)?;
         }
-        world.run(FAILOVER / 2)?;
+        world.run(FAILOVER_DURATION_ROUNDS / 2)?;
         let (repairs, copies) = world.repairs_and_copies();
         assert!(repairs >= size as u64 - 1);
         assert_eq!((world.open_requests(), copies), (0, 0));
@@ -52,7 +52,7 @@ fn lose_leader_during_repair(calm: &World) -> Result<(), Violation> {
                     world.run(1)?;
                 }
                 world.inject(Fault::Isolate(leader));
-                world.run(FAILOVER)?;
+                world.run(FAILOVER_DURATION_ROUNDS)?;
                 world.write(follower)?;
                 world.recover()?;
                 assert_eq!(world.repairs_and_copies().1, 0, "{fault:?} {rounds}");
@@ -145,7 +145,7 @@ fn a_store_that_rejects_the_repair_of_its_suffix_outlives_its_leader() -> Result
             let schedule = [
                 (Fault::Standby(0), rounds),
                 (loss, 2),
-                (Fault::Isolate(1), FAILOVER),
+                (Fault::Isolate(1), FAILOVER_DURATION_ROUNDS),
             ];
             assert_eq!(play(world.clone(), &schedule), Ok(()), "{schedule:?}");
         }
@@ -159,7 +159,7 @@ fn a_store_that_rejects_the_values_for_its_suffix_twice_is_copied() -> Result<()
         let mut world = before_repair_of_suffix()?;
         world.replica(2).store_mut().rejects_values = times;
         world.inject(Fault::Isolate(0));
-        world.run(FAILOVER)?;
+        world.run(FAILOVER_DURATION_ROUNDS)?;
         world.recover()?;
         assert_eq!(world.repairs_and_copies().1, copies, "{times}");
     }

@@ -22,7 +22,7 @@ use crate::{
 /// In a round, each message travels one hop, and each store finishes its pending work.
 const ROUNDS_PER_TICK: u32 = 2;
 /// The rounds within which an unresponsive leader is replaced, or an unelected leader takes over.
-pub(super) const FAILOVER: u32 = 40 * ROUNDS_PER_TICK;
+pub(super) const FAILOVER_DURATION_ROUNDS: u32 = 40 * ROUNDS_PER_TICK;
 
 const CONFIG: Config = Config {
     desired: Some(DesiredOrder {
@@ -145,7 +145,10 @@ impl World {
         let mut world = Self::of_datacenter("dc", 0, size, true, without);
         for index in 0..size {
             world.inject(Fault::Stop(index));
-            world.run(FAILOVER).and_then(|()| world.recover()).unwrap();
+            world
+                .run(FAILOVER_DURATION_ROUNDS)
+                .and_then(|()| world.recover())
+                .unwrap();
         }
         world
     }
@@ -670,7 +673,7 @@ impl World {
     }
 
     fn run_until(&mut self, is_done: impl Fn(&Self) -> bool) -> Result<(), Violation> {
-        let limit = self.round + 10 * FAILOVER;
+        let limit = self.round + 10 * FAILOVER_DURATION_ROUNDS;
         while !is_done(self) {
             require(self.round < limit, Violation::NoRecovery)?;
             self.run(4)?;

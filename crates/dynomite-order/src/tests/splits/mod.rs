@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use test_tier::seeds;
 
-use self::ring::{FAILOVER, Link, Ring};
+use self::ring::{FAILOVER_DURATION_ROUNDS, Link, Ring};
 use self::store::{Action, Streams, VERBS, Verb};
 use crate::{Protection, identify};
 
@@ -171,7 +171,7 @@ impl Scene {
         scene.homes = scene.sides.iter().copied().map(Some).collect();
         scene.load(6, true);
         scene.cut(true);
-        scene.load(FAILOVER, true);
+        scene.load(FAILOVER_DURATION_ROUNDS, true);
         let mut heals = 1 + scene.draw(size + 1);
         for _ in 1..heals {
             scene.finish_writes_of_sides();
@@ -191,7 +191,7 @@ impl Scene {
             scene.load(rounds, false);
             scene.sides = (0..size).map(|_| scene.draw(2)).collect();
             scene.cut(false);
-            let rounds = scene.choose(&[10, 30, 45, FAILOVER]);
+            let rounds = scene.choose(&[10, 30, 45, FAILOVER_DURATION_ROUNDS]);
             scene.load(rounds, false);
             scene.ring.split(&vec![0; size], Link::Open);
         }
@@ -214,7 +214,7 @@ impl Scene {
         }
         let across = self.choose(&[Link::Stalled, Link::Broken]);
         self.ring.split(&self.sides, across);
-        self.load(FAILOVER, false);
+        self.load(FAILOVER_DURATION_ROUNDS, false);
         if self.homes[index].is_some() {
             self.homes[other] = self.homes[index];
         }
@@ -275,9 +275,9 @@ fn the_writes_of_a_leader_and_its_follower_stay_in_order_whichever_returns_first
         for turn in 0..20 {
             ring.ask(turn % 2, Verb::Push, &[1]);
         }
-        ring.run(FAILOVER);
+        ring.run(FAILOVER_DURATION_ROUNDS);
         ring.split(&returned, Link::Broken);
-        ring.run(FAILOVER);
+        ring.run(FAILOVER_DURATION_ROUNDS);
         // Each of the two replicas passes on all writes, so the other replica may stop.
         assert!(ring.streams(2)[&1].values().copied().eq(0..20));
         assert_eq!(judge(ring, 1), Ok(()));
@@ -289,7 +289,7 @@ fn the_writes_in_a_deposed_leaders_elected_entries_are_awaited() {
     let mut ring = Ring::new(3, None);
     ring.split(&[1, 0, 0], Link::Broken);
     ring.ask(0, Verb::Push, &[1]);
-    ring.run(FAILOVER);
+    ring.run(FAILOVER_DURATION_ROUNDS);
     ring.split(&[0; 3], Link::Open);
     while !ring.streams(1).contains_key(&1) {
         assert!(ring.facts(1).awaits_writes);
@@ -307,7 +307,7 @@ fn a_replica_that_has_led_alone_is_in_step_only_after_its_merge() {
         let mut ring = Ring::new(3, None);
         ring.split(&[0, 1, 2].map(|it| usize::from(it == alone)), Link::Broken);
         ring.ask(alone, Verb::Push, &[1]);
-        ring.run(FAILOVER);
+        ring.run(FAILOVER_DURATION_ROUNDS);
         ring.split(&[0; 3], Link::Open);
         ring.run_until(|it| it.facts(alone).is_in_step());
         assert!(ring.streams((alone + 1) % 3).contains_key(&1), "{alone}");

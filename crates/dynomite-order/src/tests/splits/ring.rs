@@ -20,7 +20,7 @@ use crate::{
 /// In a round, each message travels one hop, and each store finishes its pending work.
 const ROUNDS_PER_TICK: u32 = 2;
 /// Rounds after which each side of a split has a leader.
-pub(super) const FAILOVER: u32 = 45 * ROUNDS_PER_TICK;
+pub(super) const FAILOVER_DURATION_ROUNDS: u32 = 45 * ROUNDS_PER_TICK;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Link {
@@ -213,7 +213,7 @@ impl Ring {
     }
 
     pub(super) fn run_until(&mut self, is_done: impl Fn(&Self) -> bool) {
-        let limit = self.round + 10 * FAILOVER;
+        let limit = self.round + 10 * FAILOVER_DURATION_ROUNDS;
         while !is_done(self) {
             assert!(self.round < limit, "the ring stands still");
             self.run(1);

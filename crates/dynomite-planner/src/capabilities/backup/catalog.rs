@@ -22,7 +22,7 @@ use dynomite_snapshot::task::{BucketTask, TaskOutput};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
-use super::limits::SHORT;
+use super::limits::SHORT_WAIT_TIMEOUT;
 use super::progress::{set_phase, size, summary};
 use super::{BackupView, new_backup, status_of};
 use crate::objects::{Pairs, pairs};
@@ -210,7 +210,9 @@ fn missing(
         };
         let directories = match view.order(&place, listing, step) {
             TaskProgress::Done(TaskOutput::Backups(all)) => &all[..all.len().min(OBJECTS)],
-            TaskProgress::Failing(error, lasted) if !error.is_transient() || lasted > SHORT => {
+            TaskProgress::Failing(error, lasted)
+                if !error.is_transient() || lasted > SHORT_WAIT_TIMEOUT =>
+            {
                 return Err(Some(error.message));
             }
             _ => return Err(None),

@@ -26,16 +26,16 @@ use crate::turns::backups::{imported_directory, is_active};
 
 /// How long writing the manifest is retried. All data is stored by then, so even a denied request
 /// is retried: somebody may still replace or correct the credentials.
-pub(super) const MANIFEST_PATIENCE: SignedDuration = SignedDuration::from_mins(30);
+pub(super) const MANIFEST_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 /// How long removing the objects of failed attempts is retried. After that, retention finds them
 /// later.
-const CLEANING_PATIENCE: SignedDuration = SignedDuration::from_mins(10);
+const CLEANUP_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 /// How long the deletion of a `DynomiteBackup` waits for the bucket. It is limited so that the
 /// namespace can still be deleted.
-const DELETION_PATIENCE: SignedDuration = SignedDuration::from_mins(5);
+const DELETION_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 /// After this time, the status reports that a deletion is waiting for the bucket. Most deletions
 /// finish sooner.
-const DELETION_NOTICE: SignedDuration = SignedDuration::from_secs(15);
+const DELETION_NOTICE_DELAY: SignedDuration = SignedDuration::from_secs(15);
 
 /// Writes the manifest once all tokens are done, and updates the status.
 pub(crate) fn finish(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, step: &mut Step) {
@@ -87,8 +87,8 @@ pub(crate) fn finish(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, s
             let why = format!("unexpected answer from the node: {other:?}");
             fail(status, reason::UNEXPECTED_ANSWER, &why, now);
         }
-        TaskProgress::Failing(error, lasted) if lasted > MANIFEST_PATIENCE => {
-            let (minutes, why) = (MANIFEST_PATIENCE.as_mins(), error.message);
+        TaskProgress::Failing(error, lasted) if lasted > MANIFEST_TIMEOUT => {
+            let (minutes, why) = (MANIFEST_TIMEOUT.as_mins(), error.message);
             let message = format!("the manifest could not be written for {minutes} min: {why}");
             fail(status, reason::MANIFEST_UNWRITTEN, &message, now);
         }
@@ -166,7 +166,7 @@ pub(crate) fn clean(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, st
         status.cleaning = false;
         return;
     };
-    let late = view.now.duration_since(since) > CLEANING_PATIENCE;
+    let late = view.now.duration_since(since) > CLEANUP_TIMEOUT;
     let mut keep = Vec::new();
     // Of a failed backup, delete even the manifest: it may have been written although the reply was
     // lost.
@@ -223,12 +223,12 @@ pub(crate) fn deletion(view: &BackupView<'_>, backup: &DynomiteBackup, step: &mu
     if wanted && !status.directory.is_empty() && imported_directory(backup).is_none() {
         problem = remove(view, &status, Vec::new(), step).err();
     }
-    let late = view.now.duration_since(begun) > DELETION_PATIENCE;
+    let late = view.now.duration_since(begun) > DELETION_TIMEOUT;
     if problem.is_some() && !late {
         let message = format!(
-            "the backup is deleted, and waits up to {DELETION_PATIENCE:#} for its store to remove its objects"
+            "the backup is deleted, and waits up to {DELETION_TIMEOUT:#} for its store to remove its objects"
         );
-        if view.now.duration_since(begun) > DELETION_NOTICE && status.message != message {
+        if view.now.duration_since(begun) > DELETION_NOTICE_DELAY && status.message != message {
             let status = DynomiteBackupStatus { message, ..status };
             step.write_backup(backup, status, "its deletion waits for the store");
         }

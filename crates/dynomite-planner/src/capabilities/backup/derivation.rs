@@ -17,7 +17,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::derivation_base::Replay;
-use super::limits::STALL;
+use super::limits::STALL_TIMEOUT;
 use super::progress::{count, fail, set_phase, size};
 use super::snapshot::{self, again, wait};
 use super::{BackupView, scratch};
@@ -95,7 +95,7 @@ fn advance(
         scratch::end(pod, step);
         return Ok(());
     }
-    if retries::paused_until(token.not_before.as_ref(), now).is_some() {
+    if retries::backoff_until(token.not_before.as_ref(), now).is_some() {
         return Ok(());
     }
     let place = place(view.cluster, view.observed, &status.store)
@@ -167,7 +167,7 @@ fn replay(
     token: &mut BackupTokenStatus,
     step: &mut Step,
 ) {
-    let (now, pause) = (view.now, retries::pause(token.failures));
+    let (now, backoff) = (view.now, retries::backoff(token.failures));
     if let Some(report) = &scratch.report.snapshot
         && (&report.backup, report.attempt) == (&order.backup, order.attempt)
         && report.state == SnapshotState::Running
@@ -180,18 +180,18 @@ fn replay(
         TaskProgress::Done(TaskOutput::Answer(BucketAnswer::Replayed { entry })) => {
             match snapshot::checked_entry(token, entry) {
                 Ok(entry) => snapshot::done(token, entry),
-                Err(why) => again(token, reason::ENTRY_UNREADABLE, &why, pause, now),
+                Err(why) => again(token, reason::ENTRY_UNREADABLE, &why, backoff, now),
             }
         }
         TaskProgress::Done(other) => {
             let why = format!("unexpected answer from the scratch pod: {other:?}");
-            again(token, reason::UNEXPECTED_ANSWER, &why, pause, now);
+            again(token, reason::UNEXPECTED_ANSWER, &why, backoff, now);
         }
         // A replay keeps running after a request to the pod times out, so a missing reply is not a
         // failure.
         TaskProgress::Failing(error, _) if error.origin != FailureOrigin::NoAnswer => {
             if error.is_transient() || error.is_denial() {
-                again(token, &error.reason, &error.message, pause, now);
+                again(token, &error.reason, &error.message, backoff, now);
             } else {
                 token.phase = BackupTokenPhase::Failed;
                 wait(token, &error.reason, &error.message);
@@ -203,8 +203,11 @@ fn replay(
 
 fn limit_standstill(token: &mut BackupTokenStatus, now: Timestamp) {
     let moved = token.updated_at.as_ref().or(token.started_at.as_ref());
-    if moved.is_some_and(|at| now.duration_since(at.0) > STALL) {
-        let why = format!("the replay made no progress for {} min", STALL.as_mins());
+    if moved.is_some_and(|at| now.duration_since(at.0) > STALL_TIMEOUT) {
+        let why = format!(
+            "the replay made no progress for {} min",
+            STALL_TIMEOUT.as_mins()
+        );
         again(token, reason::NO_PROGRESS, &why, SignedDuration::ZERO, now);
     }
 }

@@ -14,7 +14,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::damaged_backups::known_damage;
-use super::limits::SHORT;
+use super::limits::SHORT_WAIT_TIMEOUT;
 use super::progress::{fail, postpone};
 use super::{BackupView, start};
 use crate::plan::Step;
@@ -23,9 +23,9 @@ use crate::reason;
 use crate::ring::backup_store::{NoPlace, named_or_first, source_prefix};
 
 /// How far a user's clock may be ahead of the operator's.
-const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(2);
+const CLOCK_SKEW_MARGIN: SignedDuration = SignedDuration::from_secs(2);
 /// How much longer than the upload interval the next upload of the archive may take to arrive.
-const UPLOAD: SignedDuration = SignedDuration::from_secs(40);
+const UPLOAD_MARGIN: SignedDuration = SignedDuration::from_secs(40);
 
 /// The content of `status.replay`. With it, a restarted operator requests the same replay.
 #[derive(Serialize, Deserialize)]
@@ -162,7 +162,7 @@ fn search<'a>(
         TaskProgress::Running => NoBase::Searching,
         TaskProgress::Failing(error, lasted) => match error.origin {
             FailureOrigin::Content => NoBase::Never(error.reason, error.message),
-            FailureOrigin::Refusal if !error.is_denial() || lasted > SHORT => {
+            FailureOrigin::Refusal if !error.is_denial() || lasted > SHORT_WAIT_TIMEOUT => {
                 never(reason::STORE_REFUSES, error.message)
             }
             _ => NoBase::Yet(reason::STORE_UNAVAILABLE, error.message),
@@ -191,6 +191,6 @@ fn is_due(
         .as_ref()
         .filter(|_| may_have_rested);
     let since = created.map_or(until, |it| it.0.max(until));
-    time.duration_since(view.now) <= CLOCK_SKEW
-        && view.now.duration_since(since) <= interval + UPLOAD
+    time.duration_since(view.now) <= CLOCK_SKEW_MARGIN
+        && view.now.duration_since(since) <= interval + UPLOAD_MARGIN
 }

@@ -19,7 +19,7 @@ use crate::turns::backups::{imported_directory, is_derived, is_taken, phase};
 
 /// How long a backup may make no progress before `BackupHealthy` reports it. Meanwhile its schedule
 /// starts no other backup.
-const STALLED: SignedDuration = SignedDuration::from_hours(1);
+const STALL_THRESHOLD: SignedDuration = SignedDuration::from_hours(1);
 
 /// `status.backup`; `None` where the spec has no stores.
 pub(crate) fn cluster_status(
@@ -79,7 +79,7 @@ fn last_progress(backup: &DynomiteBackup) -> Option<Timestamp> {
 fn stalled(observed: &Observed, now: Timestamp) -> Option<String> {
     let taken = in_order(observed).into_iter().filter(|b| is_taken(b));
     let mut still = taken.filter_map(|backup| Some((last_progress(backup)?, backup)));
-    let (since, backup) = still.find(|(since, _)| now.duration_since(*since) > STALLED)?;
+    let (since, backup) = still.find(|(since, _)| now.duration_since(*since) > STALL_THRESHOLD)?;
     let name = backup.metadata.name.as_deref().unwrap_or_default();
     let status = backup.status.as_ref();
     let of_tokens = status.into_iter().flat_map(|status| &status.tokens);

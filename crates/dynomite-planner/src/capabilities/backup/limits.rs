@@ -8,7 +8,7 @@ use dynomite_api::crd::{
 };
 use jiff::{SignedDuration, Timestamp};
 
-use super::completion::MANIFEST_PATIENCE;
+use super::completion::MANIFEST_TIMEOUT;
 use super::progress::fail;
 use super::{BackupView, Busy, snapshot};
 use crate::plan::bucket_tasks::Carrier;
@@ -19,9 +19,9 @@ use crate::turns::backups::{imported_directory, is_taken};
 
 /// How long a backup waits for a missing backup store, Secret or encryption key, and how long a
 /// blocked backup may delay a restore.
-pub(super) const SHORT: SignedDuration = SignedDuration::from_mins(5);
+pub(super) const SHORT_WAIT_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 /// How long a backup waits for anything else.
-const LONG: SignedDuration = SignedDuration::from_hours(1);
+const LONG_WAIT_TIMEOUT: SignedDuration = SignedDuration::from_hours(1);
 
 /// Reasons for waiting that only a change to the spec or to a Secret can fix.
 pub(super) const MISCONFIGURED: [&str; 6] = [
@@ -40,17 +40,17 @@ const BUSY: [&str; 4] = [
     reason::WARM_UP_FIRST,
 ];
 /// How long a node may go without reporting its snapshot before the next attempt begins.
-pub(super) const SILENCE: SignedDuration = SignedDuration::from_secs(60);
+pub(super) const SNAPSHOT_REPORT_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 /// How long a node may take to begin its snapshot. Then the next node is tried.
-pub(super) const BEGIN: SignedDuration = SignedDuration::from_mins(10);
+pub(super) const SNAPSHOT_START_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 /// How long a token waits for a node that can take its snapshot.
-pub(super) const NO_NODE: SignedDuration = SignedDuration::from_hours(1);
+pub(super) const NO_NODE_TIMEOUT: SignedDuration = SignedDuration::from_hours(1);
 /// How long a snapshot waits for warm-ups and restarts of nodes. Then it begins anyway, because
 /// they may be stuck.
-const YIELD: SignedDuration = SignedDuration::from_mins(30);
+const YIELD_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 /// How long a running snapshot may go without reading a byte. This is long because a large store
 /// takes long to save its file first.
-pub(super) const STALL: SignedDuration = SignedDuration::from_hours(1);
+pub(super) const STALL_TIMEOUT: SignedDuration = SignedDuration::from_hours(1);
 
 /// Records since when a backup is blocked, and fails the backup after its timeout.
 pub(crate) fn enforce(
@@ -112,32 +112,32 @@ fn limit(
     reason: &str,
 ) -> Option<SignedDuration> {
     if imported_directory(backup).is_some() || BUSY.contains(&reason) {
-        return Some(LONG);
+        return Some(LONG_WAIT_TIMEOUT);
     }
     if view.underway.restore_waits_with(reason::BACKUP_RUNS) && is_taken(backup) {
-        return Some(SHORT);
+        return Some(SHORT_WAIT_TIMEOUT);
     }
     if status.phase == Some(BackupPhase::Writing) {
         // While a node is trying to write the manifest, `finish` applies the timeout to the failed
         // writes instead. That way a restarted operator tries again before it fails the backup.
         let mut nodes = view.ring.nodes.iter();
         let is_tried = reason == reason::MANIFEST_WAITS && nodes.any(Node::answers);
-        return (!is_tried).then_some(MANIFEST_PATIENCE);
+        return (!is_tried).then_some(MANIFEST_TIMEOUT);
     }
     Some(if MISCONFIGURED.contains(&reason) {
-        SHORT
+        SHORT_WAIT_TIMEOUT
     } else {
-        LONG
+        LONG_WAIT_TIMEOUT
     })
 }
 
-/// The reason and message of other work that a token's snapshot waits for, for at most [`YIELD`].
+/// The reason and message of other work that a token's snapshot waits for, for at most [`YIELD_TIMEOUT`].
 pub(super) fn yields_to(
     view: &BackupView<'_>,
     token: Token,
     since: Timestamp,
 ) -> Option<(&'static str, String)> {
-    if view.now.duration_since(since) > YIELD {
+    if view.now.duration_since(since) > YIELD_TIMEOUT {
         return None;
     }
     if view.moving {
@@ -172,7 +172,7 @@ pub(super) fn assign(
         if token.phase != BackupTokenPhase::Waiting {
             continue;
         }
-        if let Some(at) = retries::paused_until(token.not_before.as_ref(), view.now) {
+        if let Some(at) = retries::backoff_until(token.not_before.as_ref(), view.now) {
             step.wake(at);
             continue;
         }

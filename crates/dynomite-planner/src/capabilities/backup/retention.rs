@@ -35,7 +35,7 @@ use crate::turns::backups::{imported_directory, is_active, is_derived};
 const FAILED: usize = 3;
 
 /// How long retention is retried after a backup. It runs again after the next backup.
-const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
+const RETENTION_TIMEOUT: SignedDuration = SignedDuration::from_hours(1);
 
 /// The newest completed backup of each store, if retention has not run for it. `backups` is sorted
 /// oldest first.
@@ -145,7 +145,7 @@ fn advance(
         }
         _ => {}
     }
-    if !status.retention_done && view.now.duration_since(since) > PATIENCE {
+    if !status.retention_done && view.now.duration_since(since) > RETENTION_TIMEOUT {
         status.retention_done = true;
         let why = "the store could not be read, or a restore ran, for an hour";
         notice = notice.or(policy.map(|_| unfinished(why)));

@@ -10,7 +10,9 @@ use dynomite_snapshot::manifest::Snapshot;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::limits::{BEGIN, NO_NODE, SILENCE, STALL, yields_to};
+use super::limits::{
+    NO_NODE_TIMEOUT, SNAPSHOT_REPORT_TIMEOUT, SNAPSHOT_START_TIMEOUT, STALL_TIMEOUT, yields_to,
+};
 use super::{BackupView, in_order};
 use crate::helpers::quantity;
 use crate::observed::Observed;
@@ -23,7 +25,7 @@ use crate::spec::Cluster;
 use crate::turns::backups::is_active;
 
 /// How often progress is written to the status. Each update costs a write to the API server.
-const PROGRESS_PAUSE: SignedDuration = SignedDuration::from_secs(5);
+const PROGRESS_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
 
 /// The status of a token before its first attempt.
 pub(super) fn waiting(token: Token) -> BackupTokenStatus {
@@ -103,7 +105,7 @@ pub(super) fn follow(
 }
 
 fn heard(token: &mut BackupTokenStatus, report: &SnapshotReport, begun: bool, now: Timestamp) {
-    let pause = retries::pause(token.failures);
+    let pause = retries::backoff(token.failures);
     // If the bucket denies access after it has accepted data, retry. The credentials may have been
     // rotated during the backup, and the operator reads the new Secret some seconds later.
     let begun = begun || report.stored_bytes > 0;
@@ -112,8 +114,11 @@ fn heard(token: &mut BackupTokenStatus, report: &SnapshotReport, begun: bool, no
             wait(token, "", "");
             progress(token, report, now);
             let moved = token.updated_at.as_ref().or(token.started_at.as_ref());
-            if moved.is_some_and(|at| now.duration_since(at.0) > STALL) {
-                let message = format!("the snapshot made no progress for {} min", STALL.as_mins());
+            if moved.is_some_and(|at| now.duration_since(at.0) > STALL_TIMEOUT) {
+                let message = format!(
+                    "the snapshot made no progress for {} min",
+                    STALL_TIMEOUT.as_mins()
+                );
                 again(
                     token,
                     reason::NO_PROGRESS,
@@ -129,9 +134,9 @@ fn heard(token: &mut BackupTokenStatus, report: &SnapshotReport, begun: bool, no
             // Retry sooner for missing credentials: a sidecar of an older release notices a changed
             // Secret only in a new attempt.
             let limit = if reason == "CredentialsMissing" {
-                SILENCE
+                SNAPSHOT_REPORT_TIMEOUT
             } else {
-                BEGIN
+                SNAPSHOT_START_TIMEOUT
             };
             if now.duration_since(asked) > limit {
                 again(token, reason, message, SignedDuration::ZERO, now);
@@ -194,14 +199,14 @@ fn rate(bytes: u64, took: SignedDuration) -> Option<u64> {
     Some(bytes.saturating_mul(1000) / millis)
 }
 
-/// Records the node's progress, at most once per [`PROGRESS_PAUSE`].
+/// Records the node's progress, at most once per [`PROGRESS_INTERVAL`].
 pub(super) fn progress(token: &mut BackupTokenStatus, report: &SnapshotReport, now: Timestamp) {
     let (before, at) = match &token.updated_at {
         Some(at) => (token.bytes, at.0),
         None => (0, report.started_at),
     };
     let since = now.duration_since(at);
-    if token.updated_at.is_some() && since < PROGRESS_PAUSE || report.bytes == token.bytes {
+    if token.updated_at.is_some() && since < PROGRESS_INTERVAL || report.bytes == token.bytes {
         return;
     }
     token.bytes_per_second = rate(report.bytes.saturating_sub(before), since);
@@ -212,7 +217,7 @@ pub(super) fn progress(token: &mut BackupTokenStatus, report: &SnapshotReport, n
 
 fn unheard(node: &Node<'_>, token: &mut BackupTokenStatus, now: Timestamp) {
     let since = wait_start(&mut token.unheard_since, now);
-    if now.duration_since(since) > SILENCE {
+    if now.duration_since(since) > SNAPSHOT_REPORT_TIMEOUT {
         let why = match &node.report {
             Err(why) => why.clone(),
             Ok(_) => "it does not report the snapshot".to_owned(),
@@ -234,7 +239,7 @@ pub(super) fn again(
     token: &mut BackupTokenStatus,
     reason: &str,
     message: &str,
-    pause: SignedDuration,
+    backoff: SignedDuration,
     now: Timestamp,
 ) {
     wait(token, reason, message);
@@ -249,7 +254,7 @@ pub(super) fn again(
     token.attempt = token.attempt.saturating_add(1);
     (token.bytes, token.stored_bytes) = (0, 0);
     (token.bytes_per_second, token.updated_at, token.started_at) = (None, None, None);
-    token.not_before = now.checked_add(pause).ok().map(Time);
+    token.not_before = now.checked_add(backoff).ok().map(Time);
 }
 
 /// Chooses the node for the snapshot. Returns whether a node was found.
@@ -303,7 +308,7 @@ pub(super) fn choose(view: &BackupView<'_>, token: &mut BackupTokenStatus) -> bo
             names.join(", ")
         );
         wait(token, reason::NO_NODE, &message);
-        if view.now.duration_since(since) > NO_NODE {
+        if view.now.duration_since(since) > NO_NODE_TIMEOUT {
             token.phase = BackupTokenPhase::Failed;
         }
         return false;

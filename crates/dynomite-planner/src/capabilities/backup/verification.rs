@@ -23,7 +23,7 @@ use dynomite_snapshot::task::{BucketTask, FailureOrigin, TaskOutput};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::limits::{MISCONFIGURED, SHORT, shortens_limit};
+use super::limits::{MISCONFIGURED, SHORT_WAIT_TIMEOUT, shortens_limit};
 use super::snapshot::order_limit;
 use super::{BackupView, scratch, status_of};
 use crate::plan::bucket_tasks::{TaskProgress, order, read_manifest};
@@ -34,9 +34,9 @@ use crate::spec::Cluster;
 use crate::turns::backups;
 
 /// How long the scratch pod may be missing, or the bucket may fail.
-const MISSING: SignedDuration = SignedDuration::from_mins(30);
+const UNAVAILABLE_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 /// How long loading one token may take. This is enough for several hundred gigabytes.
-const LOADING: SignedDuration = SignedDuration::from_hours(8);
+const TOKEN_LOAD_TIMEOUT: SignedDuration = SignedDuration::from_hours(8);
 
 /// The reason and message of a failed verification.
 struct Rejection(String, String);
@@ -216,8 +216,8 @@ fn advance_one(
         }
     };
     verification.missing_since = None;
-    if view.now.duration_since(verification.updated_at.0) > LOADING {
-        let hours = LOADING.as_hours();
+    if view.now.duration_since(verification.updated_at.0) > TOKEN_LOAD_TIMEOUT {
+        let hours = TOKEN_LOAD_TIMEOUT.as_hours();
         let message = format!(
             "a token was not loaded within {hours} h: {}",
             verification.message
@@ -260,7 +260,7 @@ fn advance_one(
             waits(verification, "", String::new());
             return Ok(());
         }
-        // A load keeps running after a request to the pod times out. Only `LOADING` limits it.
+        // A load keeps running after a request to the pod times out. Only `TOKEN_LOAD_TIMEOUT` limits it.
         TaskProgress::Failing(error, lasted) if error.origin == FailureOrigin::NoAnswer => {
             *lasted = SignedDuration::ZERO;
         }
@@ -288,7 +288,7 @@ fn wait_or_fail(
     match progress {
         TaskProgress::Running => waits(verification, activity, String::new()),
         TaskProgress::Failing(error, lasted) => {
-            let limit = patience(&error.reason);
+            let limit = timeout_for(&error.reason);
             let message = format!("{object}: {}", error.message);
             if lasted > limit {
                 let message = format!("gave up after {} min: {message}", limit.as_mins());
@@ -311,11 +311,11 @@ fn wait_or_fail(
     Ok(())
 }
 
-fn patience(reason: &str) -> SignedDuration {
+fn timeout_for(reason: &str) -> SignedDuration {
     if MISCONFIGURED.contains(&reason) {
-        SHORT
+        SHORT_WAIT_TIMEOUT
     } else {
-        MISSING
+        UNAVAILABLE_TIMEOUT
     }
 }
 
@@ -341,7 +341,7 @@ fn waits(verification: &mut BackupVerification, reason: &str, message: String) {
 /// Records that loading cannot begin, and fails after the time limit.
 fn missing(verification: &mut BackupVerification, now: Timestamp) -> Result<(), Rejection> {
     let since = wait_start(&mut verification.missing_since, now);
-    let limit = patience(&verification.reason);
+    let limit = timeout_for(&verification.reason);
     if now.duration_since(since) <= limit {
         return Ok(());
     }

@@ -29,14 +29,14 @@ use crate::spec::Cluster;
 use crate::turns::Underway;
 
 /// How long the replicas of a token must run without a restart before they are compared.
-const CALM: SignedDuration = SignedDuration::from_secs(60);
+const SETTLE_DELAY: SignedDuration = SignedDuration::from_secs(60);
 
 /// The backoff before an interrupted comparison is retried.
-pub(super) const AGAIN: SignedDuration = SignedDuration::from_mins(5);
+pub(super) const INTERRUPTED_ROUND_BACKOFF: SignedDuration = SignedDuration::from_mins(5);
 
 /// The first backoff before a failed comparison is retried, when a renewal or removal waits for it.
 /// It triples with each failed attempt.
-const SOON: SignedDuration = SignedDuration::from_secs(3);
+const URGENT_ROUND_BACKOFF: SignedDuration = SignedDuration::from_secs(3);
 
 /// Reasons for which a round ends early because the ring is changing. They do not count as
 /// failures: the round is retried, and other steps report the cause.
@@ -196,7 +196,7 @@ impl Replicas<'_, '_> {
         if self.gaps.is_some() {
             return self.due_before_renewal(interval);
         }
-        let calm = interval.min(CALM);
+        let calm = interval.min(SETTLE_DELAY);
         let settled = after(self.settled(), calm);
         let Some(last) = self.last() else {
             return settled;
@@ -204,7 +204,7 @@ impl Replicas<'_, '_> {
         let ended = last.finished_at.unwrap_or(last.started_at);
         let found = &last.found;
         let pause = if last.broken.is_some() {
-            interval.min(AGAIN)
+            interval.min(INTERRUPTED_ROUND_BACKOFF)
         } else if found.more || (found.left > 0 && found.repaired > 0) {
             calm
         } else {
@@ -240,16 +240,17 @@ impl Replicas<'_, '_> {
             SignedDuration::ZERO
         } else {
             let failed = comparisons::attempt(Some(last)) - 1;
-            SOON.saturating_mul(3_i32.saturating_pow(failed))
-                .min(AGAIN)
+            URGENT_ROUND_BACKOFF
+                .saturating_mul(3_i32.saturating_pow(failed))
+                .min(INTERRUPTED_ROUND_BACKOFF)
                 .min(interval)
         };
         after(last.finished_at.unwrap_or(last.started_at), pause)
     }
 }
 
-pub(super) fn after(at: Timestamp, pause: SignedDuration) -> Timestamp {
-    at.checked_add(pause).unwrap_or(Timestamp::MAX)
+pub(super) fn after(at: Timestamp, delay: SignedDuration) -> Timestamp {
+    at.checked_add(delay).unwrap_or(Timestamp::MAX)
 }
 
 /// The instruction to compare keys for a node's desired document, if the node takes part in the

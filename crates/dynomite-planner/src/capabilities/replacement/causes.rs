@@ -18,10 +18,10 @@ use crate::wait::Wait;
 /// How old a pod must be before its Kubernetes node counts as deleted when it is not listed,
 /// because the watches of pods and nodes may lag. Also how long a terminating pod may outlast its
 /// grace period.
-pub(super) const HOST_GRACE: SignedDuration = SignedDuration::from_secs(60);
+pub(super) const HOST_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(60);
 
 /// How long a node may be unreachable before an administrator is asked.
-pub(super) const SILENCE: SignedDuration = SignedDuration::from_mins(5);
+pub(super) const UNREACHABLE_THRESHOLD: SignedDuration = SignedDuration::from_mins(5);
 
 /// The Kubernetes node that a pod ran on, if that node is deleted or out of service and the pod is
 /// unreachable.
@@ -34,7 +34,7 @@ pub(super) fn lost_host(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
     }
     let age = age(pod, pass.now).unwrap_or_default();
     let unheard = node.report.is_err() && !node.pod_ready();
-    (unheard && age >= HOST_GRACE).then(|| host.clone())
+    (unheard && age >= HOST_GRACE_PERIOD).then(|| host.clone())
 }
 
 fn age(pod: &Pod, now: Timestamp) -> Option<SignedDuration> {
@@ -51,7 +51,8 @@ fn claim_is_gone(pass: &Pass<'_>, node: &Node<'_>, pod: &Pod) -> bool {
     if let Some(claim) = node.claim {
         return claim.metadata.deletion_timestamp.is_some();
     }
-    pod_status::host(pod).is_none() && age(pod, pass.now).is_some_and(|age| age >= HOST_GRACE)
+    pod_status::host(pod).is_none()
+        && age(pod, pass.now).is_some_and(|age| age >= HOST_GRACE_PERIOD)
 }
 
 pub(super) fn cause(pass: &Pass<'_>, node: &Node<'_>) -> Option<Cause> {
@@ -91,7 +92,7 @@ pub(super) fn ask_about_silence(pass: &Pass<'_>, node: &Node<'_>, step: &mut Ste
     let (Some(host), Some(since)) = (host, not_ready_since(pod)) else {
         return;
     };
-    match since.checked_add(SILENCE) {
+    match since.checked_add(UNREACHABLE_THRESHOLD) {
         Ok(at) if at <= pass.now => step.wait(Wait::Silent {
             node: node.name.clone(),
             host,
@@ -110,7 +111,8 @@ pub(super) fn ask_about_silence(pass: &Pass<'_>, node: &Node<'_>, step: &mut Ste
 pub(super) fn replica_may_return(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     let stays_silent = |peer: &Node<'_>| {
         let since = peer.pod.and_then(not_ready_since);
-        peer.report.is_err() && since.is_some_and(|since| pass.now.duration_since(since) >= SILENCE)
+        peer.report.is_err()
+            && since.is_some_and(|since| pass.now.duration_since(since) >= UNREACHABLE_THRESHOLD)
     };
     let is_lost = |peer: &Node<'_>| match cause(pass, peer) {
         Some(Cause::HostGone { .. }) => !pass.cluster.has_volumes(),

@@ -16,11 +16,11 @@ use crate::wait::Notice;
 use crate::{reason, safety};
 
 /// The kubelet's first backoff before a restart, in seconds. It doubles with each restart.
-const BACKOFF_FIRST: i64 = 10;
+const FIRST_BACKOFF_SECONDS: i64 = 10;
 /// The kubelet's longest backoff, in seconds.
-const BACKOFF_MAX: i64 = 300;
+const MAX_BACKOFF_SECONDS: i64 = 300;
 /// Extra time for a busy kubelet, in seconds.
-const MARGIN: i64 = 60;
+const KUBELET_MARGIN_SECONDS: i64 = 60;
 
 /// Deletes at most one pod with a dead container in each pass. The pod's volume is kept.
 pub(crate) fn revive(pass: &Pass<'_>) -> Step {
@@ -80,7 +80,8 @@ fn dead_container(node: &Node<'_>) -> Option<(&'static str, Timestamp)> {
 
 fn overdue_at(container: &ContainerStatus) -> Option<Timestamp> {
     let ended = container.state.as_ref()?.terminated.as_ref()?;
-    let backoff = (BACKOFF_FIRST << container.restart_count.clamp(0, 8)).min(BACKOFF_MAX);
-    let pause = SignedDuration::from_secs(backoff + MARGIN);
-    ended.finished_at.as_ref()?.0.checked_add(pause).ok()
+    let backoff =
+        (FIRST_BACKOFF_SECONDS << container.restart_count.clamp(0, 8)).min(MAX_BACKOFF_SECONDS);
+    let delay = SignedDuration::from_secs(backoff + KUBELET_MARGIN_SECONDS);
+    ended.finished_at.as_ref()?.0.checked_add(delay).ok()
 }

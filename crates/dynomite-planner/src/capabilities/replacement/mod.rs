@@ -28,7 +28,7 @@ use crate::ring::Node;
 use crate::safety::{self, Cause};
 use crate::spec::ObjectKind;
 use crate::wait::{LeaveRefusal, Notice, Wait};
-use causes::{HOST_GRACE, ask_about_silence, cause, command, lost_host, replica_may_return};
+use causes::{HOST_GRACE_PERIOD, ask_about_silence, cause, command, lost_host, replica_may_return};
 
 impl Cause {
     fn words(&self) -> String {
@@ -161,7 +161,7 @@ fn hangs(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     let metadata = node.pod.map(|pod| &pod.metadata);
     // `deletionTimestamp` is the end of the grace period.
     let until = metadata.and_then(|metadata| metadata.deletion_timestamp.as_ref());
-    let late = |until: &Time| pass.now.duration_since(until.0) >= HOST_GRACE;
+    let late = |until: &Time| pass.now.duration_since(until.0) >= HOST_GRACE_PERIOD;
     node.report.is_err() && until.is_some_and(late)
 }
 
@@ -196,7 +196,7 @@ fn act(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause, step: &mut Step) -> bool
 mod tests {
     use jiff::SignedDuration;
 
-    use super::causes::SILENCE;
+    use super::causes::UNREACHABLE_THRESHOLD;
     use super::*;
     use crate::fake_cluster::{FakeCluster, resource, targets};
     use crate::observed::{KubernetesNode, Seen, VolumeFacts};
@@ -414,7 +414,7 @@ mod tests {
                 }
             }
             assert_eq!(offers_force(&world), racks == 1, "a replica may return");
-            world.now += SILENCE;
+            world.now += UNREACHABLE_THRESHOLD;
             assert!(replaced(&world).is_empty());
             let waits = world.waits();
             let stalled = waits.iter().find(|wait| wait.reason() == "OnlyCopy");
@@ -511,7 +511,7 @@ mod tests {
         silence(&mut world, "ring-a-0");
         assert!(!world.reasons().contains(&"NodeSilent"));
         let at = world.plan().wake_at.expect("it looks again");
-        assert_eq!(at, world.now + SILENCE);
+        assert_eq!(at, world.now + UNREACHABLE_THRESHOLD);
         world.now = at;
         let silent = |wait: &Wait| wait.reason() == "NodeSilent" && wait.stalls();
         assert!(world.waits().iter().any(silent), "{:?}", world.reasons());
@@ -525,7 +525,7 @@ mod tests {
             spec.consistency = dynomite_api::crd::ConsistencySpec::default();
         });
         silence(&mut world, "ring-c-0");
-        world.now += SILENCE;
+        world.now += UNREACHABLE_THRESHOLD;
         let waits = world.waits();
         let silent = waits.iter().find(|wait| wait.reason() == "NodeSilent");
         let message = silent.expect("it is told").message();

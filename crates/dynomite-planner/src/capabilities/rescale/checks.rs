@@ -25,7 +25,7 @@ use crate::{objects, reason};
 
 /// How long the result of a dry run of the new pods stays valid. Other pods use and free resources
 /// meanwhile.
-const TRIAL_HOLDS: SignedDuration = SignedDuration::from_secs(30);
+const DRY_RUN_TTL: SignedDuration = SignedDuration::from_secs(30);
 const BY_BACKUP: &str = "stop the writes, take a backup, and start a ring of the new size from it";
 
 /// Whether the rescale to `goal` may begin. If not, the step reports why.
@@ -240,7 +240,7 @@ fn lack_of_room(
         .as_ref()
         .filter(|it| it.tried == digest(&growth));
     let refused = last.and_then(|it| it.obstacle.clone()).map(refuse);
-    let expiry = last.and_then(|it| it.at.checked_add(TRIAL_HOLDS).ok());
+    let expiry = last.and_then(|it| it.at.checked_add(DRY_RUN_TTL).ok());
     if let Some(expiry) = expiry.filter(|it| *it > pass.now) {
         step.wake(expiry);
         return refused;

@@ -56,7 +56,7 @@ fn swept_term(ring: &Ring<'_>, map: &RingMap, id: Token) -> Result<Term, Notice>
 
 pub(super) fn begin(pass: &Pass<'_>, record: &mut Record, owners: Owners) -> Decided {
     let setback = record.setback.as_ref();
-    if let Some(notice) = setback.and_then(|it| it.pause(pass.cluster, pass.now)) {
+    if let Some(notice) = setback.and_then(|it| it.backoff(pass.cluster, pass.now)) {
         // If the store image is being changed, report that instead of the backoff: mixed store
         // versions may be why the move failed.
         no_store_roll(pass)?;

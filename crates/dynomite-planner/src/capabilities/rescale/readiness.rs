@@ -20,7 +20,7 @@ use crate::turns::maintenance;
 use crate::wait::{Notice, Wait};
 
 /// How long comparisons may delay a move. In a large ring, some comparison is always due.
-const COMPARISON_TURN: SignedDuration = SignedDuration::from_mins(10);
+const COMPARISON_WAIT_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
 pub(super) fn until(condition: &str) -> Notice {
     Notice::waits(
@@ -173,7 +173,7 @@ pub(super) fn has_turn(pass: &Pass<'_>, record: &Record) -> Result<(), Notice> {
     if pass.is_resizing() || waits.any(|it| matches!(it.wait, Wait::RevisionPending { .. })) {
         return Err(until("the pods are up to date"));
     }
-    let is_recent = |at| pass.now.duration_since(at).abs() < COMPARISON_TURN;
+    let is_recent = |at| pass.now.duration_since(at).abs() < COMPARISON_WAIT_TIMEOUT;
     if pass.compared.is_running() && record.swept_at.is_some_and(is_recent) {
         return Err(until("the comparison of replicas has ended"));
     }

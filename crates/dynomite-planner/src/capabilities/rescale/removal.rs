@@ -23,7 +23,7 @@ use crate::wait::Notice;
 
 /// How long other datacenters get to learn the new tokens: twice the longest interval at which
 /// their operators poll this ring's description.
-const REMOTE_NOTICE: SignedDuration = SignedDuration::from_mins(2);
+const REMOTE_GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(2);
 
 /// Whether the surplus groups can be removed: they own no range, and they have either deleted their
 /// moved keys or have a node down and so cannot.
@@ -71,7 +71,7 @@ fn remotes_know(pass: &Pass<'_>, record: &Record) -> Result<(), Notice> {
     // seeds for this ring too. An administrator must then update them.
     let all_ask = remotes.iter().all(|it| it.describe.is_some());
     match record.swept_at.filter(|_| all_ask) {
-        Some(at) if pass.now.duration_since(at) >= REMOTE_NOTICE => Ok(()),
+        Some(at) if pass.now.duration_since(at) >= REMOTE_GRACE_PERIOD => Ok(()),
         Some(_) => Err(until(
             "the other datacenters have had two minutes to read the new tokens",
         )),

@@ -201,8 +201,8 @@ fn wait_or_fail(
     why: &str,
 ) {
     let limit = match reason {
-        reason::RING_MOVING => limits::NODES,
-        _ => limits::MISSING,
+        reason::RING_MOVING => limits::NODE_RETURN_TIMEOUT,
+        _ => limits::UNAVAILABLE_TIMEOUT,
     };
     let limit = limits::for_ring(view, limit);
     if limits::has_passed(&mut status.waiting_since, limit, view.now) {

@@ -49,7 +49,12 @@ pub(super) fn synchronize(
     if goes_well {
         status.waiting_since = None;
     }
-    let late = !goes_well && limits::has_passed(&mut status.waiting_since, limits::NODES, view.now);
+    let late = !goes_well
+        && limits::has_passed(
+            &mut status.waiting_since,
+            limits::NODE_RETURN_TIMEOUT,
+            view.now,
+        );
     if late && !behind.is_empty() && end_late(view, restore, status, &behind.join("; ")) {
         return;
     }

@@ -15,7 +15,7 @@ use crate::ring::Node;
 
 /// How long the nodes may take to stop all activity. It applies once before the load, and again
 /// before the commit.
-pub(super) const HOLD_PATIENCE: SignedDuration = SignedDuration::from_mins(3);
+pub(super) const HOLD_TIMEOUT: SignedDuration = SignedDuration::from_mins(3);
 
 /// Waits until no node serves or changes data. Then records every node's proof, by which its old
 /// data is recognised later.
@@ -61,7 +61,7 @@ pub(super) fn hold(
         "waits until these nodes are idle: {}",
         in_words(&active_nodes)
     );
-    if view.now.duration_since(since) > HOLD_PATIENCE {
+    if view.now.duration_since(since) > HOLD_TIMEOUT {
         let message = format!(
             "these nodes did not become idle: {}; the ring continues with its old data. Bring them back, and \
              create another DynomiteRestore. If a machine is gone for good, delete its pods with \

@@ -15,29 +15,29 @@ use crate::plan::wait_start;
 use crate::reason;
 
 /// How long a restore waits for a missing Secret or key, or for a reply from the bucket or a node.
-pub(super) const MISSING: SignedDuration = SignedDuration::from_mins(5);
+pub(super) const UNAVAILABLE_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 /// How long a download may make no progress.
-const DOWNLOAD: SignedDuration = SignedDuration::from_mins(10);
+const DOWNLOAD_STALL_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 /// How long nodes may take to come back.
-pub(super) const NODES: SignedDuration = SignedDuration::from_mins(30);
+pub(super) const NODE_RETURN_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 /// How long a store may save or load without visible progress. This is long because the store also
 /// rewrites its files meanwhile.
-const STORE: SignedDuration = SignedDuration::from_hours(1);
+const STORE_STALL_TIMEOUT: SignedDuration = SignedDuration::from_hours(1);
 /// How long a new ring waits for anything: its machines and volumes may not exist yet.
-const NEW_RING: SignedDuration = SignedDuration::from_hours(1);
+const NEW_RING_TIMEOUT: SignedDuration = SignedDuration::from_hours(1);
 /// Progress is written to the status in this many steps, because each update costs a write to the
 /// API server.
 const PROGRESS_STEPS: u128 = 20;
 /// How often progress is written to the status if it has not reached the next step.
-const PROGRESS_PAUSE: SignedDuration = SignedDuration::from_mins(1);
+const PROGRESS_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 /// The reasons of a restore that waits for an administrator's decision.
 const NEEDS_PERSON: [&str; 2] = [reason::DATA_LOST, reason::NO_WAY_BACK];
 /// How long rejected credentials are retried, because they may be in the middle of a rotation.
-pub(super) const DENIED: SignedDuration = SignedDuration::from_mins(2);
+pub(super) const ACCESS_DENIED_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 
 /// `limit`, or the longer limit of a ring that has never served.
 pub(super) fn for_ring(view: &RestoreView<'_>, limit: SignedDuration) -> SignedDuration {
-    view.ring.served_since.map_or(NEW_RING, |_| limit)
+    view.ring.served_since.map_or(NEW_RING_TIMEOUT, |_| limit)
 }
 
 /// Starts the timer unless it is running, and returns whether the limit has passed.
@@ -59,7 +59,8 @@ pub(super) fn progress(
         |bytes: u64| (u128::from(bytes) * PROGRESS_STEPS).checked_div(report.bytes_total?.into());
     let is_due = is_first
         || fell_back
-        || token.bytes != report.bytes && has_passed(&mut token.waiting_since, PROGRESS_PAUSE, now);
+        || token.bytes != report.bytes
+            && has_passed(&mut token.waiting_since, PROGRESS_INTERVAL, now);
     if is_due || step(token.bytes) != step(report.bytes) || token.bytes_total != report.bytes_total
     {
         token.bytes = report.bytes;
@@ -72,9 +73,9 @@ pub(super) fn progress(
 /// The message for a token that has made no progress for too long.
 pub(super) fn stalled(token: &mut RestoreTokenStatus, now: Timestamp) -> Option<String> {
     let limit = match token.state() {
-        TokenState::Downloading => DOWNLOAD,
-        TokenState::Saving | TokenState::Loading => STORE,
-        _ => MISSING,
+        TokenState::Downloading => DOWNLOAD_STALL_TIMEOUT,
+        TokenState::Saving | TokenState::Loading => STORE_STALL_TIMEOUT,
+        _ => UNAVAILABLE_TIMEOUT,
     };
     has_passed(&mut token.waiting_since, limit, now).then(|| {
         format!(
@@ -93,7 +94,7 @@ pub(super) fn is_overdue(status: &DynomiteRestoreStatus, now: Timestamp) -> bool
         Some(RestorePhase::Leveling | RestorePhase::RollingBack)
     );
     let since = status.waiting_since.as_ref();
-    cannot_fail && since.is_some_and(|since| now.duration_since(since.0) > NODES)
+    cannot_fail && since.is_some_and(|since| now.duration_since(since.0) > NODE_RETURN_TIMEOUT)
 }
 
 /// Advice on what to do about the nodes that an overdue restore waits for.

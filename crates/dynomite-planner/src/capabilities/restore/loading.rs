@@ -6,7 +6,7 @@ use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, Re
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::hold::{HOLD_PATIENCE, active_nodes, in_words};
+use super::hold::{HOLD_TIMEOUT, active_nodes, in_words};
 use super::limits::{self, progress};
 use super::node_data::{Data, data, record_as_old};
 use super::rollback::reverts;
@@ -24,7 +24,7 @@ use crate::turns::restore_mark::uid;
 const LOAD_FAILURES: u32 = 3;
 
 /// How long the node that loads may be unreachable, or have no running store.
-const SILENCE: SignedDuration = SignedDuration::from_mins(2);
+const LOADER_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 
 /// One node of each token loads. The restore commits when all tokens are loaded.
 pub(super) fn load(
@@ -76,20 +76,20 @@ pub(super) fn load(
         (reason::NOT_AT_REST, in_words(&active_nodes))
     };
     let since = wait_start(&mut status.loaded_at, view.now);
-    if view.now.duration_since(since) > HOLD_PATIENCE {
+    if view.now.duration_since(since) > HOLD_TIMEOUT {
         return roll_back_or_wait(view, status, (reason, &missing), &active_nodes);
     }
     let message = format!("waits for {missing}");
     status.set_phase(RestorePhase::Loading, reason, &message, view.now);
 }
 
-/// Waits for a node that cannot begin its load. Returns an error after [`SILENCE`].
+/// Waits for a node that cannot begin its load. Returns an error after [`LOADER_TIMEOUT`].
 fn wait_for_loader(
     token: &mut RestoreTokenStatus,
     why: String,
     now: Timestamp,
 ) -> Result<(), String> {
-    let limit = now.checked_add(SILENCE).unwrap_or(Timestamp::MAX);
+    let limit = now.checked_add(LOADER_TIMEOUT).unwrap_or(Timestamp::MAX);
     let limit = token.not_before.get_or_insert(Time(limit)).0;
     token.message = why;
     if limit > now {
@@ -174,7 +174,7 @@ fn loading(
             // at once, because its clients are locked out meanwhile.
             let due = token
                 .not_before
-                .get_or_insert(retries::end_of_pause(token.failures, view.now));
+                .get_or_insert(retries::end_of_backoff(token.failures, view.now));
             if view.ring.served_since.is_some() || due.0 <= view.now {
                 (token.failures, token.attempt) = (token.failures + 1, token.attempt + 1);
                 token.not_before = None;
@@ -231,7 +231,7 @@ fn roll_back_or_wait(
     let lost: Vec<String> = lost.map(|token| token.token.to_string()).collect();
     // If every node is reachable, waiting cannot bring the old data back. So roll back after the
     // timeout anyway.
-    let limit = limits::for_ring(view, limits::NODES);
+    let limit = limits::for_ring(view, limits::NODE_RETURN_TIMEOUT);
     if lost.is_empty()
         || active_nodes.is_empty() && limits::has_passed(&mut status.loaded_at, limit, view.now)
     {

@@ -96,7 +96,11 @@ pub(super) fn roll_back(
         return status.end(RestorePhase::RolledBack, reason, &message, view.now);
     }
     let mut message = format!("{why}; rolling back: {}", open.join(", "));
-    if limits::has_passed(&mut status.waiting_since, limits::NODES, view.now) {
+    if limits::has_passed(
+        &mut status.waiting_since,
+        limits::NODE_RETURN_TIMEOUT,
+        view.now,
+    ) {
         message = format!("{message}. {}", limits::remedy(view));
     }
     status.message = message;

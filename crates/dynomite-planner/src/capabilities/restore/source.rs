@@ -15,7 +15,7 @@ use jiff::Timestamp;
 
 use super::bootstrap::take_hash_tag;
 use super::checks::named;
-use super::limits::DENIED;
+use super::limits::ACCESS_DENIED_TIMEOUT;
 use super::scope::target_ring;
 use super::{RestoreView, derived_backup, files};
 use crate::capabilities::backup::damaged_backups::known_damage;
@@ -253,7 +253,7 @@ pub(super) fn run<'a>(
         TaskProgress::Running => Err(NoSource::Pending(String::new())),
         TaskProgress::Failing(error, lasted) => Err(match error.origin {
             FailureOrigin::Content => NoSource::Never(error.reason, error.message),
-            FailureOrigin::Refusal if !error.is_denial() || lasted >= DENIED => {
+            FailureOrigin::Refusal if !error.is_denial() || lasted >= ACCESS_DENIED_TIMEOUT => {
                 NoSource::never(reason::STORE_REFUSES, error.message)
             }
             _ => NoSource::Pending(error.message),

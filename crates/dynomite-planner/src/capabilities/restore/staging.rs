@@ -24,7 +24,7 @@ pub(super) fn stage(
     let id = uid(restore).to_owned();
     let mut reason = "";
     for token in &mut status.tokens {
-        if retries::paused_until(token.not_before.as_ref(), view.now).is_some() {
+        if retries::backoff_until(token.not_before.as_ref(), view.now).is_some() {
             continue;
         }
         token.not_before = None;
@@ -53,7 +53,7 @@ pub(super) fn stage(
             Loader::New => token.waiting_since = None,
             Loader::None => {
                 reason = reason::NO_NODE;
-                let limit = limits::for_ring(view, limits::NODES);
+                let limit = limits::for_ring(view, limits::NODE_RETURN_TIMEOUT);
                 if limits::has_passed(&mut token.waiting_since, limit, view.now) {
                     let message = format!(
                         "gave up after {} min: token {} {}. Bring these nodes back, \
@@ -283,7 +283,10 @@ fn again(token: &mut RestoreTokenStatus, reason: &str, message: &str, now: Times
     // Clear the pod UID, so that no pod is told to stage during the backoff. The status keeps the
     // name of the failed node.
     token.pod_uid.clear();
-    token.not_before = Some(retries::end_of_pause(token.failures.saturating_sub(1), now));
+    token.not_before = Some(retries::end_of_backoff(
+        token.failures.saturating_sub(1),
+        now,
+    ));
 }
 
 /// Whether every chosen node still has its staged data.

@@ -29,15 +29,15 @@ use crate::ring::{Node, backup_store};
 
 /// How long the restore waits for the last uploads. Clients are locked out meanwhile, so an
 /// unreachable bucket must not delay it for long.
-const PATIENCE: SignedDuration = SignedDuration::from_secs(15);
+const LAST_UPLOAD_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
 /// The longer timeout that applies once all nodes have uploaded. The bucket evidently works, and
 /// only the heads remain to be written.
-const PATIENCE_WITH_HEADS: SignedDuration = SignedDuration::from_secs(30);
+const HEAD_UPDATE_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 /// A serving leader writes a timestamp to its log every second. So a chain that ends more than this
 /// long before the ring stopped serving is broken.
-const SILENCE: SignedDuration = SignedDuration::from_secs(10);
+const BROKEN_CHAIN_THRESHOLD: SignedDuration = SignedDuration::from_secs(10);
 /// The last timestamp in a chain lies this far after the chain's `until`.
-const LAST_STAMP: SignedDuration = SignedDuration::from_millis(1);
+const LAST_STAMP_MARGIN: SignedDuration = SignedDuration::from_millis(1);
 
 /// Whether a ring that has stopped serving must still wait for the archive before it loads. Records
 /// the undo time.
@@ -51,7 +51,7 @@ pub(super) fn awaits_archive(
     let Some(store) = store.filter(|_| view.ring.served_since.is_some()) else {
         return false;
     };
-    let is_late = limits::has_passed(&mut status.rested_at, PATIENCE, view.now);
+    let is_late = limits::has_passed(&mut status.rested_at, LAST_UPLOAD_TIMEOUT, view.now);
     let nodes: Vec<&Node<'_>> = concerned(view, restore, status).collect();
     let is_drained = |node: &Node<'_>| {
         let report = node.heard().filter(|_| node.has_proof())?;
@@ -63,7 +63,7 @@ pub(super) fn awaits_archive(
     let ends = chain_ends(view, status).unwrap_or_default();
     let times = || ends.iter().map(|(_, end)| end.until);
     let reaches_hold = (times().min().zip(status.held_at.as_ref()))
-        .is_some_and(|(until, held)| held.0.duration_since(until) <= SILENCE);
+        .is_some_and(|(until, held)| held.0.duration_since(until) <= BROKEN_CHAIN_THRESHOLD);
     // All replicas must have uploaded everything: a replica that is down may have committed writes
     // that the others do not know about.
     if reaches_hold && nodes.iter().all(|it| is_drained(it) == Some(true)) {
@@ -74,12 +74,15 @@ pub(super) fn awaits_archive(
             if open.count() == 0 {
                 return false;
             }
-        } else if let Some(time) = times().max().and_then(|it| it.checked_add(LAST_STAMP).ok()) {
+        } else if let Some(time) = times()
+            .max()
+            .and_then(|it| it.checked_add(LAST_STAMP_MARGIN).ok())
+        {
             // Record the time before extending any head. Nodes report the extended heads, so
             // computing it again would keep moving it.
             status.undo_time = time.to_string();
         }
-        if !limits::has_passed(&mut status.rested_at, PATIENCE_WITH_HEADS, view.now) {
+        if !limits::has_passed(&mut status.rested_at, HEAD_UPDATE_TIMEOUT, view.now) {
             return true;
         }
     }

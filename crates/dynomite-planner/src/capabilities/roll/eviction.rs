@@ -9,7 +9,7 @@ use crate::ring::Node;
 use crate::wait::Notice;
 
 /// The backoff before an eviction that a disruption budget has refused is retried.
-const BUDGET: SignedDuration = SignedDuration::from_secs(2);
+const EVICTION_BACKOFF: SignedDuration = SignedDuration::from_secs(2);
 
 /// Evicts a node's pod, provided that it has not changed since it was observed. Two kinds of pod
 /// are deleted directly, because their budget would block the repair. One is a pod that is not
@@ -42,7 +42,7 @@ pub(crate) fn budgets_allow_attempt(pass: &Pass<'_>, step: &mut Step, node: &Nod
         node.name, refused.why
     );
     step.wait(Notice::waits(reason::DISRUPTION_BUDGET, message));
-    match refused.at.checked_add(BUDGET) {
+    match refused.at.checked_add(EVICTION_BACKOFF) {
         Ok(at) if at > pass.now => {
             step.wake(at);
             false

@@ -18,7 +18,7 @@ use crate::wait::Notice;
 use crate::{objects, reason};
 
 /// How long the check pod may take to be scheduled and pull its images.
-const LIMIT: SignedDuration = SignedDuration::from_mins(2);
+const CHECK_POD_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 
 /// The newest RDB format that an old sidecar, one that reports no features, can copy and back up.
 const OLD_SIDECAR_FORMAT: Format = Format::Redis(12);
@@ -248,7 +248,7 @@ fn read(pass: &Pass<'_>, pod: &Pod, step: &mut Step) -> CheckResult {
         .creation_timestamp
         .as_ref()
         .map_or(pass.now, |time| time.0);
-    match made.checked_add(LIMIT) {
+    match made.checked_add(CHECK_POD_TIMEOUT) {
         Ok(limit) if pass.now < limit => {
             step.wake(limit);
             CheckResult::Pending
@@ -387,7 +387,7 @@ mod tests {
             ),
         ] {
             let mut world = checked(&state);
-            world.now += LIMIT;
+            world.now += CHECK_POD_TIMEOUT;
             assert!(!goes_ahead(&world), "{words}");
             let messages: Vec<String> = world.waits().iter().map(Wait::message).collect();
             assert!(messages.concat().contains(words), "{messages:?}");
@@ -429,7 +429,7 @@ mod tests {
     fn a_check_that_cannot_run_does_not_block_the_change() {
         let mut world = checked(&json!({}));
         assert!(!goes_ahead(&world));
-        world.now += LIMIT;
+        world.now += CHECK_POD_TIMEOUT;
         assert!(goes_ahead(&world));
         let (mut world, pod) = changed();
         world.observed.replies.refused_pod =

@@ -27,9 +27,9 @@ use crate::wait::Notice;
 use crate::{objects, reason};
 
 /// How long a successful dry run stays valid. Other pods may use up the free resources meanwhile.
-const FRESH: SignedDuration = SignedDuration::from_secs(60);
+const DRY_RUN_TTL: SignedDuration = SignedDuration::from_secs(60);
 /// The shortest and the longest backoff before the dry run of a refused pod is repeated.
-const AGAIN: (SignedDuration, SignedDuration) = (
+const REFUSAL_BACKOFF: (SignedDuration, SignedDuration) = (
     SignedDuration::from_secs(10),
     SignedDuration::from_secs(120),
 );
@@ -173,15 +173,18 @@ fn trial<'a>(pass: &'a Pass<'_>, node: &Node<'_>, pod: &Pod) -> Option<&'a Trial
 }
 
 fn fresh(trial: &Trial, now: Timestamp) -> bool {
-    now.duration_since(trial.at) < FRESH
+    now.duration_since(trial.at) < DRY_RUN_TTL
 }
 
 /// When the dry run of a refused pod is repeated. The backoff grows with the time for which the pod
 /// has been refused.
 fn again(trial: &Trial) -> Option<Timestamp> {
     let since = trial.refused_since?;
-    let pause = trial.at.duration_since(since).clamp(AGAIN.0, AGAIN.1);
-    trial.at.checked_add(pause).ok()
+    let backoff = trial
+        .at
+        .duration_since(since)
+        .clamp(REFUSAL_BACKOFF.0, REFUSAL_BACKOFF.1);
+    trial.at.checked_add(backoff).ok()
 }
 
 fn stays(node: &Node<'_>, why: &str, remedy: &str, step: &mut Step) {

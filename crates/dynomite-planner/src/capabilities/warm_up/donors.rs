@@ -89,7 +89,7 @@ mod tests {
     use dynomite_api::contract::{FINDING_STORE_HANGS, Finding, ProofKind, Source};
 
     use super::*;
-    use crate::capabilities::warm_up::queue::TURN_SECONDS;
+    use crate::capabilities::warm_up::queue::QUEUE_WINDOW_SECONDS;
     use crate::fake_cluster::{FakeCluster, Life, resource};
     use crate::observed::Seen;
 
@@ -251,7 +251,7 @@ mod tests {
         let turn = desired.copy_not_before.expect("it waits");
         let ahead = turn.duration_since(world.now).as_secs();
         assert!(
-            (TURN_SECONDS - 60..=2 * TURN_SECONDS).contains(&ahead),
+            (QUEUE_WINDOW_SECONDS - 60..=2 * QUEUE_WINDOW_SECONDS).contains(&ahead),
             "{ahead}"
         );
         assert!(!desired.donors.is_empty());

@@ -8,7 +8,7 @@ use crate::ring::{Node, Ring};
 
 /// How long a queued node waits at least if the operator stops updating it, in seconds. It may wait
 /// up to twice as long, because the deadline is rounded up to a multiple of this value.
-pub(super) const TURN_SECONDS: i64 = 600;
+pub(super) const QUEUE_WINDOW_SECONDS: i64 = 600;
 
 /// The earliest time at which a queued node may begin to copy. It is in the future, and the
 /// operator keeps postponing it while other nodes copy.
@@ -16,8 +16,8 @@ pub(crate) fn turn(pass: &Pass<'_>, node: &Node<'_>) -> Option<Timestamp> {
     if !waits_for_turn(pass, node) {
         return None;
     }
-    let window = pass.now.as_second().div_euclid(TURN_SECONDS) + 2;
-    Timestamp::from_second(window * TURN_SECONDS).ok()
+    let window = pass.now.as_second().div_euclid(QUEUE_WINDOW_SECONDS) + 2;
+    Timestamp::from_second(window * QUEUE_WINDOW_SECONDS).ok()
 }
 
 /// Whether a node must queue before it copies. Running copies continue. Among the waiting nodes,

@@ -19,7 +19,7 @@ use crate::ring::Node;
 
 /// How long the racks whose nodes are all ready wait for the other racks, before the ring begins to
 /// serve without them.
-const GATE_GRACE: SignedDuration = SignedDuration::from_secs(60);
+const GATE_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(60);
 
 /// Whether the gate should open because the ring already has data: some node has restored or
 /// accepted data, or a copy of the home, and every token has a node that waits for the gate. The
@@ -71,7 +71,7 @@ pub(crate) fn readiness(pass: &Pass<'_>) -> Readiness {
         .flat_map(|rack| ring.of_rack(rack))
         .filter_map(at_gate_since)
         .max();
-    let open_at = since.and_then(|since| since.checked_add(GATE_GRACE).ok());
+    let open_at = since.and_then(|since| since.checked_add(GATE_GRACE_PERIOD).ok());
     let waited = open_at.is_some_and(|at| at <= pass.now);
     if waited || missing.all(|node| node.blocker.is_some()) {
         return Readiness::WithoutMissing;

@@ -9,7 +9,7 @@ use dynomite_api::crd::LocalWritesStatus;
 use jiff::Timestamp;
 
 use super::attachment::Attachment;
-use super::lag::NOTABLE_SECONDS;
+use super::lag::LAG_THRESHOLD_SECONDS;
 use super::status::{are_figures_due, whole_second};
 use crate::reason;
 use crate::ring::{Node, Ring};
@@ -24,7 +24,7 @@ const FULL_PERCENT: u64 = 98;
 const MORE_ROOM: &str = "Repair the link or the home, or raise spec.home.journalSize. If status.home.localWrites.journalBytes stays lower, raise the engine's memory limit or the volume's size";
 
 pub(super) fn is_overdue(facts: &LocalWriteFacts) -> bool {
-    facts.pending > 0 && facts.oldest_millis / 1000 >= NOTABLE_SECONDS
+    facts.pending > 0 && facts.oldest_millis / 1000 >= LAG_THRESHOLD_SECONDS
 }
 
 pub(super) fn writes_locally(ring: &Ring<'_>, token: Token) -> bool {

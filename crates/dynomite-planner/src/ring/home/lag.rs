@@ -8,7 +8,7 @@ use dynomite_api::contract::{EngineFacts, RemoteFacts, RemoteLag};
 use crate::ring::Ring;
 
 /// A shorter lag or disconnection is not reported. It is normal under load and during a reconnect.
-pub(super) const NOTABLE_SECONDS: u64 = 5;
+pub(super) const LAG_THRESHOLD_SECONDS: u64 = 5;
 
 /// The state of another datacenter, over all tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,10 +77,12 @@ impl DatacenterLag {
         self.is_reachable
             && self
                 .lag
-                .is_some_and(|it| it.millis / 1000 < NOTABLE_SECONDS)
+                .is_some_and(|it| it.millis / 1000 < LAG_THRESHOLD_SECONDS)
     }
 }
 
 pub(super) fn is_heard(remote: &RemoteFacts) -> bool {
-    remote.silent_seconds.is_none_or(|it| it < NOTABLE_SECONDS)
+    remote
+        .silent_seconds
+        .is_none_or(|it| it < LAG_THRESHOLD_SECONDS)
 }

@@ -13,7 +13,7 @@ use crate::wait::Notice;
 
 /// How long a datacenter must be unreachable before messages suggest a failover. Shorter gaps are
 /// normal while a link reconnects or the home restarts.
-const MAY_BE_LOST_SECONDS: u64 = 30;
+const FAILOVER_ADVICE_DELAY_SECONDS: u64 = 30;
 
 /// The notices for the plan.
 pub(crate) fn all(cluster: &Cluster, ring: &Ring<'_>) -> impl Iterator<Item = Notice> {
@@ -132,7 +132,9 @@ fn may_be_lost(ring: &Ring<'_>, name: &str) -> bool {
     });
     // A ring that rejects a certificate is evidently still running.
     distrusted_link(ring, name).is_none()
-        && silences.min().is_some_and(|it| it >= MAY_BE_LOST_SECONDS)
+        && silences
+            .min()
+            .is_some_and(|it| it >= FAILOVER_ADVICE_DELAY_SECONDS)
 }
 
 /// The sentences that suggest a forced promotion, to append to a message. Empty unless this ring

@@ -15,7 +15,7 @@ use crate::spec::Cluster;
 
 /// The minimum interval between updates of the lag numbers. Each change of the status is a write,
 /// and causes another reconcile.
-const FIGURES_STAY: SignedDuration = SignedDuration::from_secs(10);
+const LAG_UPDATE_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
 
 pub(crate) fn status(
     cluster: &Cluster,
@@ -151,7 +151,7 @@ fn is_news(remotes: &[RemoteLagStatus], before: &HomeStatus, now: Timestamp) -> 
 }
 
 pub(super) fn are_figures_due(changed_at: Option<&Time>, now: Timestamp) -> bool {
-    changed_at.is_none_or(|at| now.duration_since(at.0).abs() >= FIGURES_STAY)
+    changed_at.is_none_or(|at| now.duration_since(at.0).abs() >= LAG_UPDATE_INTERVAL)
 }
 
 /// The time of the newest write among the tokens that are cut off from the home.

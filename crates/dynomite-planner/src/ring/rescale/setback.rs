@@ -10,8 +10,8 @@ use crate::spec::Cluster;
 use crate::wait::Notice;
 
 /// The initial backoffs. They double with each further failure.
-const AFTER_INTERRUPTION: SignedDuration = SignedDuration::from_secs(1);
-const AFTER_LASTING_CAUSE: SignedDuration = SignedDuration::from_mins(1);
+const INTERRUPTION_BACKOFF: SignedDuration = SignedDuration::from_secs(1);
+const LASTING_CAUSE_BACKOFF: SignedDuration = SignedDuration::from_mins(1);
 const MOST_DOUBLINGS: u32 = 6;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,22 +45,22 @@ impl Setback {
     }
 
     /// The notice to report while the backoff lasts.
-    pub(crate) fn pause(&self, cluster: &Cluster, now: Timestamp) -> Option<Notice> {
+    pub(crate) fn backoff(&self, cluster: &Cluster, now: Timestamp) -> Option<Notice> {
         let (first, advice) = match self.failure.cause {
             FailureCause::Interrupted => (
-                AFTER_INTERRUPTION,
+                INTERRUPTION_BACKOFF,
                 "If this repeats, look for nodes that restart or answer slowly",
             ),
             FailureCause::TargetFull => (
-                AFTER_LASTING_CAUSE,
+                LASTING_CAUSE_BACKOFF,
                 "Give the stores more memory, or raise spec.nodesPerRack",
             ),
             FailureCause::Outrun => (
-                AFTER_LASTING_CAUSE,
+                LASTING_CAUSE_BACKOFF,
                 "Raise or remove spec.rescale.maxBytesPerSecond, or wait for a time with fewer writes",
             ),
             FailureCause::UnmovableKey => (
-                AFTER_LASTING_CAUSE,
+                LASTING_CAUSE_BACKOFF,
                 "You can also delete that key, or set spec.nodesPerRack back",
             ),
         };

@@ -8,21 +8,21 @@ use crate::fake_cluster::FakeCluster;
 use crate::status::{Outcome, status};
 
 /// How long a ring may need to heal without help.
-const HEALED: SignedDuration = SignedDuration::from_secs(15);
+const SELF_HEALING_DURATION: SignedDuration = SignedDuration::from_secs(15);
 
 /// An operator with its grace periods.
 #[derive(Default)]
 struct Operator {
-    patience: GracePeriods,
+    grace_periods: GracePeriods,
 }
 
 impl Operator {
     /// Plans, publishes, and acts; returns the status.
     fn pass(&mut self, world: &mut FakeCluster) -> DynomiteClusterStatus {
         let plan = world.plan();
-        self.patience.note(&world.observed, &plan, world.now);
+        self.grace_periods.note(&world.observed, &plan, world.now);
         let outcome = Outcome {
-            patience: Some(self.patience.clone()),
+            grace_periods: Some(self.grace_periods.clone()),
             ..Outcome::default()
         };
         let (cluster, previous) = (world.cluster(), world.resource.status.take());
@@ -62,7 +62,7 @@ fn a_brief_silence_leaves_the_ring_and_its_nodes_ready() {
             (made.phase, &made.racks, &made.plan),
             (calm.phase, &calm.racks, &calm.plan)
         );
-        assert!(operator.patience.next(world.now).is_some());
+        assert!(operator.grace_periods.next(world.now).is_some());
     }
     later(&mut world, 10);
     let lasting = operator.pass(&mut world);
@@ -193,7 +193,7 @@ fn a_command_that_loses_data_is_offered_only_when_waiting_does_not_help() {
     }
     let begun = world.now;
     while world.now < begun + SignedDuration::from_secs(30) {
-        let lasts = world.now >= begun + HEALED;
+        let lasts = world.now >= begun + SELF_HEALING_DURATION;
         let status = operator.pass(&mut world);
         assert_eq!(status.phase == Some(ClusterPhase::Stalled), lasts);
         let text = format!("{:?} {:?}", status.plan, status.conditions);

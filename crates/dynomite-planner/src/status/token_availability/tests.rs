@@ -19,14 +19,14 @@ const C: &str = "ring-c-0";
 /// A ring, and an operator that has seen it in good health.
 struct WatchedRing {
     world: FakeCluster,
-    patience: GracePeriods,
+    grace_periods: GracePeriods,
 }
 
 impl WatchedRing {
     fn new() -> Self {
         let mut watch = Self {
             world: FakeCluster::in_one_order(3, 1),
-            patience: GracePeriods::default(),
+            grace_periods: GracePeriods::default(),
         };
         watch.after(0);
         watch
@@ -43,9 +43,9 @@ impl WatchedRing {
             }
         }
         let plan = world.plan();
-        self.patience.note(&world.observed, &plan, now);
+        self.grace_periods.note(&world.observed, &plan, now);
         let outcome = Outcome {
-            patience: Some(self.patience.clone()),
+            grace_periods: Some(self.grace_periods.clone()),
             ..Outcome::default()
         };
         let (cluster, previous) = (world.cluster(), world.resource.status.as_ref());
@@ -139,7 +139,7 @@ fn a_wait_for_admission_is_an_outage_with_its_end_and_offers_no_loss() {
     // Reports are up to a second old, and the engine counts whole seconds.
     watch.world.order_of(A).unheard_seconds = Some(78);
     assert_eq!(watch.after(4), status);
-    watch.patience = GracePeriods::default();
+    watch.grace_periods = GracePeriods::default();
     assert_eq!(
         available(&watch.after(0)),
         available(&status),
@@ -212,7 +212,7 @@ fn an_election_is_no_outage_unless_it_lasts_or_requests_fail() {
         assert_eq!(available(&watch.after(0)).0 == "False", refuses);
         let now = watch.world.now;
         assert_eq!(
-            watch.patience.next(now),
+            watch.grace_periods.next(now),
             Some(now + SignedDuration::from_secs(2))
         );
         let status = watch.after(2);

@@ -10,7 +10,7 @@ use super::commands::name_of;
 use super::pair::{ask_all, open};
 use super::syntax::{Case, Generator};
 use super::{commands_of, newest_stores, newest_syntaxes};
-use crate::clients::blocking::{WAKE_UP, calls};
+use crate::clients::blocking::{WAKE_UP_TIMEOUT, calls};
 use crate::clients::grid::Grid;
 
 /// Each blocking command for the key `@`, and the command with which the engine checks that key.
@@ -125,7 +125,7 @@ fn answer_in_ring(
     ask_all(&mut client, &case.requests);
     let answer = waiter.next_answer().unwrap().unwrap();
     let time = start.elapsed();
-    (time < WAKE_UP)
+    (time < WAKE_UP_TIMEOUT)
         .then_some(answer)
         .ok_or(format!("it comes after {time:?}"))
 }

@@ -75,10 +75,10 @@ const HOME_IS_EARLIER: &[Conflict] = &[
 const BRIEF: &str = "4000";
 
 /// A delay that makes a write count as later. The times of writes are compared in milliseconds.
-const LATER: Duration = Duration::from_millis(3);
+const LATER_WRITE_DELAY: Duration = Duration::from_millis(3);
 
 pub(super) fn ask_later(client: &mut Connection, requests: &str) -> String {
-    std::thread::sleep(LATER);
+    std::thread::sleep(LATER_WRITE_DELAY);
     ask(client, requests)
 }
 
@@ -128,7 +128,7 @@ fn each_conflict_ends_as_the_manual_says() {
                 rows.map(|it| &*it.1[at]).collect::<Vec<_>>().join("; ")
             };
             sides[first].ask_text(&column(1));
-            std::thread::sleep(LATER);
+            std::thread::sleep(LATER_WRITE_DELAY);
             sides[1 - first].ask_text(&column(2));
         }
         assert_eq!(ask(&mut sides[0], "EXPIRE session 900; INCR window"), "6");

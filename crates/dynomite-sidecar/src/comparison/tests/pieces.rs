@@ -222,7 +222,7 @@ async fn longest_piece(store: &Store, key: &str, expected: Coverage) -> Duration
 /// The long test tier uses a million elements, and tests every store.
 #[tokio::test]
 async fn no_piece_blocks_a_store_for_100_ms() {
-    const LIMIT: Duration = Duration::from_millis(100);
+    const MAX_PIECE_DURATION: Duration = Duration::from_millis(100);
     let elements = if test_tier::is_long() {
         1_000_000
     } else {
@@ -273,12 +273,15 @@ async fn no_piece_blocks_a_store_for_100_ms() {
             // that is really slow is slow every time.
             let mut longest = Duration::MAX;
             for _ in 0..5 {
-                if longest >= LIMIT {
+                if longest >= MAX_PIECE_DURATION {
                     longest = longest_piece(&store, key, coverage).await;
                 }
             }
             println!("{key}: {longest:?}");
-            assert!(longest < LIMIT, "{server:?} {key}: {longest:?}");
+            assert!(
+                longest < MAX_PIECE_DURATION,
+                "{server:?} {key}: {longest:?}"
+            );
         }
     }
 }

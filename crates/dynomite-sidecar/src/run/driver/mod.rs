@@ -48,7 +48,7 @@ const RECORD_QUEUE: usize = 64;
 
 /// The view is published at least this often, so that its timestamp shows whether the driver is
 /// alive.
-const SHOW_AT_LEAST: Duration = Duration::from_secs(1);
+const MAX_PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A monotonic clock: the wall time at startup plus the elapsed time.
 #[derive(Clone, Copy, Debug)]
@@ -497,7 +497,7 @@ impl Driver {
 /// Whether the view has changed, or is due for its periodic update.
 fn differs(shown: &SidecarView, view: &SidecarView) -> bool {
     let age = view.report.at.duration_since(shown.report.at);
-    if Duration::try_from(age).is_ok_and(|age| age >= SHOW_AT_LEAST) {
+    if Duration::try_from(age).is_ok_and(|age| age >= MAX_PUBLISH_INTERVAL) {
         return true;
     }
     let at = shown.report.at;

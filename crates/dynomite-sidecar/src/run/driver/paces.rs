@@ -16,7 +16,7 @@ use crate::run::tasks::Pace;
 use crate::store;
 
 /// The timeout and the interval of health checks until the node has a desired document.
-const FIRST_MS: u32 = 1000;
+const INITIAL_CHECK_INTERVAL_MS: u32 = 1000;
 
 pub(super) struct Paces {
     store: watch::Sender<Pace>,
@@ -68,7 +68,7 @@ fn store_copies(report: &NodeReport) -> bool {
 fn pace(life: &Lifecycle, is_idle: bool) -> Pace {
     let [at_rest, timeout] = life
         .desired()
-        .map_or([FIRST_MS; 2], |it| {
+        .map_or([INITIAL_CHECK_INTERVAL_MS; 2], |it| {
             [it.health.interval_ms, it.health.timeout_ms]
         })
         .map(|ms| Duration::from_millis(ms.into()));

@@ -22,7 +22,7 @@ use self::limits::{
 };
 use super::caller::CallerRole;
 use super::calls::Calls;
-use super::copies::{ASKED_AGAIN, COPIES, OpenStreams, STREAMS_PER_COPY};
+use super::copies::{CONFIRM_INTERVAL, COPIES, OpenStreams, STREAMS_PER_COPY};
 use super::routes::{SecureRoute, log_call};
 use super::{Addresses, Backends};
 use crate::certificates::Certificates;
@@ -49,8 +49,8 @@ pub(super) struct SecureServer {
     pub(super) calls: Calls,
     pub(super) client: PeerClient,
     open_streams: OpenStreams,
-    /// See [`ASKED_AGAIN`]; tests shorten it.
-    pub(super) asked_again: Duration,
+    /// See [`CONFIRM_INTERVAL`]; tests shorten it.
+    pub(super) confirm_interval: Duration,
 }
 
 /// The body of a 409: the report, with the reason.
@@ -75,7 +75,7 @@ impl SecureServer {
         Self {
             client: PeerClient::new(credentials.clone()),
             open_streams: OpenStreams::default(),
-            asked_again: ASKED_AGAIN,
+            confirm_interval: CONFIRM_INTERVAL,
             credentials,
             inputs,
             view,

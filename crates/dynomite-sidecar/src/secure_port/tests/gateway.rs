@@ -123,7 +123,7 @@ impl Rings {
 }
 
 async fn soon<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.unwrap()
+    tokio::time::timeout(TEST_TIMEOUT, future).await.unwrap()
 }
 
 async fn receive(stream: &mut (impl AsyncReadExt + Unpin), wanted: &str) {

@@ -41,7 +41,7 @@ use crate::http;
 use crate::peer_client::*;
 use crate::tunnel::{Traffic, Tunnel};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) struct Authority {
     issuer: Issuer<'static, KeyPair>,
@@ -171,7 +171,7 @@ fn serve_at(
             comparer,
         },
     );
-    server.asked_again = Duration::from_millis(20);
+    server.confirm_interval = Duration::from_millis(20);
     tokio::spawn(server.run(listener));
     (address, view, traffic)
 }
@@ -281,7 +281,7 @@ impl Node {
             let body = response.into_body().collect().await.unwrap().to_bytes();
             Ok((status, body))
         };
-        tokio::time::timeout(PATIENCE, asked).await.unwrap()
+        tokio::time::timeout(TEST_TIMEOUT, asked).await.unwrap()
     }
 }
 
@@ -581,7 +581,9 @@ async fn certificates_are_read_again_when_they_change() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, taken_over).await.unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, taken_over)
+        .await
+        .unwrap();
     let certificate = next.sign(&[CN_OPERATOR], false);
     let config = next.client(Some(&certificate));
     let answer = node.ask(config, request("GET", "/v1/report", "")).await;

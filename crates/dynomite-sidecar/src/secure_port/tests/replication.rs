@@ -42,7 +42,7 @@ async fn a_copy_is_opened_for_a_peer_and_cut_when_it_is_not_proven() {
     assert!(!arrived.windows(8).any(|word| word == b"FLUSHALL"));
 
     node.view.send_modify(|view| view.donates = false);
-    let end = tokio::time::timeout(PATIENCE, stream.read(&mut heard)).await;
+    let end = tokio::time::timeout(TEST_TIMEOUT, stream.read(&mut heard)).await;
     assert!(matches!(end.unwrap(), Ok(0) | Err(_)), "the stream is cut");
 }
 
@@ -127,7 +127,7 @@ async fn the_certificate_alone_copies_nothing_and_a_copy_ends_with_its_warm_up()
     let goes_on = tokio::time::timeout(Duration::from_millis(200), stream.read(&mut heard));
     assert!(goes_on.await.is_err(), "the warm-up goes on");
     says(PEER, None);
-    let end = tokio::time::timeout(PATIENCE, stream.read(&mut heard)).await;
+    let end = tokio::time::timeout(TEST_TIMEOUT, stream.read(&mut heard)).await;
     assert!(matches!(end.unwrap(), Ok(0) | Err(_)), "the stream is cut");
 }
 
@@ -248,7 +248,7 @@ async fn the_tunnel_leads_to_the_donor_of_the_warm_up_and_to_nobody_else() {
     };
     let (address, view, _inputs) = tunnel(&node, idle);
     let closed = async |mut stream: TcpStream| {
-        let read = tokio::time::timeout(PATIENCE, stream.read(&mut [0; 1])).await;
+        let read = tokio::time::timeout(TEST_TIMEOUT, stream.read(&mut [0; 1])).await;
         assert!(matches!(read.unwrap(), Ok(0) | Err(_)));
     };
     closed(TcpStream::connect(address).await.unwrap()).await;

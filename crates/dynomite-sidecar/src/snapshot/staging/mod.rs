@@ -51,7 +51,7 @@ use unpacker::Unpacker;
 pub(super) use placement::{ownership, placement};
 
 /// Interval between two checks for missing credentials or encryption keys.
-const LOOK: std::time::Duration = std::time::Duration::from_millis(500);
+const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// Bytes of an object that are unpacked at once.
 const PIECE: usize = 256 << 10;
@@ -262,7 +262,7 @@ impl Staging {
                 reason: waits.reason.to_owned(),
                 message: waits.message,
             });
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -20,7 +20,7 @@ use dynomite_snapshot::log::{Chain, Head, SegmentDecoder, SegmentName};
 use tokio::sync::watch;
 
 use super::bench::{self, Bench};
-use super::{PATIENCE, entry, failure};
+use super::{TEST_TIMEOUT, entry, failure};
 use crate::driver_channels::SidecarView;
 use crate::fixture;
 use crate::site::Site;
@@ -126,7 +126,7 @@ impl Replica {
             if holds(&report) {
                 return report;
             }
-            assert!(began.elapsed() < PATIENCE, "{report:?}");
+            assert!(began.elapsed() < TEST_TIMEOUT, "{report:?}");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }

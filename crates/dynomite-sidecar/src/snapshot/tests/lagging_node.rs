@@ -8,7 +8,7 @@ use dynomite_api::contract::{NodeDesired, Peer};
 use dynomite_protocol::order::{LogIndex, OrderPosition};
 use serde_json::json;
 
-use super::PATIENCE;
+use super::TEST_TIMEOUT;
 use crate::fixture;
 use crate::job_failure::JobFailure;
 use crate::peer_client::PeerClient;
@@ -50,13 +50,13 @@ impl ReplicaPair {
         }
     }
 
-    async fn catch_up(&self, attempt: u32, patience: Duration) -> Result<Moment, JobFailure> {
+    async fn catch_up(&self, attempt: u32, max_wait: Duration) -> Result<Moment, JobFailure> {
         let catch_up = CatchUp {
             client: Some(&self.client),
             admin: self.admin,
             desired: &self.desired,
             attempt,
-            patience,
+            max_wait,
             waits: &|broken| self.waited.lock().expect("nobody panics").push(broken),
         };
         catch_up.reached().await
@@ -80,7 +80,7 @@ async fn a_snapshot_waits_for_what_the_replicas_have() {
     let ring = ReplicaPair::new(3);
     receives(&ring.replica.pages, 9);
     receives(&ring.own, 9);
-    let moment = ring.catch_up(0, PATIENCE).await.expect("it has all");
+    let moment = ring.catch_up(0, TEST_TIMEOUT).await.expect("it has all");
     assert_eq!(moment.doubt, None);
     assert!(!ring.has_waited(), "it begins at once");
     // Two writes are still in flight, and the replica receives more meanwhile.
@@ -92,8 +92,8 @@ async fn a_snapshot_waits_for_what_the_replicas_have() {
         receives(&ring.replica.pages, 1000);
         receives(&ring.own, 9);
     };
-    let both = async { tokio::join!(ring.catch_up(0, PATIENCE), arrives) };
-    let (moment, ()) = tokio::time::timeout(PATIENCE, both)
+    let both = async { tokio::join!(ring.catch_up(0, TEST_TIMEOUT), arrives) };
+    let (moment, ()) = tokio::time::timeout(TEST_TIMEOUT, both)
         .await
         .expect("it waits until they have arrived");
     assert_eq!(moment.expect("they have arrived").doubt, None);
@@ -156,7 +156,7 @@ async fn a_node_that_reaches_no_majority_does_not_know_what_was_written() {
     let broken = ring.catch_up(0, Duration::ZERO).await;
     let broken = broken.expect_err("two of five are none");
     assert!(broken.message.contains("2 of the 5 replicas"), "{broken:?}");
-    assert!(begun.elapsed() < PATIENCE);
+    assert!(begun.elapsed() < TEST_TIMEOUT);
     let moment = ring
         .catch_up(2, Duration::ZERO)
         .await

@@ -16,7 +16,7 @@ use crate::fixture::real_store::{Store, connect, contents, fill};
 /// is much larger in tests than in a release.
 const MEMORY: f64 = 54.0;
 /// In an unoptimised build, encrypting 100 MB takes minutes while the cluster tests run too.
-const PATIENCE: Duration = Duration::from_mins(10);
+const LARGE_TEST_TIMEOUT: Duration = Duration::from_mins(10);
 /// A script that writes 100 MB that no store can compress.
 const HUGE: &str = r"
 math.randomseed(7)
@@ -56,7 +56,7 @@ async fn there_and_back() {
             order.compress = packed;
             order.encryption_key = packed.then(|| "2026".to_owned());
         });
-        let entry = entry(bench.ended_within(PATIENCE).await);
+        let entry = entry(bench.ended_within(LARGE_TEST_TIMEOUT).await);
         let taken = meter.stop();
         let meter = Meter::start();
         bench.order_restore(bench::staging(
@@ -64,7 +64,7 @@ async fn there_and_back() {
             place.clone(),
             &entry,
         ));
-        let state = bench.staged_within(PATIENCE).await;
+        let state = bench.staged_within(LARGE_TEST_TIMEOUT).await;
         let keys = entry.counts().total();
         assert!(matches!(state, RestoreState::Staged { keys: staged, .. } if staged == keys));
         let staged = meter.stop();
@@ -120,11 +120,11 @@ async fn files_there_and_back() {
     let place = local(&bench, &directory);
     let meter = Meter::start();
     bench.order(|order| order.place = place.clone());
-    let entry = entry(bench.ended_within(PATIENCE).await);
+    let entry = entry(bench.ended_within(LARGE_TEST_TIMEOUT).await);
     assert!(entry.raw.bytes > 640 << 20, "{entry:?}");
     bench.ask("FLUSHALL");
     bench.order_restore(bench::staging("r", place, &entry));
-    let state = bench.staged_within(PATIENCE).await;
+    let state = bench.staged_within(LARGE_TEST_TIMEOUT).await;
     assert!(matches!(state, RestoreState::Staged { .. }), "{state:?}");
     bench.load("r", WhichData::Staged).await;
     let cost = meter.stop();

@@ -27,7 +27,7 @@ const ALONE: &str = "DYNOMITE_TEST_ALONE";
 /// The environment variable with the parameters.
 const WANTED: &str = "DYNOMITE_BENCH_SNAPSHOT";
 /// A timeout that is longer than any step takes, even on a busy machine.
-const PATIENCE: Duration = Duration::from_mins(10);
+const STEP_TIMEOUT: Duration = Duration::from_mins(10);
 /// The size of a value, in bytes.
 const VALUE: u64 = 10 << 10;
 /// The size of a value, in 8-byte words.
@@ -315,7 +315,7 @@ impl Measure {
             order.place = place;
             change(order);
         });
-        let state = self.bench.ended_within(PATIENCE).await;
+        let state = self.bench.ended_within(STEP_TIMEOUT).await;
         (entry(state), meter.stop())
     }
 
@@ -356,7 +356,7 @@ impl Measure {
             remove_expiry: false,
             databases: None,
         });
-        let state = self.bench.staged_within(PATIENCE).await;
+        let state = self.bench.staged_within(STEP_TIMEOUT).await;
         let cost = meter.stop();
         assert!(matches!(state, RestoreState::Staged { .. }), "{state:?}");
         cost

@@ -15,7 +15,7 @@ use dynomite_api::contract::SnapshotSource;
 use dynomite_rig::s3::{Act, Fault, SECRET_KEY};
 use dynomite_snapshot::rdb::Checksum;
 
-use crate::fixture::bench::{self, Bench, KEYS, PATIENCE, entry, failure};
+use crate::fixture::bench::{self, Bench, KEYS, TEST_TIMEOUT, entry, failure};
 
 #[tokio::test]
 async fn a_snapshot_goes_up_whole_and_is_described_as_it_is() {

@@ -11,7 +11,7 @@ use dynomite_api::contract::{
 use dynomite_rig::s3;
 use tokio::sync::watch;
 
-use super::PATIENCE;
+use super::TEST_TIMEOUT;
 use super::bench;
 use crate::driver_channels::SidecarView;
 use crate::fixture;
@@ -105,7 +105,7 @@ impl Downloader {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        let waited = tokio::time::timeout(PATIENCE, wait).await;
+        let waited = tokio::time::timeout(TEST_TIMEOUT, wait).await;
         waited.expect("it comes so far")
     }
 

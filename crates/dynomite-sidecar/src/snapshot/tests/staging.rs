@@ -126,7 +126,7 @@ async fn a_backup_is_staged_as_it_was_and_removed_with_its_order() {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
     };
-    let waited = tokio::time::timeout(super::PATIENCE, wait).await;
+    let waited = tokio::time::timeout(super::TEST_TIMEOUT, wait).await;
     waited.expect("they are removed");
 }
 
@@ -149,7 +149,7 @@ async fn copies(bench: &Bench, holds: &str) -> (Store, Result<(), Ended>) {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
     };
-    let waited = tokio::time::timeout(super::PATIENCE, wait).await;
+    let waited = tokio::time::timeout(super::TEST_TIMEOUT, wait).await;
     waited.expect("it copies, or the source fails");
     // The store may still be freeing the received data.
     store.until("it answers", |store| store.try_connect().is_some());

@@ -23,11 +23,11 @@ pub(super) const PARTIAL_COPY: &str = "sync_checkpoint";
 const CHECKPOINT: &str = "checkpoint";
 
 /// The store does not delete a checkpoint that is younger than this.
-const CHECKPOINT_STAYS: Duration = Duration::from_secs(25);
+const CHECKPOINT_RETENTION: Duration = Duration::from_secs(25);
 /// An archived write-ahead log is kept for this long, so that the engine can read it.
-const ARCHIVE_AGE: Duration = Duration::from_mins(1);
+const ARCHIVE_RETENTION: Duration = Duration::from_mins(1);
 /// How long the archived logs are kept for a peer to catch up, after it has fetched the files.
-const CATCH_UP: Duration = Duration::from_hours(1);
+const CATCH_UP_WINDOW: Duration = Duration::from_hours(1);
 /// Size limit for the `LOG` file, the text log of `RocksDB`. The limit of `RocksDB` itself is 3
 /// GiB.
 const TEXT_LOG_BYTES: u64 = 16 << 20;
@@ -82,7 +82,9 @@ impl Files {
         if self.directory.join(CHECKPOINT).exists() {
             self.copied_at = Some(Instant::now());
         }
-        let is_copied = self.copied_at.is_some_and(|at| at.elapsed() < CATCH_UP);
+        let is_copied = self
+            .copied_at
+            .is_some_and(|at| at.elapsed() < CATCH_UP_WINDOW);
         let mut logs = list(&self.directory.join(DATABASE).join("archive"), "")?;
         logs.retain(|(_, facts)| facts.len() > 0);
         // The names are numbers of at least six digits.
@@ -95,7 +97,7 @@ impl Files {
             let is_old = facts
                 .modified()?
                 .elapsed()
-                .is_ok_and(|age| age > ARCHIVE_AGE);
+                .is_ok_and(|age| age > ARCHIVE_RETENTION);
             if bytes <= limit && (is_copied || !is_old) {
                 break;
             }
@@ -158,7 +160,7 @@ pub(super) fn empty_checkpoint(directory: &Path) -> Option<String> {
         }
         names.push(path.file_name()?.to_str()?.to_owned());
     }
-    (age < CHECKPOINT_STAYS && names.iter().any(|it| it == "CURRENT")).then(|| names.join(","))
+    (age < CHECKPOINT_RETENTION && names.iter().any(|it| it == "CURRENT")).then(|| names.join(","))
 }
 
 fn list(folder: &Path, prefix: &str) -> io::Result<Vec<(PathBuf, Metadata)>> {
@@ -244,7 +246,7 @@ mod tests {
                     let path = at(&format!("db/archive/{number}.log"));
                     let file = File::create(&path).unwrap();
                     file.set_len(100).unwrap();
-                    file.set_modified(SystemTime::now() - ARCHIVE_AGE * age)
+                    file.set_modified(SystemTime::now() - ARCHIVE_RETENTION * age)
                         .unwrap();
                     path
                 },
@@ -273,7 +275,7 @@ mod tests {
             fs::create_dir(&folder).unwrap();
             fs::write(folder.join("CURRENT"), "MANIFEST-000005").unwrap();
             fs::write(folder.join(name), vec![1; length]).unwrap();
-            let made = SystemTime::now() - CHECKPOINT_STAYS * age;
+            let made = SystemTime::now() - CHECKPOINT_RETENTION * age;
             File::open(folder).unwrap().set_modified(made).unwrap();
             assert_eq!(empty_checkpoint(directory.path()).is_some(), is_shared);
         }

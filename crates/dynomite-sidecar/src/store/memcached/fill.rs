@@ -28,11 +28,11 @@ use super::stats::Stats;
 use crate::store::FillWatch;
 
 /// The longest relative TTL, in seconds. memcached interprets a larger value as a Unix time.
-const LONGEST_RELATIVE: u64 = 30 * 24 * 3600;
+const MAX_RELATIVE_TTL_SECONDS: u64 = 30 * 24 * 3600;
 
 /// Tolerance in seconds when TTLs are compared, because each of the two stores rounds to whole
 /// seconds.
-const CLOCK_SLACK: u64 = 2;
+const CLOCK_MARGIN_SECONDS: u64 = 2;
 
 /// An item's remaining TTL in seconds; `None` if it never expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl Lifetime {
         let seconds = match self.0 {
             None => 0,
             Some(left) if left <= age.as_secs() => return -1,
-            Some(left) if left <= LONGEST_RELATIVE => left - age.as_secs(),
+            Some(left) if left <= MAX_RELATIVE_TTL_SECONDS => left - age.as_secs(),
             Some(left) => clock.saturating_add(left),
         };
         i32::try_from(seconds).unwrap_or(i32::MAX)
@@ -59,7 +59,9 @@ impl Lifetime {
     /// `apart` from each other.
     fn matches(self, other: Self, apart: Duration) -> bool {
         match (self.0, other.0) {
-            (Some(own), Some(other)) => own.abs_diff(other) <= apart.as_secs() + CLOCK_SLACK,
+            (Some(own), Some(other)) => {
+                own.abs_diff(other) <= apart.as_secs() + CLOCK_MARGIN_SECONDS
+            }
             _ => self == other,
         }
     }

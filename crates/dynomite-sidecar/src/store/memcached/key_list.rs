@@ -22,11 +22,11 @@ pub(super) const BATCH_KEYS: usize = 8192;
 const BATCH_BYTES: u64 = 16 << 20;
 
 /// How long the crawler may be busy with expired items, another listing, or a growing hash table.
-const BUSY_LIMIT: Duration = Duration::from_mins(5);
-const BUSY_PAUSE: Duration = Duration::from_millis(200);
+const BUSY_TIMEOUT: Duration = Duration::from_mins(5);
+const BUSY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// How long the crawler may send nothing. It sends no output while it skips expired items.
-const SILENCE_LIMIT: Duration = Duration::from_mins(2);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(2);
 
 const FILE_BUFFER: usize = 64 * 1024;
 
@@ -97,7 +97,7 @@ impl KeyList {
 /// Starts the listing, and returns its first line.
 async fn begin(store: &mut Connection<impl AsyncRead + AsyncWrite>) -> io::Result<Line> {
     let began = Instant::now();
-    while began.elapsed() < BUSY_LIMIT {
+    while began.elapsed() < BUSY_TIMEOUT {
         // Walk the hash table. A walk of the LRU lists would miss the items that clients access
         // meanwhile.
         store.say("lru_crawler metadump hash").await?;
@@ -109,16 +109,16 @@ async fn begin(store: &mut Connection<impl AsyncRead + AsyncWrite>) -> io::Resul
         if !line.is("BUSY") && line.word(1) != b"locked" {
             return Ok(line);
         }
-        sleep(BUSY_PAUSE).await;
+        sleep(BUSY_BACKOFF).await;
     }
     Err(io::Error::other(format!(
         "its crawler was busy for {} s",
-        BUSY_LIMIT.as_secs()
+        BUSY_TIMEOUT.as_secs()
     )))
 }
 
 async fn next_line(store: &mut Connection<impl AsyncRead + AsyncWrite>) -> io::Result<Line> {
-    timeout(SILENCE_LIMIT, store.line()).await?
+    timeout(IDLE_TIMEOUT, store.line()).await?
 }
 
 /// Runs a file operation with a timeout. A stalled disk aborts the listing, so that the crawler

@@ -17,7 +17,7 @@ use super::*;
 use crate::fixture::site_in;
 use crate::store::{StoreCommand, sockets};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Server {
     site: Arc<Site>,
@@ -67,8 +67,8 @@ impl Server {
     fn ask(&self, requests: impl AsRef<[u8]>) -> String {
         let mut stream =
             std::os::unix::net::UnixStream::connect(sockets::current(&self.site)).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(TEST_TIMEOUT)).unwrap();
         stream
             .write_all(&[requests.as_ref(), b"mn\r\n"].concat())
             .unwrap();

@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     const ID: &str = "8c0e2c7b2f9f5f0a6d3f2b1c4d5e6f708192a3b4";
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
     /// A relay between a fake donor and a fake store.
     struct Between {
@@ -156,7 +156,7 @@ mod tests {
         async fn takes(&mut self, want: &str) {
             let mut bytes = vec![0; want.len()];
             let read = self.store.read_exact(&mut bytes);
-            tokio::time::timeout(PATIENCE, read)
+            tokio::time::timeout(TEST_TIMEOUT, read)
                 .await
                 .unwrap_or_else(|_| panic!("{want:?} does not come"))
                 .expect("the relay runs");

@@ -109,12 +109,14 @@ impl Call<'_> {
         } else {
             Excuse::UnknownRivals
         };
-        self.is_acknowledged() && self.returned + CLOCK_STEP < later.called && !self.has(excuse)
+        self.is_acknowledged()
+            && self.returned + CLOCK_RESOLUTION < later.called
+            && !self.has(excuse)
     }
 }
 
 /// The resolution of the clocks. Two times that are closer than this have no defined order.
-const CLOCK_STEP: Duration = Duration::from_millis(1);
+const CLOCK_RESOLUTION: Duration = Duration::from_millis(1);
 
 /// An observed value of a key: either the reply to a quorum read, or the final value in the stores.
 struct Sight<'a> {

@@ -27,7 +27,7 @@ const SESSIONS: u64 = 3;
 const SESSION_REQUESTS: u32 = 14;
 /// The TTLs that requests set. The short TTLs expire during a partition, and the long TTLs outlast
 /// the run.
-const LIFETIMES_MS: [u64; 5] = [330, 1030, 2530, 3_600_000, 7_200_000];
+const TTLS_MS: [u64; 5] = [330, 1030, 2530, 3_600_000, 7_200_000];
 
 /// Patterns of requests for a key of any type. In a pattern, `k` stands for the key, `n` for a
 /// unique number, `a` for the next amount to add to a sum, and `t` for a TTL.
@@ -94,7 +94,7 @@ fn fill(ring: &mut Ring, pattern: &str, key: &str, digit: u32) -> String {
         "k" => key.to_owned(),
         "n" => ring.operations.len().to_string(),
         "a" | "-a" => word.replace('a', &BASE.pow(digit).to_string()),
-        "t" => ring.random.choose(&LIFETIMES_MS).to_string(),
+        "t" => ring.random.choose(&TTLS_MS).to_string(),
         _ => word.to_owned(),
     });
     words.collect::<Vec<_>>().join(" ")

@@ -15,7 +15,7 @@ use crate::time::unix_millis;
 
 /// The home has executed a write and replied through one rack. For this long, the other racks of
 /// that datacenter may not have the write yet.
-const RACK_LAG: Duration = Duration::from_millis(50);
+const MAX_RACK_LAG: Duration = Duration::from_millis(50);
 
 struct Models<'a> {
     key: &'a str,
@@ -69,7 +69,7 @@ fn may_miss(read: &Call, write: &Call) -> bool {
         && read
             .called
             .checked_sub(write.returned)
-            .is_some_and(|it| it < RACK_LAG)
+            .is_some_and(|it| it < MAX_RACK_LAG)
 }
 
 pub(super) fn judge(ring: &Ring, key: &str, calls: &[Call]) -> Result<(), String> {

@@ -8,7 +8,7 @@ use super::Configs;
 use crate::federation::Federation;
 use crate::history::check;
 use crate::ring::Disk;
-use crate::scenario::SETTLES_MS;
+use crate::scenario::SETTLE_TIMEOUT_MS;
 use crate::scenario::changes::set_zone;
 use crate::world::{RACKS, World};
 
@@ -71,7 +71,7 @@ pub(super) fn overflow_backlog(all: &mut Federation, side: usize) -> Result<(), 
         roll(all, &[all.home()])?;
     }
     all.ring.heal_network();
-    all.until("the side copies the home", SETTLES_MS, |all| {
+    all.until("the side copies the home", SETTLE_TIMEOUT_MS, |all| {
         all.ring.distant_copies > copies
     })
 }
@@ -115,7 +115,7 @@ pub(super) fn roll(all: &mut Federation, rolled: &[usize]) -> Result<(), String>
         all.at(datacenter, |world| world.change_settings(world.now));
         before.push((datacenter, all.at(datacenter, |world| world.pod_uids())));
     }
-    all.until("all pods are replaced", SETTLES_MS, |all| {
+    all.until("all pods are replaced", SETTLE_TIMEOUT_MS, |all| {
         before
             .iter()
             .all(|(datacenter, pods)| all.nodes(*datacenter).all(|it| !pods.contains(&it.uid)))

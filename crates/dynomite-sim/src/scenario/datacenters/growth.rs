@@ -7,7 +7,7 @@ use dynomite_planner::{SourceName, SourceObject};
 use super::{Configs, WRITE_EVERY};
 use crate::federation::Federation;
 use crate::history::check;
-use crate::scenario::SETTLES_MS;
+use crate::scenario::SETTLE_TIMEOUT_MS;
 use crate::world::DATACENTERS;
 
 /// `SIDE` is the first home, and its spec stays stale when `HOME` takes over. `NEW` is the
@@ -42,7 +42,7 @@ pub(super) fn growth(all: &mut Federation, [side, home, new]: Configs) -> Result
     detach(all)?;
     let (keys, detached) = (all.keys(SIDE), all.ring.operations.len());
     set_size(all, HOME);
-    all.until("the home has grown", SETTLES_MS, |all| {
+    all.until("the home has grown", SETTLE_TIMEOUT_MS, |all| {
         all.has_condition(HOME, "Rescaled")
     })?;
     let mut later = all.ring.operations[detached..].iter();
@@ -97,7 +97,7 @@ fn detach(all: &mut Federation) -> Result<(), String> {
         "a ring with pending writes has detached".to_owned()
     })?;
     all.ring.heal_network();
-    all.until("the ring is detached", SETTLES_MS, is_detached)?;
+    all.until("the ring is detached", SETTLE_TIMEOUT_MS, is_detached)?;
     all.at(HOME, |world| {
         world.edit(|spec| spec.remote_datacenters.clear());
     });
@@ -121,7 +121,7 @@ fn exchange_secrets(
     holds: impl Fn(&Federation) -> Result<(), String>,
 ) -> Result<(), String> {
     let mut verdict = Ok(());
-    all.until("the rings are linked", SETTLES_MS, |all| {
+    all.until("the rings are linked", SETTLE_TIMEOUT_MS, |all| {
         for from in all.all() {
             copy_secret(all, from);
         }

@@ -5,7 +5,7 @@ use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
 use super::Configs;
 use crate::federation::Federation;
 use crate::history::check;
-use crate::scenario::SETTLES_MS;
+use crate::scenario::SETTLE_TIMEOUT_MS;
 
 /// New datacenters join a home that has data. No new node may become ready without the home's data,
 /// however long the home is unreachable.
@@ -23,7 +23,7 @@ pub(super) fn join(all: &mut Federation, [home, sides @ ..]: Configs) -> Result<
         // serving by then.
         let heals_at = since + all.random.choose(&[0, 8000, 75_000]);
         let mut lack = None;
-        all.until("the new datacenter is ready", SETTLES_MS, |all| {
+        all.until("the new datacenter is ready", SETTLE_TIMEOUT_MS, |all| {
             if all.now == heals_at {
                 all.ring.heal_network();
             }

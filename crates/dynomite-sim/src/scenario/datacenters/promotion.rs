@@ -16,9 +16,9 @@ use crate::world::{DATACENTERS, World};
 
 /// The maximum replication lag between datacenters, in milliseconds. Older writes have reached all
 /// datacenters.
-pub(super) const LAG_MS: u64 = 500;
+pub(super) const MAX_LAG_MS: u64 = 500;
 /// The time within which a status must update or a promotion must complete, in milliseconds.
-const FOLLOWS_MS: u64 = 30_000;
+const PROMOTION_TIMEOUT_MS: u64 = 30_000;
 
 pub(super) fn promotion(all: &mut Federation, configs: Configs) -> Result<(), String> {
     all.application.races = None;
@@ -57,11 +57,11 @@ pub(super) fn promotion(all: &mut Federation, configs: Configs) -> Result<(), St
         all.ring.heal_network();
     }
     all.settle()?;
-    all.excuse_writes(0, cut_at - LAG_MS);
+    all.excuse_writes(0, cut_at - MAX_LAG_MS);
     let count = undelivered.len();
     all.until(
         &format!("the status counts {count} undelivered writes"),
-        FOLLOWS_MS,
+        PROMOTION_TIMEOUT_MS,
         |all| {
             all.home_status(0)
                 .is_some_and(|it| it.undelivered_writes == count as u64)
@@ -90,10 +90,10 @@ fn expect_last_write(all: &mut Federation, side: usize) -> Result<(), String> {
         .last();
     let called = last.ok_or("no write has arrived")?.called;
     // The status rounds times down to whole seconds.
-    let [from, to] = [called, called + ms(LAG_MS)].map(|it| shown(it, 0).as_second());
+    let [from, to] = [called, called + ms(MAX_LAG_MS)].map(|it| shown(it, 0).as_second());
     all.until(
         &format!("the status dates the last write at {called:?}"),
-        FOLLOWS_MS,
+        PROMOTION_TIMEOUT_MS,
         |all| {
             all.home_status(side)
                 .and_then(|it| it.last_write_at.as_ref())
@@ -121,7 +121,7 @@ pub(super) fn two_homes(all: &mut Federation, configs: Configs) -> Result<(), St
     all.settle()?;
     for (datacenter, keys) in lost {
         all.expect_kept(datacenter, &keys)?;
-        all.excuse_writes(datacenter, cut_at - LAG_MS);
+        all.excuse_writes(datacenter, cut_at - MAX_LAG_MS);
     }
     Ok(())
 }
@@ -163,11 +163,15 @@ impl Federation {
     /// Promotes a datacenter by force, and lets it take writes.
     pub(super) fn promote(&mut self, heir: usize, epoch: u16) -> Result<(), String> {
         self.name_home(heir, heir, epoch, true);
-        self.until("the promoted datacenter is the home", FOLLOWS_MS, |all| {
-            all.at(heir, |world| world.all_ready())
-                && all.has_home(heir, heir)
-                && all.has_condition(heir, "Available")
-        })?;
+        self.until(
+            "the promoted datacenter is the home",
+            PROMOTION_TIMEOUT_MS,
+            |all| {
+                all.at(heir, |world| world.all_ready())
+                    && all.has_home(heir, heir)
+                    && all.has_condition(heir, "Available")
+            },
+        )?;
         self.steps(3000)
     }
 

@@ -11,9 +11,9 @@ use crate::history::check;
 use crate::time::ms;
 use crate::world::World;
 
-const LONGEST_PAUSE: Duration = ms(2000);
+const MAX_WRITE_LATENCY: Duration = ms(2000);
 /// The time from the change of a spec until all replicas have their new role, in milliseconds.
-const SWITCHES_MS: u64 = 10_000;
+const SWITCHOVER_TIMEOUT_MS: u64 = 10_000;
 
 /// A write of a client that retries once, without a delay.
 struct Attempt {
@@ -31,7 +31,7 @@ pub(super) fn calm(all: &mut Federation, configs: Configs) -> Result<(), String>
     let mut attempts = Vec::new();
     for (epoch, heir) in [(2, all.any_side()), (3, 0)] {
         all.name_home(heir, heir, epoch, false);
-        let end = all.now + SWITCHES_MS;
+        let end = all.now + SWITCHOVER_TIMEOUT_MS;
         while all.now < end {
             for datacenter in all.all() {
                 let operation = write(all, datacenter)?;
@@ -65,8 +65,8 @@ fn follow_up(all: &mut Federation, attempts: &mut Vec<Attempt>) -> Result<(), St
     attempts.retain(|it| !all.ring.operations[it.operation].is_acknowledged());
     for attempt in attempts {
         let operation = &all.ring.operations[attempt.operation];
-        check(all.ring.now < attempt.began + LONGEST_PAUSE, || {
-            format!("a write waits for {LONGEST_PAUSE:?}: {operation:?}")
+        check(all.ring.now < attempt.began + MAX_WRITE_LATENCY, || {
+            format!("a write waits for {MAX_WRITE_LATENCY:?}: {operation:?}")
         })?;
         if operation.reply.is_some() {
             check(!attempt.is_retry, || {
@@ -90,7 +90,7 @@ pub(super) fn troubled(all: &mut Federation, configs: Configs) -> Result<(), Str
             all.cut_off(3 - former - heir);
         }
         all.name_home(heir, heir, epoch, false);
-        all.until("the switchover begins", SWITCHES_MS, |all| {
+        all.until("the switchover begins", SWITCHOVER_TIMEOUT_MS, |all| {
             !all.has_home(heir, former)
         })?;
         all.pause(0, 1200)?;
@@ -120,7 +120,7 @@ pub(super) fn troubled(all: &mut Federation, configs: Configs) -> Result<(), Str
 /// taking writes. So the heir must copy an old home that accepts no more writes.
 fn emptied_heir(all: &mut Federation) -> Result<(), String> {
     all.name_home(1, 1, 6, false);
-    all.until("the home hands over", SWITCHES_MS, |all| {
+    all.until("the home hands over", SWITCHOVER_TIMEOUT_MS, |all| {
         all.nodes(0)
             .filter_map(|node| node.facts().home)
             .any(|it| it.role == HomeRole::HandingOver)

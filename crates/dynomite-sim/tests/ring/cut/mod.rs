@@ -35,16 +35,16 @@ const PER_RACK: usize = 2;
 const NODES: usize = 3 * PER_RACK;
 
 /// The interval at which clients write and faults are injected.
-const STEP: Duration = Duration::from_millis(5);
+const STEP_INTERVAL: Duration = Duration::from_millis(5);
 /// How long clients write while faults are injected.
-const TROUBLE: Duration = Duration::from_millis(700);
+const FAULT_DURATION: Duration = Duration::from_millis(700);
 /// The longest time for a write that waits for no node, if the network is fast.
-const QUICK: Duration = Duration::from_millis(20);
+const MAX_UNBLOCKED_LATENCY: Duration = Duration::from_millis(20);
 /// The time until every node has noticed that another node is down, or has reconnected to its
 /// store.
-const NOTICED: Duration = Duration::from_millis(350);
+const DETECTION_DELAY: Duration = Duration::from_millis(350);
 /// The timeout for the warm-up to finish and the ring to become idle.
-const PATIENCE: Duration = Duration::from_secs(20);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The parameters of a run.
 #[derive(Debug, Clone, Copy, Default)]
@@ -125,7 +125,7 @@ impl Life {
                 let at = now + Duration::from_millis(60);
                 let until = match world.random.below(3) {
                     0 => now + world.random.millis(700),
-                    _ => now + PATIENCE,
+                    _ => now + SETTLE_TIMEOUT,
                 };
                 Client::new(world.client(node), at, until)
             })
@@ -167,7 +167,7 @@ impl Life {
         let newcomer = self.newcomers.last().copied();
         if newcomer.and_then(|node| world.state(node)) == Some(RunState::WritesOnly) {
             self.during_holds.extend(first..world.operations.len());
-            self.hold += STEP;
+            self.hold += STEP_INTERVAL;
             self.longest_hold = self.longest_hold.max(self.hold);
         } else {
             self.hold = Duration::ZERO;
@@ -178,7 +178,7 @@ impl Life {
         if let Some((_, node)) = self.starts_at.take_if(|at| *at <= world.now).zip(newcomer) {
             world.restart(node);
         }
-        world.run(STEP);
+        world.run(STEP_INTERVAL);
     }
 
     fn is_at_rest(&self) -> bool {
@@ -211,13 +211,13 @@ impl Life {
     /// Clients write while faults are injected, until the newcomer serves.
     fn suffer(&mut self) {
         let begin = self.world.now;
-        while self.world.now < begin + TROUBLE {
+        while self.world.now < begin + FAULT_DURATION {
             // Stop the faults after the cutover. Other tests cover later faults.
             let strikes = self.newcomers.is_empty() || !self.is_warm();
             self.step(true, strikes);
         }
         heal(&mut self.world);
-        while !self.is_warm() && self.world.now < begin + PATIENCE {
+        while !self.is_warm() && self.world.now < begin + SETTLE_TIMEOUT {
             self.step(true, false);
         }
         for _ in 0..10 {
@@ -228,7 +228,7 @@ impl Life {
     fn rest(&mut self) {
         let mut rests = 0;
         let begin = self.world.now;
-        while self.world.now < begin + PATIENCE {
+        while self.world.now < begin + SETTLE_TIMEOUT {
             for _ in 0..40 {
                 self.step(false, false);
             }
@@ -421,14 +421,20 @@ fn clients_wait_for_held_writes_only_where_a_quorum_needs_the_newcomer() {
         beside = beside.max(wait);
         let (wait, longest) = longest_wait(seed, &[2 * PER_RACK]);
         assert!(
-            wait <= longest + NOTICED,
+            wait <= longest + DETECTION_DELAY,
             "seed {seed}: waited {wait:?} where writes were held for {longest:?}"
         );
         (within, held) = (within.max(wait), held.max(longest));
     }
     println!("the longest wait: {beside:?}; with a replica away {within:?}, held for {held:?}");
-    assert!(beside <= QUICK, "the others answer: {beside:?}");
-    assert!(within > QUICK, "the schedules make clients wait");
+    assert!(
+        beside <= MAX_UNBLOCKED_LATENCY,
+        "the others answer: {beside:?}"
+    );
+    assert!(
+        within > MAX_UNBLOCKED_LATENCY,
+        "the schedules make clients wait"
+    );
 }
 
 /// The first seed that fails, with its first violation.

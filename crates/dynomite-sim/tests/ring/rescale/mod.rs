@@ -19,8 +19,8 @@ use crate::testbed::{Plan, Testbed};
 
 /// The longest time for which a handover without faults blocks requests, if a message takes up to 2
 /// ms.
-const HANDOVER_MS: usize = 40;
-const CASES: usize = ROLES.len() * FAULTS.len() * HANDOVER_MS;
+const MAX_HANDOVER_DURATION_MS: usize = 40;
+const CASES: usize = ROLES.len() * FAULTS.len() * MAX_HANDOVER_DURATION_MS;
 
 type Story = fn(&mut Mover) -> Result<(), String>;
 
@@ -173,7 +173,7 @@ fn a_handover_is_short_and_each_key_is_listed_once() {
             .all()
             .map(|node| mover.facts(node).last_hold_ms)
             .max();
-        check(longest <= Some(HANDOVER_MS as u64), || {
+        check(longest <= Some(MAX_HANDOVER_DURATION_MS as u64), || {
             format!("requests are held for {longest:?} ms")
         })
     });

@@ -22,10 +22,10 @@ const GROUPS: usize = 3;
 
 /// Keys that are written before the move, and never again.
 pub(super) const OLD_KEYS: usize = 60;
-const PASS: Duration = ms(40);
+const PASS_INTERVAL: Duration = ms(40);
 /// For this long after any node has reached a new step of the move, clients send requests almost
 /// without a delay.
-const RUSH: Duration = ms(60);
+const BURST_DURATION: Duration = ms(60);
 
 /// Builds the owners from pairs of a group and the end of its range, in tenths of the token space.
 fn owners(ends: &[(usize, u32)]) -> Owners {
@@ -121,7 +121,7 @@ impl Mover {
     }
 
     pub(super) fn rush(&mut self) {
-        self.rush_until = self.world.now + RUSH;
+        self.rush_until = self.world.now + BURST_DURATION;
     }
 
     fn step(&mut self) {
@@ -136,7 +136,7 @@ impl Mover {
             self.rush();
         }
         if self.world.now >= self.pass_at {
-            self.pass_at = self.world.now + PASS;
+            self.pass_at = self.world.now + PASS_INTERVAL;
             if self.decides {
                 self.decide();
             }

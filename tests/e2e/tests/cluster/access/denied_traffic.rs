@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use crate::plugin::programs::Plugin;
-use crate::snapshots::{DONE_WITHIN, stores};
+use crate::snapshots::{COMPLETION_TIMEOUT, stores};
 
 const NAMESPACE: &str = "e2e-denied";
 
@@ -49,11 +49,16 @@ fn go_back() -> Result<()> {
     });
     let ring = json!({"apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteCluster", "metadata": {"name": "ring"}, "spec": spec});
     let ring = TestRing::manifest(&cluster, &namespace, &ring.to_string())?;
-    wait_for("a verification and a rehearsal", 2 * DONE_WITHIN, || {
-        let backup = &ring.get()?["status"]["backup"];
-        let is_done = backup["lastVerifiedAt"].is_string() && backup["lastReplayedAt"].is_string();
-        Ok(holds(is_done, backup))
-    })?;
+    wait_for(
+        "a verification and a rehearsal",
+        2 * COMPLETION_TIMEOUT,
+        || {
+            let backup = &ring.get()?["status"]["backup"];
+            let is_done =
+                backup["lastVerifiedAt"].is_string() && backup["lastReplayedAt"].is_string();
+            Ok(holds(is_done, backup))
+        },
+    )?;
 
     ring.patch(&json!({"spec": {"backup": {"scratchVolume": {}}}}))?;
     let ask = |text| ask_engine(&cluster, &ring, "ring-a-0", text);

@@ -21,12 +21,12 @@ use dynomite_e2e::{
 };
 use serde_json::{Value, json};
 
-use self::scene::{CHANGED_WITHIN, DATA, Scene};
+use self::scene::{CHANGE_TIMEOUT, DATA, Scene};
 
 /// Long enough for the applications of this test to notice a changed Secret on a busy machine.
 const OVERLAP_SECONDS: u32 = 6;
 /// The promised time for a changed Secret to reach all nodes.
-const REACHES_NODES: Duration = Duration::from_secs(10);
+const SECRET_PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The network from which the test's own clients connect.
 const CALLERS: &str = "198.18.0.0/24";
 /// The prefix of every secret that the test chooses.
@@ -203,18 +203,18 @@ impl Scene<'_> {
         };
         let is_later = |time: &Value| time.as_str().and_then(|it| it.parse().ok()) > Some(begin);
         harm::kill(&uids["ring-c-0"], STORE)?;
-        wait_for("a warm-up", CHANGED_WITHIN, || {
+        wait_for("a warm-up", CHANGE_TIMEOUT, || {
             let report = report("ring-c-0")?;
             let has_copied =
                 report["proof"]["kind"] == "WarmUp" && is_later(&report["proof"]["since"]);
             Ok(holds(has_copied && report["ready"] == true, &report))
         })?;
-        self.ring.wait_settled(3, CHANGED_WITHIN)?;
+        self.ring.wait_settled(3, CHANGE_TIMEOUT)?;
         self.under_load("backing up and comparing", || {
             let backup = json!({"apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteBackup", "metadata": {"name": "one"}, "spec": {"cluster": "ring"}});
             self.cluster.apply(&self.namespace.name, &backup.to_string())?;
             self.namespace.kubectl(&["wait", "dynb/one", "--for=condition=Completed", "--timeout=2m"])?;
-            wait_for("a comparison", CHANGED_WITHIN, || {
+            wait_for("a comparison", CHANGE_TIMEOUT, || {
                 let reports: Vec<Value> = uids.keys().map(|pod| report(pod)).collect::<Result<_>>()?;
                 let is_whole = |last: &Value| is_later(&last["startedAt"]) && !last["finishedAt"].is_null() && last["broken"].is_null();
                 let is_done = reports.iter().any(|report| is_whole(&report["compare"]["last"]));
@@ -313,7 +313,7 @@ impl Scene<'_> {
             (json!([{"ipBlock": {"cidr": CALLERS}}]), vec![8080, 8102]),
         ] {
             self.set_policy(&json!({"enabled": true, "clientsFrom": clients}))?;
-            wait_for("the policy to be enforced", CHANGED_WITHIN, || {
+            wait_for("the policy to be enforced", CHANGE_TIMEOUT, || {
                 let answers = ports.into_iter().zip(self.ask(&calls)?);
                 let open: Vec<u16> = answers
                     .filter(|(_, it)| !it.contains("timed out"))
@@ -338,7 +338,7 @@ impl Scene<'_> {
         self.under_load("bad input", || {
             self.ring.patch(&json!({"spec": {"tls": {"certificateSecret": "mixed"}, "access": {"passwordSecret": "missing"}}}))?;
             let said = ["spec.tls.certificateSecret: Secret mixed: tls.key is not the key", "spec.access.passwordSecret: Secret missing does not exist"];
-            self.ring.wait_status(&said, CHANGED_WITHIN)?;
+            self.ring.wait_status(&said, CHANGE_TIMEOUT)?;
             self.remove_a_user_beside_a_typo()?;
             self.ring.patch(&json!({"spec": {"tls": {"certificateSecret": null}, "access": {"passwordSecret": null}}}))?;
             self.wait_followed("AllClosed")
@@ -354,7 +354,7 @@ impl Scene<'_> {
         let wait_login = |answer: &str| {
             wait_for(
                 &format!("{answer} for the user till"),
-                CHANGED_WITHIN,
+                CHANGE_TIMEOUT,
                 || {
                     let said = self.as_shop("first", &format!("AUTH till {CHOSEN}-till"))?;
                     let is_so = said.starts_with(&format!("+OK\r\n{answer}"));
@@ -375,7 +375,7 @@ impl Scene<'_> {
             "RightsOutdated",
             "still log in with their earlier permissions: shop",
         ];
-        self.ring.wait_status(&said, CHANGED_WITHIN)?;
+        self.ring.wait_status(&said, CHANGE_TIMEOUT)?;
         self.put_users("first")?;
         name_files(&["users"])
     }
@@ -384,7 +384,7 @@ impl Scene<'_> {
     /// the new value once all nodes have confirmed that they have it.
     fn wait_published(&self, key: &str, before: &str) -> Result<()> {
         let begin = Instant::now();
-        wait_for(&format!("a new {key}"), REACHES_NODES, || {
+        wait_for(&format!("a new {key}"), SECRET_PROPAGATION_TIMEOUT, || {
             let is_new = self.secret("ring-app")?[key] != before;
             Ok(if is_new {
                 Ok(())
@@ -410,7 +410,7 @@ impl Scene<'_> {
 
         self.namespace.kubectl(&["delete", "secret", "ring-ca"])?;
         self.wait_published("ca.crt", &before["ca.crt"])?;
-        wait_for("only the new CA to be trusted", CHANGED_WITHIN, || {
+        wait_for("only the new CA to be trusted", CHANGE_TIMEOUT, || {
             let now = self.secret("ring-app")?["ca.crt"].clone();
             Ok(if now.contains(&before["ca.crt"]) {
                 Err(self.ring.condition("Ready")?.2)
@@ -453,7 +453,7 @@ impl Scene<'_> {
             self.namespace.name
         );
         let wait_asked = |words: &str| {
-            wait_for(words, CHANGED_WITHIN, || {
+            wait_for(words, CHANGE_TIMEOUT, || {
                 let asked = format!("{} are asked for", self.cluster.read(&path)?["items"]);
                 Ok(holds(asked.contains(words), asked))
             })
@@ -465,10 +465,10 @@ impl Scene<'_> {
             .patch(&json!({"spec": {"tls": {"hostNames": ["cache.example.com"]}}}))?;
         wait_asked("cache.example.com")?;
         self.other
-            .wait_unready("CertificatePending", "other-issued-tls", CHANGED_WITHIN)?;
+            .wait_unready("CertificatePending", "other-issued-tls", CHANGE_TIMEOUT)?;
         let issued = self.secret("ring-server-tls")?;
         self.put_secret("other-issued-tls", &json!(issued))?;
-        wait_for("the issuer's CA to be published", CHANGED_WITHIN, || {
+        wait_for("the issuer's CA to be published", CHANGE_TIMEOUT, || {
             let trusted = self.secret("other-app")?["ca.crt"].clone();
             Ok(holds(trusted == issued["ca.crt"], trusted))
         })?;

@@ -17,11 +17,11 @@ use serde_json::{Value, json};
 
 /// The timeout for one change of credentials, including the overlap in which both old and new
 /// credentials are valid.
-pub const CHANGED_WITHIN: Duration = Duration::from_mins(2);
+pub const CHANGE_TIMEOUT: Duration = Duration::from_mins(2);
 /// The prefix of every key and value of the test.
 pub const DATA: &str = "plaintext-5d1c";
 /// How often the applications' copy of the Secret is refreshed.
-const COPIED_EVERY: Duration = Duration::from_millis(300);
+const SECRET_COPY_INTERVAL: Duration = Duration::from_millis(300);
 
 pub type Entries = BTreeMap<String, String>;
 
@@ -55,7 +55,7 @@ impl Scene<'_> {
     /// Waits until the ring has applied its spec, and the overlap of old and new credentials has
     /// ended.
     pub fn wait_followed(&self, closed: &str) -> Result<()> {
-        wait_for(&format!("the ring to be {closed}"), CHANGED_WITHIN, || {
+        wait_for(&format!("the ring to be {closed}"), CHANGE_TIMEOUT, || {
             let ring = self.ring.get()?;
             let status = &ring["status"];
             let is_over = status["observedGeneration"] == ring["metadata"]["generation"]
@@ -90,7 +90,7 @@ impl Scene<'_> {
             let kubelet = scope.spawn(|| {
                 while !is_over.load(Ordering::Relaxed) {
                     copy()?;
-                    thread::sleep(COPIED_EVERY);
+                    thread::sleep(SECRET_COPY_INTERVAL);
                 }
                 anyhow::Ok(())
             });

@@ -7,13 +7,13 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use dynomite_e2e::harm::CutOff;
 use dynomite_e2e::ring::open_example;
-use dynomite_e2e::ring::{READY_WITHIN, said};
+use dynomite_e2e::ring::{READY_TIMEOUT, said};
 use dynomite_e2e::{Load, TestCluster, TestRing, holds, prepare, wait_for};
 use serde_json::json;
 
 const NAMESPACE: &str = "e2e-datacenters";
 /// The time limit for a write, or a node, to be known everywhere.
-const REPLICATED_WITHIN: Duration = Duration::from_mins(1);
+const REPLICATION_TIMEOUT: Duration = Duration::from_mins(1);
 const FAR: &str = "far-dc2-a-0";
 
 /// The keys with a prefix in a node's own store. Both rings share a namespace, so `pod` may belong
@@ -35,7 +35,7 @@ fn write(ring: &TestRing, word: &str) -> Result<u64> {
 fn wait_in_sync(ring: &TestRing, from: &str, to: &str, word: &str) -> Result<usize> {
     wait_for(
         &format!("{to} to have what {from} has of {word}"),
-        REPLICATED_WITHIN,
+        REPLICATION_TIMEOUT,
         || {
             let (there, here) = (keys(ring, from, word)?, keys(ring, to, word)?);
             Ok(if !there.is_empty() && there == here {
@@ -54,7 +54,7 @@ fn wait_forwarded(ring: &TestRing, from: &str, to: &[&str], word: &str) -> Resul
     let mut attempt = 0;
     wait_for(
         &format!("{word} to reach {to:?}"),
-        REPLICATED_WITHIN,
+        REPLICATION_TIMEOUT,
         || {
             attempt += 1;
             let word = format!("{word}-{attempt}");
@@ -137,7 +137,7 @@ fn followed(ring: &TestRing) -> Result<(BTreeSet<String>, String)> {
 }
 
 fn wait_followed(near: &TestRing, wanted: &BTreeSet<String>, answers: &str) -> Result<()> {
-    wait_for("the other side to be followed", REPLICATED_WITHIN, || {
+    wait_for("the other side to be followed", REPLICATION_TIMEOUT, || {
         let found = followed(near)?;
         Ok(holds(
             (&found.0, found.1.as_str()) == (wanted, answers),
@@ -161,13 +161,13 @@ fn follow(cluster: &TestCluster, near: &TestRing, far: &TestRing) -> Result<()> 
     let racks = [("dc2-a", "zone-c"), ("dc2-b", "zone-b")];
     let racks = racks.map(|(name, zone)| json!({"name": name, "zone": zone}));
     far.patch(&json!({"spec": {"racks": racks}}))?;
-    far.wait_settled(2, READY_WITHIN)?;
+    far.wait_settled(2, READY_TIMEOUT)?;
     let other = far.address("far-dc2-b-0")?;
     let before = far.address(FAR)?;
     wait_followed(near, &[before.clone(), other.clone()].into(), "True")?;
 
     cluster.kubectl(&["delete", "pod", FAR, "-n", NAMESPACE])?;
-    far.wait_settled(2, READY_WITHIN)?;
+    far.wait_settled(2, READY_TIMEOUT)?;
     let after = far.address(FAR)?;
     assert_ne!(before, after, "a new pod has a new address");
     let both = BTreeSet::from([after, other]);

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::plugin::programs::Plugin;
 
-pub const LIMIT: Duration = Duration::from_mins(3);
+pub const WAIT_TIMEOUT: Duration = Duration::from_mins(3);
 const COUNTERS: &str = "local all = {} for _, key in ipairs(redis.call('KEYS', 'count:*')) do all[key] = tonumber(redis.call('GET', key)) end return cjson.encode(all)";
 
 pub fn tokens() -> usize {
@@ -154,7 +154,7 @@ impl<'a> Region<'a> {
     /// Waits until each engine's report on its local writes satisfies `is_wanted`.
     pub fn wait_journals(&self, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Result<()> {
         self.ring.pod_uids()?.keys().try_for_each(|pod| {
-            wait_for(what, LIMIT, || {
+            wait_for(what, WAIT_TIMEOUT, || {
                 let facts = self.report(pod)?["engine"]["order"]["home"]["localWrites"].take();
                 Ok(is_wanted(&facts)
                     .then_some(())
@@ -189,7 +189,7 @@ impl<'a> Region<'a> {
 
     /// Waits until `status.home` satisfies `is_wanted`, and returns it.
     pub fn wait_home(&self, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Result<Value> {
-        wait_for(what, LIMIT, || {
+        wait_for(what, WAIT_TIMEOUT, || {
             let home = self.ring.get()?["status"]["home"].take();
             Ok(if is_wanted(&home) {
                 Ok(home)
@@ -203,8 +203,8 @@ impl<'a> Region<'a> {
         self.wait_home("the regions to be in sync", |home| {
             home["remotes"][0]["reachable"] == true && home["remotes"][0]["lagSeconds"] == 0
         })?;
-        dynomite_e2e::order::wait_ordered(self.cluster, &self.ring, LIMIT)?;
-        self.ring.wait_settled(3 * self.size()?, LIMIT)
+        dynomite_e2e::order::wait_ordered(self.cluster, &self.ring, WAIT_TIMEOUT)?;
+        self.ring.wait_settled(3 * self.size()?, WAIT_TIMEOUT)
     }
 
     pub fn print_state(&self) {
@@ -216,7 +216,7 @@ impl<'a> Region<'a> {
 }
 
 fn start_relay(namespace: &Namespace, address: &str) -> Result<Load> {
-    let gateway = wait_for("the gateway Service", LIMIT, || {
+    let gateway = wait_for("the gateway Service", WAIT_TIMEOUT, || {
         service(namespace, "ring-gateway", 8443).map(Ok)
     })?;
     let partition = Partition::file();

@@ -9,7 +9,7 @@ use dynomite_e2e::{
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::{DONE_WITHIN, PODS, World, manifest, no_write_is_lost};
+use super::{COMPLETION_TIMEOUT, PODS, World, manifest, no_write_is_lost};
 use crate::durability::wait_durable;
 use crate::snapshots::point_in_time::wait_for_window;
 
@@ -37,7 +37,7 @@ impl World<'_> {
     fn outlives_a_crash(&self, name: &str) -> Result<()> {
         let (pods, load) = (self.ring.pod_uids()?, Load::new_keys(&self.ring, name, 2)?);
         let line = format!("EXISTS {name}:1:250\n");
-        wait_for("the load to write", DONE_WITHIN, || {
+        wait_for("the load to write", COMPLETION_TIMEOUT, || {
             let count = data::ask_engine(self.cluster, &self.ring, "ring-dc1-a-0", &line)?;
             Ok(holds(count.trim() == "1", count))
         })?;
@@ -75,8 +75,8 @@ fn both_releases_replay_one_log_and_keep_every_write_on_disk() -> Result<()> {
     println!("the upgrade");
     let load = Load::new_keys(ring, "upgraded", 2)?;
     Operator::ensure(&cluster)?;
-    ring.wait_status(&["UpgradeAwaitsApproval"], DONE_WITHIN)?;
-    ring.wait_settled(PODS, DONE_WITHIN)?;
+    ring.wait_status(&["UpgradeAwaitsApproval"], COMPLETION_TIMEOUT)?;
+    ring.wait_settled(PODS, COMPLETION_TIMEOUT)?;
     world.approve("DYNOMITE_E2E_OPERATOR_IMAGE")?;
     wait_durable(ring)?;
     no_write_is_lost(load)?;
@@ -96,6 +96,6 @@ fn both_releases_replay_one_log_and_keep_every_write_on_disk() -> Result<()> {
     let after_return = world.moment("fifth")?;
     world.goes_back_to("later-base", after_return)?;
 
-    namespace.delete(DONE_WITHIN)?;
+    namespace.delete(COMPLETION_TIMEOUT)?;
     Operator::ensure(&cluster).map(drop)
 }

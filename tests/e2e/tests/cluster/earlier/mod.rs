@@ -22,9 +22,9 @@ use dynomite_protocol::database::StoreDatabase;
 use serde_json::{Value, json};
 
 /// The time limit for a ring to recover, and for a backup or restore.
-const DONE_WITHIN: Duration = Duration::from_mins(2);
+const COMPLETION_TIMEOUT: Duration = Duration::from_mins(2);
 /// The time limit for replacing all pods, one at a time.
-const RENEWED_WITHIN: Duration = Duration::from_mins(5);
+const ROLL_TIMEOUT: Duration = Duration::from_mins(5);
 const PODS: usize = 3;
 
 fn manifest() -> Result<Value> {
@@ -89,7 +89,7 @@ impl World<'_> {
             "spec": spec,
         });
         self.cluster.apply(namespace, &object.to_string())?;
-        wait_for(&format!("{kind} {name} to end"), DONE_WITHIN, || {
+        wait_for(&format!("{kind} {name} to end"), COMPLETION_TIMEOUT, || {
             let made = self.cluster.json(&["get", kind, name, "-n", namespace])?;
             let status = &made["status"];
             let phase = status["phase"].as_str().unwrap_or_default();
@@ -155,7 +155,7 @@ impl World<'_> {
 
     fn leave_stray(&self) -> Result<()> {
         if has_stray()? {
-            wait_ordered(self.cluster, &self.ring, DONE_WITHIN)?;
+            wait_ordered(self.cluster, &self.ring, COMPLETION_TIMEOUT)?;
             if first_place_of_stray()? != 1 {
                 databases::wait_on(self.cluster, &self.ring, "ring-dc1-a-0")?;
             }
@@ -172,7 +172,7 @@ impl World<'_> {
         }
         for pod in self.ring.pod_uids()?.keys() {
             let what = format!("the stray in database {in_store} of the store of {pod}");
-            wait_for(&what, DONE_WITHIN, || {
+            wait_for(&what, COMPLETION_TIMEOUT, || {
                 let value = self
                     .ring
                     .redis_cli(pod, &["-n", &in_store.to_string(), "GET", "stray"])?;
@@ -193,7 +193,7 @@ impl World<'_> {
         } else {
             "OK\n\n0"
         };
-        wait_for("a client to read database 1", DONE_WITHIN, || {
+        wait_for("a client to read database 1", COMPLETION_TIMEOUT, || {
             let read = data::ask_engine(
                 self.cluster,
                 &self.ring,
@@ -205,8 +205,8 @@ impl World<'_> {
     }
 
     fn renewed(&self, before: &BTreeMap<String, String>) -> Result<()> {
-        self.ring.wait_replaced(before, RENEWED_WITHIN)?;
-        self.ring.wait_settled(PODS, DONE_WITHIN)
+        self.ring.wait_replaced(before, ROLL_TIMEOUT)?;
+        self.ring.wait_settled(PODS, COMPLETION_TIMEOUT)
     }
 
     /// Approves the image in this environment variable, and waits until all pods run it.
@@ -247,19 +247,23 @@ fn ring_with_users<'a>(
 /// Waits until the access record says which file a user comes from. The older operator did not
 /// record that.
 fn access_record_learns_the_file(ring: &TestRing<'_>) -> Result<()> {
-    wait_for("the access record to name the file", DONE_WITHIN, || {
-        let record = ring.secret("closed-access-record")?;
-        let record: Value = serde_json::from_str(&record["record.json"])?;
-        let file = &record["goal"]["users"]["shop"]["file"];
-        Ok(
-            if record["format"] == 2 && file == "Secret/users/users.acl" {
-                Ok(())
-            } else {
-                Err(format!("format {}, file {file}", record["format"]))
-            },
-        )
-    })?;
-    ring.wait_settled(1, DONE_WITHIN)
+    wait_for(
+        "the access record to name the file",
+        COMPLETION_TIMEOUT,
+        || {
+            let record = ring.secret("closed-access-record")?;
+            let record: Value = serde_json::from_str(&record["record.json"])?;
+            let file = &record["goal"]["users"]["shop"]["file"];
+            Ok(
+                if record["format"] == 2 && file == "Secret/users/users.acl" {
+                    Ok(())
+                } else {
+                    Err(format!("format {}, file {file}", record["format"]))
+                },
+            )
+        },
+    )?;
+    ring.wait_settled(1, COMPLETION_TIMEOUT)
 }
 
 #[test]
@@ -282,8 +286,8 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
         // node b from a warm-up.
         world.restore("recorded", "first", first)?;
         let pods = world.ring.pod_uids()?;
-        harm::kill_and_see_others(&pods["ring-dc1-b-0"], harm::STORE, DONE_WITHIN)?;
-        world.ring.wait_settled(PODS, DONE_WITHIN)?;
+        harm::kill_and_see_others(&pods["ring-dc1-b-0"], harm::STORE, COMPLETION_TIMEOUT)?;
+        world.ring.wait_settled(PODS, COMPLETION_TIMEOUT)?;
         recording::save(&cluster, &world.ring, &storage, Path::new(&folder))?;
     }
     let closed = ring_with_users(&cluster, &namespace)?;
@@ -294,8 +298,8 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     Operator::ensure(&cluster)?;
     world
         .ring
-        .wait_status(&["UpgradeAwaitsApproval"], DONE_WITHIN)?;
-    world.ring.wait_settled(PODS, DONE_WITHIN)?;
+        .wait_status(&["UpgradeAwaitsApproval"], COMPLETION_TIMEOUT)?;
+    world.ring.wait_settled(PODS, COMPLETION_TIMEOUT)?;
     ensure!(
         world.ring.pod_uids()? == pods,
         "pods were restarted unasked"
@@ -305,8 +309,8 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
         namespace.kubectl(&["delete", "dyn", "closed"])?;
     }
     for pod in ["ring-dc1-a-0", "ring-dc1-b-0"] {
-        harm::kill_and_see_others(&pods[pod], harm::STORE, DONE_WITHIN)?;
-        world.ring.wait_settled(PODS, DONE_WITHIN)?;
+        harm::kill_and_see_others(&pods[pod], harm::STORE, COMPLETION_TIMEOUT)?;
+        world.ring.wait_settled(PODS, COMPLETION_TIMEOUT)?;
     }
     no_write_is_lost(load)?;
     world.replace("ring-dc1-c-0")?;
@@ -326,8 +330,8 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     println!("the pods are renewed");
     let load = Load::new_keys(&world.ring, "renewed", 2)?;
     world.approve("DYNOMITE_E2E_OPERATOR_IMAGE")?;
-    wait_ordered(&cluster, &world.ring, RENEWED_WITHIN)?;
-    world.ring.wait_settled(PODS, DONE_WITHIN)?;
+    wait_ordered(&cluster, &world.ring, ROLL_TIMEOUT)?;
+    world.ring.wait_settled(PODS, COMPLETION_TIMEOUT)?;
     no_write_is_lost(load)?;
     world.has_databases()?;
     let third = world.backup("third")?;
@@ -352,20 +356,20 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     ensure!(world.held()? == first, "the volumes have something else");
 
     go_back(&world)?;
-    namespace.delete(DONE_WITHIN)?;
+    namespace.delete(COMPLETION_TIMEOUT)?;
     Operator::ensure(&cluster).map(drop)
 }
 
 fn go_back(world: &World<'_>) -> Result<()> {
     println!("back to the earlier release");
-    wait_ordered(world.cluster, &world.ring, DONE_WITHIN)?;
-    world.ring.wait_settled(PODS, DONE_WITHIN)?;
+    wait_ordered(world.cluster, &world.ring, COMPLETION_TIMEOUT)?;
+    world.ring.wait_settled(PODS, COMPLETION_TIMEOUT)?;
     let before = world.held()?;
     let load = Load::new_keys(&world.ring, "back", 2)?;
     world
         .ring
         .patch(&json!({"spec": {"consistency": {"order": "Classical"}}}))?;
-    wait_primaries(&world.ring, PODS, DONE_WITHIN)?;
+    wait_primaries(&world.ring, PODS, COMPLETION_TIMEOUT)?;
     Operator::earlier(world.cluster)?;
     world.approve("DYNOMITE_E2E_EARLIER_IMAGE")?;
     no_write_is_lost(load)?;
@@ -393,17 +397,17 @@ fn an_earlier_operator_leaves_a_rescaled_ring_alone() -> Result<()> {
     let ring = &world.ring;
     world.fill("first")?;
     ring.patch(&json!({"spec": {"nodesPerRack": 2, "rescale": {"allowSeparateKeys": true}}}))?;
-    ring.wait_settled(2 * PODS, RENEWED_WITHIN)?;
+    ring.wait_settled(2 * PODS, ROLL_TIMEOUT)?;
     let (pods, ranges) = (ring.pod_uids()?, ring.get()?["status"]["ranges"].take());
     assert_eq!(ranges.as_array().map(Vec::len), Some(2));
 
     let load = Load::new_keys(ring, "refused", 2)?;
     Operator::earlier(&cluster)?;
-    ring.wait_status(&["TokenRecordUnreadable"], DONE_WITHIN)?;
+    ring.wait_status(&["TokenRecordUnreadable"], COMPLETION_TIMEOUT)?;
     Operator::ensure(&cluster)?;
-    ring.wait_settled(2 * PODS, DONE_WITHIN)?;
+    ring.wait_settled(2 * PODS, COMPLETION_TIMEOUT)?;
     no_write_is_lost(load)?;
     assert_eq!(ring.pod_uids()?, pods);
     assert_eq!(ring.get()?["status"]["ranges"], ranges);
-    namespace.delete(DONE_WITHIN)
+    namespace.delete(COMPLETION_TIMEOUT)
 }

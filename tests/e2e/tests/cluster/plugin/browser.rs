@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use dynomite_e2e::wait_for;
 use serde_json::{Value, json};
 
-use super::programs::{Background, LIMIT, artifact, curl, text};
+use super::programs::{Background, WAIT_TIMEOUT, artifact, curl, text};
 
 pub struct Browser {
     session: String,
@@ -76,7 +76,7 @@ impl Browser {
         );
         wait_for(
             &format!("{count} of {selector} with {words:?}"),
-            LIMIT,
+            WAIT_TIMEOUT,
             || {
                 Ok(if self.evaluate(&query)? == count {
                     Ok(())

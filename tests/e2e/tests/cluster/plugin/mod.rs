@@ -18,7 +18,7 @@ use dynomite_e2e::{Namespace, ObjectStorage, TestCluster, TestRing, holds, prepa
 use serde_json::{Value, json};
 
 use browser::Browser;
-use programs::{Background, LIMIT, Plugin, artifact, items, output, text};
+use programs::{Background, Plugin, WAIT_TIMEOUT, artifact, items, output, text};
 use prometheus::Prometheus;
 
 const PLUGIN: Plugin<'_> = Plugin("e2e-plugin");
@@ -73,7 +73,7 @@ fn cli_key_and_top_show_the_data_and_the_report_does_not() -> Result<()> {
     )?;
     output(PLUGIN.command("cli -- -x SET a{user:1}")?, Some("piped"))?;
     ensure!(PLUGIN.run("cli -- GET a{user:1}")?.trim() == "piped");
-    wait_for("the last replica to have the key", LIMIT, || {
+    wait_for("the last replica to have the key", WAIT_TIMEOUT, || {
         let binary = PLUGIN.json("key --hex 62696e617279ff")?;
         Ok(holds(binary["verdict"] == "Agree", binary))
     })?;
@@ -88,7 +88,7 @@ fn cli_key_and_top_show_the_data_and_the_report_does_not() -> Result<()> {
     ensure!(PLUGIN.json("key missing")?["verdict"] == "Absent");
     PLUGIN.run("cli --database 1 -- SETRANGE apart 20000 v")?;
     PLUGIN.wait_first_line("key apart --database 1", "All replicas agree")?;
-    wait_for("the status to count database 1", LIMIT, || {
+    wait_for("the status to count database 1", WAIT_TIMEOUT, || {
         let counts = PLUGIN.json("status")?["databases"].take();
         Ok(holds(counts == json!({"1": 1}), counts))
     })?;
@@ -165,10 +165,14 @@ fn a_reader_of_rings_gets_a_view_with_gaps_and_changes_nothing() -> Result<()> {
         );
     }
     grant("forwarder", "--verb=get,create", "pods/portforward")?;
-    wait_for("the figures to come through port forwards", LIMIT, || {
-        let view = PLUGIN.wait_first_line("status ring --as reader", ":")?;
-        Ok(holds(!view.contains("you do not have permission"), view))
-    })
+    wait_for(
+        "the figures to come through port forwards",
+        WAIT_TIMEOUT,
+        || {
+            let view = PLUGIN.wait_first_line("status ring --as reader", ":")?;
+            Ok(holds(!view.contains("you do not have permission"), view))
+        },
+    )
 }
 
 #[test]
@@ -334,7 +338,7 @@ fn hibernate(cluster: &TestCluster, ring: &TestRing<'_>, prometheus: &Prometheus
                 .max(),
         )
     };
-    wait_for("a write", LIMIT, || {
+    wait_for("a write", WAIT_TIMEOUT, || {
         Ok(acknowledged()?.ok_or_else(String::new))
     })?;
 
@@ -385,7 +389,7 @@ fn restart_waits_for_its_window_and_replace_does_not() -> Result<()> {
             .run("restart --timeout 10m")?
             .contains("All 6 nodes have restarted")
     );
-    ring.wait_replaced(&before, LIMIT)?;
+    ring.wait_replaced(&before, WAIT_TIMEOUT)?;
     PLUGIN
         .wait_first_line("key kept", "All replicas agree")
         .map(drop)

@@ -10,7 +10,7 @@ use dynomite_e2e::cluster::run;
 use dynomite_e2e::{CommandOutput, TestCluster, wait_for};
 use serde_json::Value;
 
-pub const LIMIT: Duration = Duration::from_mins(4);
+pub const WAIT_TIMEOUT: Duration = Duration::from_mins(4);
 
 /// Runs the plugin in a namespace. Its methods take the arguments as one string, separated by
 /// spaces.
@@ -39,19 +39,23 @@ impl Plugin<'_> {
 
     /// Waits until the first line of a command has this text, and returns all lines.
     pub fn wait_first_line(self, words: &str, text: &str) -> Result<String> {
-        wait_for(&format!("{words} to begin with {text:?}"), LIMIT, || {
-            let said = self.try_run(words)?;
-            let is_shown = said
-                .stdout
-                .lines()
-                .next()
-                .is_some_and(|line| line.contains(text));
-            Ok(if is_shown {
-                Ok(said.stdout)
-            } else {
-                Err(said.stdout + &said.stderr)
-            })
-        })
+        wait_for(
+            &format!("{words} to begin with {text:?}"),
+            WAIT_TIMEOUT,
+            || {
+                let said = self.try_run(words)?;
+                let is_shown = said
+                    .stdout
+                    .lines()
+                    .next()
+                    .is_some_and(|line| line.contains(text));
+                Ok(if is_shown {
+                    Ok(said.stdout)
+                } else {
+                    Err(said.stdout + &said.stderr)
+                })
+            },
+        )
     }
 }
 

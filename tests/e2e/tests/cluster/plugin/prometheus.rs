@@ -12,7 +12,7 @@ use dynomite_e2e::operator::{NAMESPACE, RELEASE};
 use dynomite_e2e::{TestCluster, wait_for};
 use serde_json::{Value, json};
 
-use super::programs::{Background, LIMIT, artifact, items, output, text};
+use super::programs::{Background, WAIT_TIMEOUT, artifact, items, output, text};
 
 const VALUES: &str = "metrics:
   podMonitor: {enabled: true}
@@ -154,7 +154,7 @@ impl Prometheus {
         let (path, form) = (url.path(), url.query().unwrap_or_default());
         // A test sends hundreds of queries, too many to start curl for each.
         let mut stream = TcpStream::connect(&self.address)?;
-        stream.set_read_timeout(Some(LIMIT))?;
+        stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
         stream.write_all(format!("GET {path}?{form} HTTP/1.0\r\n\r\n").as_bytes())?;
         let answer = io::read_to_string(stream)?;
         ensure!(answer.split(' ').nth(1) == Some("200"), "{query}: {answer}");
@@ -163,7 +163,7 @@ impl Prometheus {
     }
 
     pub fn wait_result(&self, query: &str) -> Result<()> {
-        wait_for(query, LIMIT, || {
+        wait_for(query, WAIT_TIMEOUT, || {
             Ok(self
                 .query(query)?
                 .get(0)

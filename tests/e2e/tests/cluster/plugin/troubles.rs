@@ -104,5 +104,5 @@ fn the_first_line_names_the_cause_of_five_troubles() -> Result<()> {
     ])?;
     let ring = TestRing::manifest(&cluster, &namespace, &manifest(&["a"])?.to_string())?;
     expect(&ring, "record-damaged", "last-served.json")?;
-    namespace.delete(super::LIMIT)
+    namespace.delete(super::WAIT_TIMEOUT)
 }

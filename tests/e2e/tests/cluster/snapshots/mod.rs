@@ -22,7 +22,7 @@ use dynomite_e2e::{
 use serde_json::{Value, json};
 
 /// How long a backup or a restore of little data may take.
-pub(crate) const DONE_WITHIN: Duration = Duration::from_mins(2);
+pub(crate) const COMPLETION_TIMEOUT: Duration = Duration::from_mins(2);
 /// The `keys` argument of each call of `fill`: how many keys it writes besides its fixed samples.
 const KEYS: usize = 500;
 
@@ -64,7 +64,7 @@ impl Fixture {
     /// Waits as a user would for the end of a backup or a restore.
     fn completed(&self, kind: &str, name: &str) -> Result<Value> {
         let what = format!("{kind}/{name}");
-        let limit = format!("--timeout={}s", DONE_WITHIN.as_secs());
+        let limit = format!("--timeout={}s", COMPLETION_TIMEOUT.as_secs());
         let args = [
             "-n",
             NAMESPACE,
@@ -98,7 +98,7 @@ impl Fixture {
         let what = format!("dynb/{name}");
         let request = r#"{"spec":{"verify":true}}"#;
         self.kubectl(&["patch", &what, "--type", "merge", "-p", request])?;
-        let limit = format!("--timeout={}s", DONE_WITHIN.as_secs());
+        let limit = format!("--timeout={}s", COMPLETION_TIMEOUT.as_secs());
         let condition = format!("--for=condition=Verified={expected}");
         let args = ["-n", NAMESPACE, "wait", &condition, &limit, &what];
         let said = self.cluster.try_kubectl(&args, None)?;
@@ -107,7 +107,7 @@ impl Fixture {
                 .unwrap_or_default()
         };
         ensure!(said.success, "{}\n{}", said.stderr, told());
-        wait_for("the pod to be gone", DONE_WITHIN, || {
+        wait_for("the pod to be gone", COMPLETION_TIMEOUT, || {
             let pods = self
                 .cluster
                 .read(&format!("/api/v1/namespaces/{NAMESPACE}/pods"))?;
@@ -230,7 +230,7 @@ fn a_backup_that_is_completed_lies_in_the_bucket() -> Result<()> {
         "ring",
         "dynomite.io/backup=before-upgrade",
     ])?;
-    wait_for("the annotation to be taken off", DONE_WITHIN, || {
+    wait_for("the annotation to be taken off", COMPLETION_TIMEOUT, || {
         let ring = ring.get()?;
         let there = ring["metadata"]["annotations"]["dynomite.io/backup"].is_string();
         Ok(if there {
@@ -266,13 +266,13 @@ fn refuse_a_backup(fixture: &Fixture, ring: &TestRing<'_>) -> Result<()> {
         "s3": {"bucket": BUCKET, "endpoint": endpoint, "pathStyle": true},
     });
     ring.patch(&json!({"spec": {"backup": {"stores": [stores()[0], refusing]}}}))?;
-    ring.wait_status(&["SecretInUrl", "credentialsSecret"], DONE_WITHIN)?;
+    ring.wait_status(&["SecretInUrl", "credentialsSecret"], COMPLETION_TIMEOUT)?;
     let backup = json!({
         "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteBackup", "metadata": {"name": "refused"},
         "spec": {"cluster": "ring", "store": "refusing", "deletionPolicy": "Retain"},
     });
     fixture.cluster.apply(NAMESPACE, &backup.to_string())?;
-    wait_for("the bucket to refuse", DONE_WITHIN, || {
+    wait_for("the bucket to refuse", COMPLETION_TIMEOUT, || {
         let backup = fixture
             .cluster
             .json(&["-n", NAMESPACE, "get", "dynb", "refused"])?;
@@ -311,7 +311,7 @@ fn a_backup_is_proven_and_a_changed_one_is_found() -> Result<()> {
     let found = fixture.verified("harmed", "False")?;
     let reason = text(&found, "/status/verification/reason");
     ensure!(["Damaged", "DigestDiffers"].contains(&reason), "{found}");
-    wait_for("the ring to say so", DONE_WITHIN, || {
+    wait_for("the ring to say so", COMPLETION_TIMEOUT, || {
         let ring = ring.get()?;
         let all = ring["status"]["conditions"].as_array().cloned();
         let all = all.unwrap_or_default();
@@ -338,7 +338,7 @@ fn rest_status(fixture: &Fixture, pod: &str) -> Result<Value> {
 /// stopped.
 fn wait_alive(fixture: &Fixture, pod: &str, process: &str, alive: bool) -> Result<()> {
     let what = format!("{process} of {pod} to be {alive}");
-    wait_for(&what, DONE_WITHIN, || {
+    wait_for(&what, COMPLETION_TIMEOUT, || {
         let status = rest_status(fixture, pod)?;
         Ok(holds(status["health"][process] == json!(alive), &status))
     })
@@ -349,7 +349,7 @@ fn wait_last_run(fixture: &Fixture, field: &str, object: &Value) -> Result<()> {
     let wanted = json!({"status": "completed", "time": object["status"]["completedAt"]});
     let what = format!("all nodes to report the {field} as {wanted}");
     let selector = "app.kubernetes.io/instance=ring,dynomite.io/rack";
-    wait_for(&what, DONE_WITHIN, || {
+    wait_for(&what, COMPLETION_TIMEOUT, || {
         let pods = fixture.kubectl(&["get", "pods", "-l", selector, "-o", "name"])?;
         ensure!(!pods.trim().is_empty(), "the ring has no pods");
         for pod in pods.lines() {
@@ -457,7 +457,7 @@ fn a_ring_is_restored_in_place() -> Result<()> {
     let request = format!("dynomite.io/restore={then}");
     fixture.kubectl(&["annotate", "dyn", "ring", &request])?;
     let name = format!("ring.{}-0", then.to_lowercase().replace(['-', ':'], ""));
-    wait_for("the request to be taken", DONE_WITHIN, || {
+    wait_for("the request to be taken", COMPLETION_TIMEOUT, || {
         let asked = ring.get()?["metadata"]["annotations"]["dynomite.io/restore"].is_string();
         let made = fixture.kubectl(&["get", "dynr", "-o", "name"])?;
         Ok(holds(!asked && made.contains(&name), made))
@@ -529,7 +529,7 @@ fn refreshed(
         last.starts_with(&format!("{}.refresh-", ring.name)),
         "{last}"
     );
-    ring.wait_settled(9, DONE_WITHIN)?;
+    ring.wait_settled(9, COMPLETION_TIMEOUT)?;
     let after = whole(ring)?;
     ensure!(after == of_backup, "{after:?}, not {of_backup:?}");
     Ok(())
@@ -603,26 +603,30 @@ fn files_of_others_and_single_tokens_are_restored() -> Result<()> {
     fixture.backup("moved")?;
     fixture.kubectl(&["delete", "dynb", "moved"])?;
     fixture.kubectl(&["annotate", "dyn", "ring", "dynomite.io/catalog=rebuild"])?;
-    let found = wait_for("the lost object to be created again", DONE_WITHIN, || {
-        let made = [
-            "-n",
-            NAMESPACE,
-            "get",
-            "dynb",
-            "-l",
-            "dynomite.io/found=true",
-        ];
-        let made = fixture.cluster.json(&made)?;
-        let of_ours = |backup: &&Value| {
-            let is = text(backup, "/metadata/name").ends_with("-moved");
-            is && text(backup, "/status/phase") == "Completed"
-        };
-        let mut items = made["items"].as_array().into_iter().flatten();
-        let found = items
-            .find(of_ours)
-            .map(|b| text(b, "/metadata/name").to_owned());
-        Ok(found.ok_or_else(|| made.to_string()))
-    })?;
+    let found = wait_for(
+        "the lost object to be created again",
+        COMPLETION_TIMEOUT,
+        || {
+            let made = [
+                "-n",
+                NAMESPACE,
+                "get",
+                "dynb",
+                "-l",
+                "dynomite.io/found=true",
+            ];
+            let made = fixture.cluster.json(&made)?;
+            let of_ours = |backup: &&Value| {
+                let is = text(backup, "/metadata/name").ends_with("-moved");
+                is && text(backup, "/status/phase") == "Completed"
+            };
+            let mut items = made["items"].as_array().into_iter().flatten();
+            let found = items
+                .find(of_ours)
+                .map(|b| text(b, "/metadata/name").to_owned());
+            Ok(found.ok_or_else(|| made.to_string()))
+        },
+    )?;
     let then = now()?;
     fixture.fill(&ring, "wrong")?;
     fixture.backup("wrong")?;

@@ -10,7 +10,7 @@ use dynomite_e2e::{TestRing, canary, databases, harm, holds, wait_for};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::{DONE_WITHIN, Fixture, KEYS, NAMESPACE, stores, text, whole};
+use super::{COMPLETION_TIMEOUT, Fixture, KEYS, NAMESPACE, stores, text, whole};
 use crate::plugin::browser::Browser;
 use crate::plugin::programs::{Background, Plugin, items};
 
@@ -22,7 +22,7 @@ const COUNTERS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 const ROUND: usize = 20;
 /// How many seconds of writes may be lost with a whole ring, at the archive's default upload
 /// interval.
-const LOSS: Duration = Duration::from_secs(15);
+const DATA_LOSS_WINDOW: Duration = Duration::from_secs(15);
 
 /// Gives a ring an encrypted archive. `None` with Netflix's engine, which keeps no log.
 fn archived<'a>(fixture: &'a Fixture, name: &str) -> Result<Option<TestRing<'a>>> {
@@ -96,7 +96,7 @@ fn the_archive_of_a_restored_ring_outlives_all_its_volumes() -> Result<()> {
 }
 
 pub(crate) fn wait_for_window(ring: &TestRing<'_>, after: Timestamp) -> Result<()> {
-    wait_for("an open window", DONE_WITHIN, || {
+    wait_for("an open window", COMPLETION_TIMEOUT, || {
         let (object, condition) = (ring.get()?, ring.condition("LogArchived")?);
         let windows = &object["status"]["backup"]["windows"];
         let is_new = |it| text(it, "/from").parse().is_ok_and(|from| after <= from);
@@ -150,7 +150,7 @@ fn lose_under_load(fixture: &Fixture, ring: &TestRing<'_>) -> Result<Vec<Instant
         .map(|it| format!("INCR {it}\n"))
         .concat()
         .repeat(ROUND);
-    while begun.elapsed() < LOSS + LOSS / 3 {
+    while begun.elapsed() < DATA_LOSS_WINDOW + DATA_LOSS_WINDOW / 3 {
         ask_engine(&fixture.cluster, ring, POD, &round)?;
         rounds.extend([Instant::now(); ROUND]);
     }
@@ -176,7 +176,7 @@ fn check_loss(fixture: &Fixture, ring: &TestRing<'_>, rounds: &[Instant]) -> Res
             "{count} of {} rounds are back, all but {loss:.1?}",
             rounds.len()
         );
-        ensure!(count <= rounds.len() && loss <= LOSS);
+        ensure!(count <= rounds.len() && loss <= DATA_LOSS_WINDOW);
     }
     Ok(())
 }

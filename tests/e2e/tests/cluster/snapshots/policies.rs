@@ -9,12 +9,12 @@ use serde_json::{Value, json};
 use super::{Fixture, NAMESPACE, stores, text, whole};
 
 /// How long it may take until nothing of a backup is left in the bucket.
-const GONE_WITHIN: Duration = Duration::from_mins(1);
+const DELETION_TIMEOUT: Duration = Duration::from_mins(1);
 
 fn wait_gone(fixture: &Fixture, backup: &Value) -> Result<()> {
     let directory = text(backup, "/status/directory");
     ensure!(!directory.is_empty(), "{backup}");
-    wait_for("nothing to be left of it", GONE_WITHIN, || {
+    wait_for("nothing to be left of it", DELETION_TIMEOUT, || {
         let left = fixture.storage().keys(directory)?;
         Ok(holds(left.is_empty(), format!("{left:?}")))
     })
@@ -83,7 +83,7 @@ fn backups_are_sealed_and_go_when_the_spec_says_so() -> Result<()> {
     let mut object = object;
     object["metadata"]["name"] = "cancelled".into();
     fixture.cluster.apply(NAMESPACE, &object.to_string())?;
-    let cancelled = wait_for("the backup to be taken", GONE_WITHIN, || {
+    let cancelled = wait_for("the backup to be taken", DELETION_TIMEOUT, || {
         let args = ["-n", NAMESPACE, "get", "dynb", "cancelled"];
         let backup = fixture.cluster.json(&args)?;
         Ok(if text(&backup, "/status/phase") == "Running" {
@@ -92,7 +92,7 @@ fn backups_are_sealed_and_go_when_the_spec_says_so() -> Result<()> {
             Err(backup["status"].to_string())
         })
     })?;
-    let limit = format!("--timeout={}s", GONE_WITHIN.as_secs());
+    let limit = format!("--timeout={}s", DELETION_TIMEOUT.as_secs());
     fixture.kubectl(&["delete", "dynb", "cancelled", "sealed-next", &limit])?;
     wait_gone(fixture, &cancelled)?;
     wait_gone(fixture, &next)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use dynomite_order::{Ancestry, Cursor, Holding};
 
 use crate::interface::{LinkId, Now, SessionId};
-use crate::limits::{HOLDING_KEPT, HOLDING_REPORTED, TICK};
+use crate::limits::{HOLDING_REPORT_TTL, HOLDING_REPORT_WINDOW, TICK};
 
 /// How many replicas have a given set of writes, as `WAIT` and `WAITAOF` report it. The leader
 /// counts as Redis' primary.
@@ -60,10 +60,11 @@ impl Group {
         let now = now.since_start;
         let asked = self.asked.filter(|it| it.1 == epoch).map(|it| it.0);
         // A new `WAIT` must not count a replica that has failed since the previous `WAIT`.
-        if asked.is_none_or(|at| listener.is_some() && now >= at + HOLDING_REPORTED) {
+        if asked.is_none_or(|at| listener.is_some() && now >= at + HOLDING_REPORT_WINDOW) {
             self.reports.clear();
         }
-        self.reports.retain(|(_, at, _)| now < *at + HOLDING_KEPT);
+        self.reports
+            .retain(|(_, at, _)| now < *at + HOLDING_REPORT_TTL);
         self.listeners.extend(listener);
         let is_due = asked.is_none_or(|at| now >= at + TICK);
         if is_due {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use dynomite_order::{Holding, Waiter};
 
 use crate::interface::Now;
-use crate::limits::HOLDING_REPORTED;
+use crate::limits::HOLDING_REPORT_WINDOW;
 use crate::replicate::ordered::Replica;
 
 #[derive(Debug)]
@@ -29,7 +29,7 @@ impl Reports {
         self.questions.push(Question {
             from,
             epoch,
-            until: now.since_start + HOLDING_REPORTED,
+            until: now.since_start + HOLDING_REPORT_WINDOW,
             is_answered: false,
         });
     }

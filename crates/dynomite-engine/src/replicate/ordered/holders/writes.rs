@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 
 use super::group::{Group, Reached};
 use crate::interface::Now;
-use crate::limits::{MAX_UNRELATED_WRITES, WRITE_MISSING};
+use crate::limits::{MAX_UNRELATED_WRITES, MISSING_WRITE_TIMEOUT};
 use crate::ring::Ring;
 
 /// Why the replicas of a connection's writes cannot be counted.
@@ -140,7 +140,7 @@ impl Writes {
         // timer keeps running between calls of `WAIT`, so that short waits add up.
         of.missing.take_if(|(entry, _)| *entry != lacking);
         let (_, since) = *of.missing.get_or_insert((lacking, now.since_start));
-        if now.since_start >= since + WRITE_MISSING {
+        if now.since_start >= since + MISSING_WRITE_TIMEOUT {
             self.uncounted.get_or_insert(Uncounted::Missing);
         }
         Reached::default()

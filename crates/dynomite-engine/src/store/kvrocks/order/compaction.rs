@@ -20,10 +20,10 @@ pub(super) const LAST_COMPACTION: &str = "dynomite.io/compaction";
 
 /// How long a store must lag before its compactions are paused. Changing the setting stalls the
 /// store, so a short lag, as in an election, must not change it.
-const HOLD_AFTER_TICKS: u32 = 2 * SECOND;
+const HOLD_DELAY_TICKS: u32 = 2 * SECOND;
 /// The margin for comparing times. Clocks may differ by this much without being corrected, and the
 /// store's compaction count is polled at this interval.
-const TOLERANCE_MS: u64 = 1000;
+const CLOCK_MARGIN_MS: u64 = 1000;
 
 /// The prefix of the note (log data in a write batch) that Kvrocks writes for a command that works
 /// on every type of key, such as `EXPIRE`.
@@ -44,7 +44,7 @@ impl Renewal {
     pub(super) fn new(record: Record<'_>, now_millis: u64) -> Option<Self> {
         let age = now_millis.abs_diff(Metadata::of(record)?.created_at_millis()?);
         Some(Self {
-            at_millis: (age > TOLERANCE_MS).then_some(now_millis),
+            at_millis: (age > CLOCK_MARGIN_MS).then_some(now_millis),
         })
     }
 
@@ -79,7 +79,7 @@ pub(super) fn renewals(batch: &[u8]) -> impl Iterator<Item = (&[u8], Option<u64>
 /// Whether an event at `millis` came so long after a renewal that a compaction may have dropped the
 /// key in between.
 pub(super) fn is_late(millis: u64, renewed_at: u64) -> bool {
-    millis.saturating_sub(renewed_at) > TOLERANCE_MS
+    millis.saturating_sub(renewed_at) > CLOCK_MARGIN_MS
 }
 
 /// The store's count of compactions, and when the engine first saw that count.
@@ -145,7 +145,7 @@ impl Lag {
     pub(super) fn setting(self) -> Option<&'static str> {
         match self.0 {
             Some(0) => Some("no"),
-            Some(1..HOLD_AFTER_TICKS) => None,
+            Some(1..HOLD_DELAY_TICKS) => None,
             _ => Some("yes"),
         }
     }

@@ -53,7 +53,7 @@ const CHECK: &[&str] = &["INFO", "memory", "persistence", "replication", "keyspa
 
 /// Ticks between two keep-alives in an idle replication stream to the store. A real primary sends
 /// them half as often.
-const KEEP_ALIVE: u32 = 5 * SECOND;
+const KEEP_ALIVE_INTERVAL_TICKS: u32 = 5 * SECOND;
 
 pub(in crate::store) fn backend() -> Box<dyn Backend> {
     Box::<Redis>::default()
@@ -198,7 +198,11 @@ impl Backend for Redis {
         // The keep-alive also reads the count of rejected commands. Read it more often while it is
         // above 0, so that a reset is noticed before the count rises again.
         let has_rejected = self.rejected_effects > 0;
-        let period = if has_rejected { SECOND } else { KEEP_ALIVE };
+        let period = if has_rejected {
+            SECOND
+        } else {
+            KEEP_ALIVE_INTERVAL_TICKS
+        };
         if ticks.is_multiple_of(period) && self.phase == StorePhase::Following && self.is_idle() {
             self.feed
                 .send(Vec::new(), self.feed.applied(), links.outputs());

@@ -15,7 +15,7 @@ use crate::store::own::{StoreLinks, Strays};
 
 /// The timeout of the `CLIENT PAUSE`, and so the longest time that a change of role may take. The
 /// pause ends by then even if this engine has crashed.
-const PAUSE: Duration = Duration::from_secs(5);
+const CLIENT_PAUSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Ends a `CLIENT PAUSE` that may be left over, because a warm-up or the exit of an engine
 /// interrupted a change of role. The pause could outlast a short warm-up, and a paused replica
@@ -42,12 +42,12 @@ impl Redis {
 
     fn pause(&mut self, links: &mut StoreLinks, now: Now) {
         self.paused_at = now.since_start;
-        let millis = PAUSE.as_millis().to_string();
+        let millis = CLIENT_PAUSE_TIMEOUT.as_millis().to_string();
         links.demand(&["CLIENT", "PAUSE", &millis, "WRITE"]);
     }
 
     pub(super) fn unpause(&mut self, links: &mut StoreLinks, now: Now) {
-        if now.since_start.saturating_sub(self.paused_at) >= PAUSE {
+        if now.since_start.saturating_sub(self.paused_at) >= CLIENT_PAUSE_TIMEOUT {
             links.report(StoreEvent::Deviated("its change of role took too long"));
         }
         links.demand(&["CLIENT", "UNPAUSE"]);

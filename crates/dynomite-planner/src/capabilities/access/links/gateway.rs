@@ -15,7 +15,7 @@ use crate::spec::{ObjectKind, SourceName};
 use crate::wait::Notice;
 
 /// How long before the ring's CA is renewed the status announces the renewal.
-const RENEWAL_NOTICE: SignedDuration = SignedDuration::from_hours(30 * 24);
+const RENEWAL_NOTICE_WINDOW: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 pub(super) fn publish(pass: &Pass<'_>, sources: &AccessSources, step: &mut Step) {
     // Provisioning reports a missing or damaged CA.
@@ -41,7 +41,7 @@ pub(super) fn publish(pass: &Pass<'_>, sources: &AccessSources, step: &mut Step)
 }
 
 fn announce_renewal(pass: &Pass<'_>, name: &SourceName, at: Timestamp, step: &mut Step) {
-    if at.duration_since(pass.now) <= RENEWAL_NOTICE {
+    if at.duration_since(pass.now) <= RENEWAL_NOTICE_WINDOW {
         let message = format!(
             "the ring gets a new CA at {at:.0}: copy {name} to the other datacenters right afterwards, because they accept no new connection until then"
         );

@@ -24,12 +24,12 @@ use crate::turns::backups::{finished_at, is_taken, phase};
 /// A log below this size never triggers a new base, even if it is larger than the data: it is
 /// replayed within minutes.
 const LOG_BYTES_MIN: u64 = 256 << 20;
-const PAUSE: Duration = Duration::from_secs(2);
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(30);
-const PAUSE_MAX: Duration = Duration::from_hours(1);
+const FIRST_BACKOFF: Duration = Duration::from_secs(2);
+const FIRST_FAILURE_BACKOFF: Duration = Duration::from_secs(30);
+const MAX_BACKOFF: Duration = Duration::from_hours(1);
 /// The backoff between bases is reset if no new base was needed for this long after the backoff
 /// ended.
-const HELPED: SignedDuration = SignedDuration::from_mins(15);
+const BACKOFF_RESET_THRESHOLD: SignedDuration = SignedDuration::from_mins(15);
 
 pub(crate) fn take_base(view: &BackupView<'_>, step: &mut Step) {
     let Some(why) = need(view) else {
@@ -41,7 +41,7 @@ pub(crate) fn take_base(view: &BackupView<'_>, step: &mut Step) {
         if view.now < due {
             return step.wake(due);
         }
-        if view.now.duration_since(due) < HELPED {
+        if view.now.duration_since(due) < BACKOFF_RESET_THRESHOLD {
             number = next;
         }
     }
@@ -98,10 +98,12 @@ pub(super) fn next_attempt(view: &BackupView<'_>) -> Option<(Timestamp, u32)> {
         return None;
     }
     let first = match phase(previous) {
-        Some(BackupPhase::Completed) => PAUSE,
-        _ => PAUSE_AFTER_FAILURE,
+        Some(BackupPhase::Completed) => FIRST_BACKOFF,
+        _ => FIRST_FAILURE_BACKOFF,
     };
-    let due = ended.checked_add(doubled(first, number, PAUSE_MAX)).ok()?;
+    let due = ended
+        .checked_add(doubled(first, number, MAX_BACKOFF))
+        .ok()?;
     (!is_ahead(ended, view.now)).then_some((due, number.saturating_add(1)))
 }
 

@@ -19,7 +19,7 @@ use crate::turns::racks::is_stopped;
 const CURRENT_CREDENTIALS: &str = "current";
 /// How far the archive may lag in addition to two upload intervals. This covers an election and a
 /// slow upload.
-const SLACK: SignedDuration = SignedDuration::from_secs(40);
+const LAG_MARGIN: SignedDuration = SignedDuration::from_secs(40);
 
 /// The instruction that tells a node to archive its writes. Even a brief gap in it would break the
 /// chain. So it does not depend on any Secret, on whether the ring is held, or on the health of
@@ -84,7 +84,7 @@ pub(super) fn obstacle(view: &BackupView<'_>, log: &BackupLog) -> Option<(&'stat
         let message = "nothing is archived during a rescale; a new window opens afterwards";
         return Some((reason::RESCALING, message.to_owned()));
     }
-    let tolerated = SLACK + SignedDuration::from_secs(2 * i64::from(log.interval_seconds));
+    let tolerated = LAG_MARGIN + SignedDuration::from_secs(2 * i64::from(log.interval_seconds));
     let last_break = last_break(view);
     ring.tokens.by_ordinal.iter().find_map(|&group| {
         let until = newest(ring, group).map(ChainEnd::reach);

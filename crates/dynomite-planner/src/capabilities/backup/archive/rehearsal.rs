@@ -21,7 +21,7 @@ use crate::spec::ObjectKind;
 use crate::turns::backups::{finished_at, is_active, is_being_derived, phase};
 
 /// The time between two rehearsals, unless `backup.verify.interval` is set.
-const INTERVAL: SignedDuration = SignedDuration::from_hours(24);
+const DEFAULT_REHEARSAL_INTERVAL: SignedDuration = SignedDuration::from_hours(24);
 const INFIX: &str = ".rehearsal-";
 
 pub(crate) fn is_rehearsal(backup: &DynomiteBackup) -> bool {
@@ -72,7 +72,11 @@ fn interval(view: &BackupView<'_>) -> Option<SignedDuration> {
         .as_ref()
         .filter(|it| it.log.is_some() && !spec.hibernated)?;
     let interval = backup.verify.as_ref()?.interval.as_deref();
-    Some(interval.and_then(period).unwrap_or(INTERVAL))
+    Some(
+        interval
+            .and_then(period)
+            .unwrap_or(DEFAULT_REHEARSAL_INTERVAL),
+    )
 }
 
 /// Why a rehearsal should be deleted now, if it should. Failed rehearsals are left to retention,

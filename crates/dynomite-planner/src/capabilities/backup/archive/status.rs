@@ -16,7 +16,7 @@ use crate::turns::backups::{is_taken, phase};
 const WINDOWS_MAX: usize = 100;
 /// How stale the end of the open (still growing) window may get in the status. Each update costs a
 /// write to the API server.
-const RENEWAL_SECONDS: i64 = 60;
+const WINDOW_UPDATE_INTERVAL_SECONDS: i64 = 60;
 
 /// The restorable windows for the status. The previous windows stay until the bucket has been read.
 pub(crate) fn shown_windows(view: &BackupView<'_>) -> Vec<RestoreWindow> {
@@ -30,7 +30,8 @@ pub(crate) fn shown_windows(view: &BackupView<'_>) -> Vec<RestoreWindow> {
     let Reading::Done(all) = windows::last_read(view) else {
         return previous.clone();
     };
-    let recent = view.now.as_second() - RENEWAL_SECONDS - i64::from(log.interval_seconds);
+    let recent =
+        view.now.as_second() - WINDOW_UPDATE_INTERVAL_SECONDS - i64::from(log.interval_seconds);
     // When hibernation is requested, update the window at once: any report may be the last before
     // the nodes stop.
     let is_recent =

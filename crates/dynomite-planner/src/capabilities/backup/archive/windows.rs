@@ -22,7 +22,7 @@ use crate::ring::backup_store::{own_ring, place};
 use crate::turns::backups::is_derived;
 
 /// How long the bucket may be unavailable before the status says so.
-const PATIENCE: SignedDuration = SignedDuration::from_mins(1);
+const BUCKET_OUTAGE_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);
 
 pub(super) enum Reading<'a> {
     Pending,
@@ -52,7 +52,9 @@ pub(super) fn read<'a>(view: &BackupView<'a>, step: &mut Step) -> Reading<'a> {
     };
     match view.order(&place, BucketTask::Windows(order), step) {
         TaskProgress::Done(TaskOutput::Windows(windows)) => Reading::Done(windows),
-        TaskProgress::Failing(error, lasted) if !error.is_transient() || lasted > PATIENCE => {
+        TaskProgress::Failing(error, lasted)
+            if !error.is_transient() || lasted > BUCKET_OUTAGE_THRESHOLD =>
+        {
             Reading::Failed(error.message)
         }
         _ => Reading::Pending,

@@ -216,7 +216,7 @@ fn refused_pods_are_tried_again() {
         &["no room. Add a node", "skip-checks"],
     );
     world.judge = |_| TrialVerdict::Comes(None);
-    world.now += TRIAL_HOLDS;
+    world.now += DRY_RUN_TTL;
     world.pass();
     assert!(begins(&world));
 }

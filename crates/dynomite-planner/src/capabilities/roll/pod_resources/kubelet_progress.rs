@@ -9,11 +9,11 @@ use crate::observed::Resources;
 use crate::ring::Node;
 
 /// How long the kubelet may take before the pod is replaced instead.
-const PATIENCE: SignedDuration = SignedDuration::from_mins(5);
+const RESIZE_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 /// The shorter timeout for a memory limit below the current usage. Waiting rarely helps, because
 /// the kubelet counts the page cache as usage and the cache does not shrink. It only gives a store
 /// time to evict keys.
-const PATIENCE_WITH_USAGE: SignedDuration = SignedDuration::from_secs(15);
+const SHRINK_BELOW_USAGE_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
 
 /// Whether a resize is done, under way, or will not happen.
 pub(super) fn of(node: &Node<'_>, pod: &Pod, now: Timestamp) -> Fit {
@@ -46,19 +46,23 @@ fn by_condition(name: &str, condition: &PodCondition, now: Timestamp) -> Fit {
         return Fit::Replace("its Kubernetes node is too small for the new resources".to_owned());
     }
     let said = condition.message.as_deref().unwrap_or_default();
-    let (patience, state, why) = if said.contains("below current usage") {
+    let (timeout, state, why) = if said.contains("below current usage") {
         let why = "its memory usage, file cache included, is above the new limit";
-        (PATIENCE_WITH_USAGE, why, why)
+        (SHRINK_BELOW_USAGE_TIMEOUT, why, why)
     } else {
         let state = if reason.is_empty() {
             "in progress"
         } else {
             reason
         };
-        (PATIENCE, state, "the kubelet did not resize it in time")
+        (
+            RESIZE_TIMEOUT,
+            state,
+            "the kubelet did not resize it in time",
+        )
     };
     let since = condition.last_transition_time.as_ref();
-    let until = since.and_then(|since| since.0.checked_add(patience).ok());
+    let until = since.and_then(|since| since.0.checked_add(timeout).ok());
     if until.is_some_and(|until| until <= now) {
         return Fit::Replace(why.to_owned());
     }

@@ -44,10 +44,10 @@ use crate::wait::{Lost, Notice, Wait};
 
 /// How long to wait for a missing replica if the reachable replicas are known to have every
 /// acknowledged write.
-pub(super) const GRACE: SignedDuration = SignedDuration::from_secs(30);
+pub(super) const MISSING_REPLICA_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(30);
 
 /// Messages mention a node's clock if it is off by more than this.
-const CLOCK_OFF: SignedDuration = SignedDuration::from_mins(2);
+const CLOCK_SKEW_THRESHOLD: SignedDuration = SignedDuration::from_mins(2);
 
 /// Kind, reason and message of an Event.
 type EventText = (EventKind, &'static str, String);
@@ -57,7 +57,7 @@ enum Decision<'r, 'a> {
     /// This replica serves the data that it has.
     Serves(&'r Node<'a>, EventText),
     /// The token waits for a missing replica until this time. The notice appears only after
-    /// `GRACE`.
+    /// `MISSING_REPLICA_GRACE_PERIOD`.
     Waits(Option<Notice>, Timestamp),
     /// This replica first merges in values from the other replicas, at most until this time.
     Merges(&'r Node<'a>, CompareOrder, Timestamp),
@@ -381,7 +381,7 @@ impl<'r, 'a> Candidates<'r, 'a> {
         let off = full
             .iter()
             .chain(&emptied)
-            .filter(|(_, report)| clock_lag(report, pass.now).abs() > CLOCK_OFF);
+            .filter(|(_, report)| clock_lag(report, pass.now).abs() > CLOCK_SKEW_THRESHOLD);
         Self {
             token,
             best,
@@ -477,13 +477,13 @@ impl<'r, 'a> Candidates<'r, 'a> {
         let wait = if self.missing.iter().all(is_gone) {
             SignedDuration::ZERO
         } else if has_all {
-            wait.min(GRACE)
+            wait.min(MISSING_REPLICA_GRACE_PERIOD)
         } else {
             wait
         };
         // A sidecar of an older release does not report since when it has been without a proof.
         let after = |wait| since.and_then(|since| since.checked_add(wait).ok());
-        match (after(GRACE), after(wait)) {
+        match (after(MISSING_REPLICA_GRACE_PERIOD), after(wait)) {
             (Some(notice_at), Some(limit)) if pass.now < limit => {
                 // Show no notice at first: after a restart of all pods, it is normal that they come
                 // back one after the other.

@@ -5,7 +5,7 @@ use dynomite_api::contract::{CompareOrder, Merge};
 use dynomite_api::freshness::clock_lag;
 use jiff::{SignedDuration, Timestamp};
 
-use super::decision::{GRACE, write_quorum};
+use super::decision::{MISSING_REPLICA_GRACE_PERIOD, write_quorum};
 use crate::helpers::digest;
 use crate::plan::Pass;
 use crate::reason;
@@ -95,10 +95,11 @@ pub(super) fn progress(
     MergeProgress::Running(order, limit)
 }
 
-/// How long a merge may take. It is at least `GRACE`, so that a spec that waits for no missing node
+/// How long a merge may take. It is at least `MISSING_REPLICA_GRACE_PERIOD`, so that a spec that waits for no missing node
 /// still gets the writes of the reachable nodes.
 fn time_limit(pass: &Pass<'_>) -> SignedDuration {
-    SignedDuration::from_secs(i64::from(pass.cluster.spec.recovery.wait_seconds)).max(GRACE)
+    SignedDuration::from_secs(i64::from(pass.cluster.spec.recovery.wait_seconds))
+        .max(MISSING_REPLICA_GRACE_PERIOD)
 }
 
 pub(super) fn notice(pass: &Pass<'_>, leader: &Node<'_>) -> Notice {

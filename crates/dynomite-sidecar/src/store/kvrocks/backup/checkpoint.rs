@@ -24,10 +24,10 @@ use crate::store::SnapshotBytes;
 use crate::volume::remove_data;
 
 /// How often the store is asked whether it has saved.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Response timeout while the store flushes its memtables.
-const PATIENCE: Duration = Duration::from_mins(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Bytes that are read and handed on at once.
 const PIECE: usize = 256 << 10;
@@ -82,12 +82,12 @@ impl Checkpoint {
         let is_empty = matches!(scan(&mut connect_own(&site).await?, 0, 1).await, Ok((0, 0)));
         // All answers come over one connection, and so from one run of the store.
         let mut store = connect_own(&site).await?;
-        store.set_response_timeout(PATIENCE);
+        store.set_response_timeout(RESPONSE_TIMEOUT);
         let sequence = sequence(&mut store).await?;
         redis::cmd("BGSAVE").exec_async(&mut store).await?;
         let mut text = info(&mut store).await?;
         while Info::parse(&text).flag("bgsave_in_progress") {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             text = info(&mut store).await?;
         }
         if Info::parse(&text).text("last_bgsave_status") != "ok" {

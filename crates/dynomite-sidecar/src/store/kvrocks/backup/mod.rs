@@ -38,7 +38,7 @@ const SCAN_STEP: usize = 1000;
 
 /// Timeout for one `SCAN` of a verification. It is long because a single `SCAN` may have to skip
 /// any number of expired keys.
-const SCAN_PATIENCE: Duration = Duration::from_hours(1);
+const SCAN_TIMEOUT: Duration = Duration::from_hours(1);
 
 #[async_trait]
 impl StoreBackups for Kvrocks {
@@ -135,7 +135,7 @@ impl StoreBackups for Kvrocks {
         }
         // Count the keys with `SCAN`, which fails on a corrupt table file. `DBSIZE SCAN` would only
         // log the error.
-        store.set_response_timeout(SCAN_PATIENCE);
+        store.set_response_timeout(SCAN_TIMEOUT);
         let (mut cursor, mut keys) = (0, 0);
         loop {
             let (next, found) = match scan(&mut store, cursor, SCAN_STEP).await {

@@ -17,7 +17,7 @@ use crate::site::Site;
 use crate::store::SnapshotBytes;
 
 /// How often the store is asked whether it has saved.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Bytes that are read and handed on at once.
 const PIECE: usize = 256 << 10;
@@ -55,7 +55,7 @@ pub(super) async fn save(
     let before = identity(&path).await;
     ask(socket, &["BGSAVE"]).await?;
     let writes_log = loop {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let text = ask(socket, &["INFO", "persistence"]).await?;
         let info = Info::parse(&text);
         if info.flag("rdb_bgsave_in_progress") {

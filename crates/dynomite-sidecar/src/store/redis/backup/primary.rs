@@ -40,7 +40,7 @@ const REQUESTS: Limits = Limits {
 
 /// Interval between two PINGs, the same as the stores' default. A replica drops its link after a
 /// minute without a PING.
-const PING_PERIOD: Duration = Duration::from_secs(10);
+const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
@@ -68,7 +68,7 @@ pub(crate) async fn play<S>(store: S, play: &Play, gate: &Gate) -> Result<(), En
 where
     S: AsyncRead + AsyncWrite,
 {
-    play_with_pings(store, play, gate, PING_PERIOD).await
+    play_with_pings(store, play, gate, PING_INTERVAL).await
 }
 
 async fn play_with_pings(

@@ -17,7 +17,7 @@ use crate::store::SnapshotBytes;
 
 /// How long the store may send nothing. It sends newlines as keepalives while it prepares the
 /// snapshot.
-const SILENCE: Duration = Duration::from_mins(1);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Bytes that are read and processed in one step.
 const PIECE: usize = 256 << 10;
@@ -95,7 +95,7 @@ impl SnapshotStream {
             }
             self.buffer.reserve(PIECE);
             let read = self.socket.read_buf(&mut self.buffer);
-            match tokio::time::timeout(SILENCE, read).await {
+            match tokio::time::timeout(IDLE_TIMEOUT, read).await {
                 Ok(Ok(0)) if !self.begun => {
                     let message = "the store closed the stream before it sent a snapshot: it \
                                    could not fork or save; its log says why";
@@ -108,7 +108,7 @@ impl SnapshotStream {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => return Err(lost(&error)),
                 Err(_) => {
-                    let seconds = SILENCE.as_secs();
+                    let seconds = IDLE_TIMEOUT.as_secs();
                     let message = format!("the store sent nothing for {seconds} s");
                     return Err(JobFailure::retryable("StreamStalled", message));
                 }

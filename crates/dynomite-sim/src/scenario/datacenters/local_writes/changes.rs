@@ -2,8 +2,8 @@
 //! the home.
 
 use super::super::faults::roll;
-use super::super::promotion::LAG_MS;
-use super::{FOLLOWS_MS, at_home, local_in};
+use super::super::promotion::MAX_LAG_MS;
+use super::{DELIVERY_TIMEOUT_MS, at_home, local_in};
 use crate::federation::Federation;
 use crate::history::regions::Excuse;
 
@@ -38,11 +38,11 @@ pub(super) fn switching(all: &mut Federation) -> Result<(), String> {
         all.any_side()
     };
     all.set_local_writes(side, false);
-    all.until("local writes are off", FOLLOWS_MS, |all| {
+    all.until("local writes are off", DELIVERY_TIMEOUT_MS, |all| {
         all.local_facts(side).all(|it| !it.is_on)
     })?;
     all.ring.heal_network();
-    all.until("the journal is drained", FOLLOWS_MS, |all| {
+    all.until("the journal is drained", DELIVERY_TIMEOUT_MS, |all| {
         all.local_facts(side).all(|it| it.pending == 0)
     })?;
     all.pause(0, 2000)?;
@@ -62,13 +62,13 @@ pub(super) fn switchover(all: &mut Federation) -> Result<(), String> {
 /// The home is lost, and another datacenter is promoted by force. Only writes that the lost home
 /// has acknowledged may be lost. The following datacenters still have their own local writes.
 pub(super) fn promotion(all: &mut Federation) -> Result<(), String> {
-    let (lost, heir, since) = (all.home(), all.any_side_with_racks(), all.now - LAG_MS);
+    let (lost, heir, since) = (all.home(), all.any_side_with_racks(), all.now - MAX_LAG_MS);
     all.cut_off(lost);
     all.excuse(Excuse::Loss, since, at_home);
     all.pause(1000, 6000)?;
     all.promote(heir, all.next_epoch())?;
     all.ring.heal_network();
-    all.until("the lost home gives way", FOLLOWS_MS, |all| {
+    all.until("the lost home gives way", DELIVERY_TIMEOUT_MS, |all| {
         all.nodes(lost).all(|it| {
             it.facts()
                 .home

@@ -2,7 +2,7 @@
 
 use dynomite_protocol::order::JOURNAL_PREFIX;
 
-use super::super::promotion::LAG_MS;
+use super::super::promotion::MAX_LAG_MS;
 use super::{at_home, local_in};
 use crate::federation::Federation;
 use crate::history::regions::Excuse;
@@ -11,13 +11,13 @@ use crate::world::World;
 
 /// Within this many milliseconds, an acknowledged local write is on the volume of the node that
 /// accepted it, and at that node's peers.
-const SAVED_MS: u64 = 50;
+const MAX_SAVE_LATENCY_MS: u64 = 50;
 /// Stores and journals are synced this often, milliseconds.
-const SYNC_MS: u64 = 1000;
-/// `LEASE_MS` is a TTL that expires while the home has no power. The home must serve again within
-/// `RETURNS_MS`.
-const LEASE_MS: u64 = 2500;
-const RETURNS_MS: u64 = 120_000;
+const SYNC_INTERVAL_MS: u64 = 1000;
+/// `LEASE_TTL_MS` is a TTL that expires while the home has no power. The home must serve again within
+/// `RECOVERY_TIMEOUT_MS`.
+const LEASE_TTL_MS: u64 = 2500;
+const RECOVERY_TIMEOUT_MS: u64 = 120_000;
 
 pub(super) fn killed_leaders(all: &mut Federation) -> Result<(), String> {
     for follows_partition in [false, true] {
@@ -44,7 +44,7 @@ pub(super) fn side_crash(all: &mut Federation) -> Result<(), String> {
         let unsaved = if is_emptied {
             since
         } else {
-            all.now - SAVED_MS
+            all.now - MAX_SAVE_LATENCY_MS
         };
         all.steps(if is_emptied { 10_000 } else { 0 })?;
         all.excuse(Excuse::Loss, unsaved, local_in(side));
@@ -87,7 +87,7 @@ pub(super) fn side_power_cut(all: &mut Federation) -> Result<(), String> {
     all.await_files()?;
     let (side, since) = all.cut_off_any_side()?;
     let unsaved = if all.config(side).persistent {
-        all.now - SAVED_MS
+        all.now - MAX_SAVE_LATENCY_MS
     } else {
         since
     };
@@ -107,26 +107,29 @@ pub(super) fn home_power_cut(all: &mut Federation) -> Result<(), String> {
     }
     all.await_files()?;
     let (home, side, lease) = (all.home(), all.any_side(), format!("solo-{}", all.now));
-    all.ask(home, &format!("SET {lease} 7 PX {}", LAG_MS + LEASE_MS))?;
-    all.steps(LAG_MS)?;
+    all.ask(
+        home,
+        &format!("SET {lease} 7 PX {}", MAX_LAG_MS + LEASE_TTL_MS),
+    )?;
+    all.steps(MAX_LAG_MS)?;
     let (since, third) = (all.now, all.all().find(|it| ![home, side].contains(it)));
     // The home confirms both writes and then loses them in the power cut. The key's original TTL
     // expires during the outage.
     all.cut_power(home, |all| {
         all.ask(third.unwrap_or(side), &format!("INCR {lease}"))?;
-        all.steps(SYNC_MS / 2)?;
+        all.steps(SYNC_INTERVAL_MS / 2)?;
         all.ask(side, &format!("PEXPIRE {lease} 3600000")).map(drop)
     })?;
-    all.excuse(Excuse::Loss, since - SAVED_MS, at_home);
+    all.excuse(Excuse::Loss, since - MAX_SAVE_LATENCY_MS, at_home);
     if let Some(third) = third.filter(|_| all.seed.is_multiple_of(2)) {
         // The following datacenter *rescues* the expired key: it sends the home its own value,
         // which includes the increment. Later, the third datacenter delivers that increment again
         // to a new leader, which must not apply it twice.
         all.cut_off(third);
         let cut_at = all.now;
-        all.until("the side has delivered", RETURNS_MS, |all| {
+        all.until("the side has delivered", RECOVERY_TIMEOUT_MS, |all| {
             all.local_facts(side)
-                .all(|it| it.oldest_millis + LEASE_MS < all.now - cut_at)
+                .all(|it| it.oldest_millis + LEASE_TTL_MS < all.now - cut_at)
         })?;
         let killed_at = all.now;
         match all.random.below(3) {
@@ -139,7 +142,7 @@ pub(super) fn home_power_cut(all: &mut Federation) -> Result<(), String> {
     } else {
         all.recover()?;
     }
-    all.excuse(Excuse::UnknownRivals, since - LAG_MS, |it| !at_home(it));
+    all.excuse(Excuse::UnknownRivals, since - MAX_LAG_MS, |it| !at_home(it));
     Ok(())
 }
 
@@ -164,7 +167,7 @@ impl Federation {
     /// Cuts a following datacenter off, so that it accumulates pending writes. Returns that
     /// datacenter, and a time before its first pending write.
     pub(super) fn cut_off_any_side(&mut self) -> Result<(usize, u64), String> {
-        let (side, since) = (self.any_side(), self.now - LAG_MS);
+        let (side, since) = (self.any_side(), self.now - MAX_LAG_MS);
         self.cut_off(side);
         self.pause(1000, 4000)?;
         Ok((side, since))
@@ -177,10 +180,10 @@ impl Federation {
             return;
         }
         if datacenter == self.home() {
-            return self.excuse(Excuse::Loss, since - LAG_MS, at_home);
+            return self.excuse(Excuse::Loss, since - MAX_LAG_MS, at_home);
         }
         for excuse in [Excuse::Loss, Excuse::Overtaking] {
-            self.excuse(excuse, since - LAG_MS, local_in(datacenter));
+            self.excuse(excuse, since - MAX_LAG_MS, local_in(datacenter));
         }
     }
 
@@ -205,7 +208,7 @@ impl Federation {
             .map(|it| (it, self.ring.snapshot_volume(it)))
             .collect();
         write(self)?;
-        self.pause(0, SYNC_MS)?;
+        self.pause(0, SYNC_INTERVAL_MS)?;
         self.at(datacenter, World::remove_all_pods);
         for (node, synced) in synced {
             let disk = &mut self.ring.nodes[node].disk;

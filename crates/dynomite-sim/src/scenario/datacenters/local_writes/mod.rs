@@ -20,7 +20,7 @@ use crate::time::ms;
 const JOURNAL_BYTES: usize = 1 << 20;
 /// The time within which settled datacenters must deliver their writes or apply a change of the
 /// spec, in milliseconds.
-const FOLLOWS_MS: u64 = 15_000;
+const DELIVERY_TIMEOUT_MS: u64 = 15_000;
 /// This many consecutive seeds together cover each of the [`TROUBLES`] once.
 const SEEDS_FOR_ALL: usize = 5;
 
@@ -115,13 +115,18 @@ impl Federation {
         self.ring.heal_network();
         self.settle()?;
         let since = self.now;
-        self.until("the pending writes are delivered", FOLLOWS_MS, |all| {
-            all.all().all(|datacenter| {
-                all.local_facts(datacenter).all(|it| {
-                    it.is_on == (datacenter != all.home()) && it.oldest_millis <= all.now - since
+        self.until(
+            "the pending writes are delivered",
+            DELIVERY_TIMEOUT_MS,
+            |all| {
+                all.all().all(|datacenter| {
+                    all.local_facts(datacenter).all(|it| {
+                        it.is_on == (datacenter != all.home())
+                            && it.oldest_millis <= all.now - since
+                    })
                 })
-            })
-        })
+            },
+        )
     }
 
     /// Sends a request, and waits for the reply. Returns the index of the operation.
@@ -132,7 +137,7 @@ impl Federation {
                 Some(world.call(client, request))
             })
             .ok_or("the Service has no endpoint")?;
-        self.until("a reply comes", FOLLOWS_MS, |all| {
+        self.until("a reply comes", DELIVERY_TIMEOUT_MS, |all| {
             all.ring.operations[operation].reply.is_some()
         })?;
         Ok(operation)
@@ -167,8 +172,10 @@ impl Federation {
         };
         // Writes can be pending even without clients: if the home changes its leader, a following
         // datacenter resends the keys whose TTLs it has recently extended.
-        self.until("no write is pending", FOLLOWS_MS, |all| busy(all).is_none())
-            .map_err(|what| format!("{what}: writes stay pending: {:?}", busy(self)))?;
+        self.until("no write is pending", DELIVERY_TIMEOUT_MS, |all| {
+            busy(all).is_none()
+        })
+        .map_err(|what| format!("{what}: writes stay pending: {:?}", busy(self)))?;
         if let Some(regions) = &self.application.regions {
             regions.judge(&self.ring)?;
         }
@@ -192,7 +199,7 @@ impl Federation {
                 self.ring.pipeline(client, &requests);
             }
         }
-        self.until("the last reads are answered", FOLLOWS_MS, |all| {
+        self.until("the last reads are answered", DELIVERY_TIMEOUT_MS, |all| {
             all.ring.operations[first..]
                 .iter()
                 .all(|it| it.reply.is_some())

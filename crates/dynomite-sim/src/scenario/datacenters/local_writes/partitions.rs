@@ -1,7 +1,7 @@
 //! Local writes while the links between datacenters fail.
 
 use super::super::faults::{LARGE_VALUE_BYTES, overflow_backlog};
-use super::super::promotion::LAG_MS;
+use super::super::promotion::MAX_LAG_MS;
 use super::{JOURNAL_BYTES, local_in};
 use crate::federation::Federation;
 use crate::history::check;
@@ -12,7 +12,7 @@ use crate::world::{DATACENTERS, STEP_MS};
 
 /// A local write takes less than this many milliseconds, even with the slowest network inside a
 /// datacenter.
-const ANSWERS_MS: u64 = 250;
+const MAX_LOCAL_LATENCY_MS: u64 = 250;
 
 pub(super) fn partition(all: &mut Federation) -> Result<(), String> {
     let (home, side, since) = (all.home(), all.any_side(), all.now);
@@ -23,7 +23,7 @@ pub(super) fn partition(all: &mut Federation) -> Result<(), String> {
     for key in [&lease, &counter] {
         all.ask(home, &format!("SET {key} 7 PX 2500"))?;
     }
-    all.steps(LAG_MS)?;
+    all.steps(MAX_LAG_MS)?;
     match all.random.below(3) {
         0 => all.cut_off(home),
         1 => all.cut_off(side),
@@ -65,15 +65,15 @@ fn extend_at_the_last_moment(all: &mut Federation) -> Result<(), String> {
     let (home, side) = (all.home(), all.any_side());
     for left in (10..STEP_MS).step_by(5) {
         let (key, since) = (format!("solo-{}", all.now), all.now);
-        all.ask(home, &format!("SET {key} 7 PX {}", LAG_MS + left))?;
+        all.ask(home, &format!("SET {key} 7 PX {}", MAX_LAG_MS + left))?;
         // A third datacenter needs time to deliver its change before the expiry.
         let (writer, ahead) = match all.all().find(|it| ![home, side].contains(it)) {
             Some(third) if left >= 40 => (third, 2 * STEP_MS),
             _ => (home, STEP_MS),
         };
-        all.steps((since + LAG_MS - ahead).saturating_sub(all.now))?;
+        all.steps((since + MAX_LAG_MS - ahead).saturating_sub(all.now))?;
         all.ask(writer, &format!("INCR {key}"))?;
-        all.steps((since + LAG_MS).saturating_sub(all.now))?;
+        all.steps((since + MAX_LAG_MS).saturating_sub(all.now))?;
         all.ask(side, &format!("PEXPIRE {key} 3600000"))?;
     }
     Ok(())
@@ -83,8 +83,11 @@ fn extend_at_the_last_moment(all: &mut Federation) -> Result<(), String> {
 /// there. The increment behind the extension must not be skipped by later deliveries.
 fn delay_a_delivery(all: &mut Federation) -> Result<(), String> {
     let (home, side, since) = (all.home(), all.any_side(), all.now);
-    all.ask(home, &format!("SET solo-{since} 7 PX {}", LAG_MS + 1200))?;
-    all.steps(LAG_MS)?;
+    all.ask(
+        home,
+        &format!("SET solo-{since} 7 PX {}", MAX_LAG_MS + 1200),
+    )?;
+    all.steps(MAX_LAG_MS)?;
     // The partition is too short for the following datacenter to close its channel.
     all.ring.separate_datacenters([home, side], false);
     pipeline(
@@ -142,13 +145,13 @@ fn pipeline(
 /// Checks that no local write and no read since this time has failed, or waited for another
 /// datacenter.
 fn expect_answers_since(all: &Federation, since: u64) -> Result<(), String> {
-    let times = ms(since)..ms(all.now - ANSWERS_MS);
+    let times = ms(since)..ms(all.now - MAX_LOCAL_LATENCY_MS);
     let mut plain = all
         .calls()
         .filter(|it| times.contains(&it.called) && !it.goes_home());
     plain.try_for_each(|call| {
         check(
-            call.is_served() && call.returned < call.called + ms(ANSWERS_MS),
+            call.is_served() && call.returned < call.called + ms(MAX_LOCAL_LATENCY_MS),
             || format!("a partition holds up {call}"),
         )
     })
@@ -162,7 +165,7 @@ pub(super) fn full_backlog(all: &mut Federation) -> Result<(), String> {
     overflow_backlog(all, side)?;
     all.recover()?;
     if !all.config(side).persistent {
-        all.excuse(Excuse::UnknownRivals, since - LAG_MS, local_in(side));
+        all.excuse(Excuse::UnknownRivals, since - MAX_LAG_MS, local_in(side));
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::federation::Federation;
 use crate::history::check;
 use crate::ring::Node;
-use crate::scenario::SETTLES_MS;
+use crate::scenario::SETTLE_TIMEOUT_MS;
 use crate::time::{moment, ms};
 use crate::world::World;
 
@@ -35,11 +35,11 @@ pub(super) fn declare(world: &mut World, has_verification: bool) {
 /// Waits until the home archives its writes, and takes the backup [`EARLIER`], which later restores
 /// use.
 pub(super) fn prepare(all: &mut Federation) -> Result<(), String> {
-    all.until("a window is open", SETTLES_MS, |all| {
+    all.until("a window is open", SETTLE_TIMEOUT_MS, |all| {
         all.has_condition(0, "LogArchived")
     })?;
     all.at(0, |it| back_up(it, EARLIER));
-    all.until("a backup is completed", SETTLES_MS, |all| {
+    all.until("a backup is completed", SETTLE_TIMEOUT_MS, |all| {
         all.at(0, |it| !it.has_open_work())
     })
 }

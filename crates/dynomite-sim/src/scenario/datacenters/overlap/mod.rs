@@ -14,7 +14,7 @@ use super::Configs;
 use crate::federation::Federation;
 use crate::history::check;
 use crate::ring::Slowdown;
-use crate::scenario::SETTLES_MS;
+use crate::scenario::SETTLE_TIMEOUT_MS;
 
 pub(super) fn configure(configs: &mut Configs) {
     for config in configs {
@@ -73,7 +73,7 @@ fn play(
         (operation.begin)(all, target);
         begun.push((operation, target));
         let end = all.now + all.random.between(0, 12_000);
-        all.until("the next operation is due", SETTLES_MS, |all| {
+        all.until("the next operation is due", SETTLE_TIMEOUT_MS, |all| {
             person::copy_secrets(all);
             crashes.step(all);
             all.now >= end

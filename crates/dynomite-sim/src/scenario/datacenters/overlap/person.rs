@@ -5,12 +5,12 @@ use dynomite_api::annotations::{ANNOTATION_LOAD_AGAIN, ANNOTATION_MAINTENANCE_UN
 
 use super::super::growth::copy_secret;
 use crate::federation::Federation;
-use crate::scenario::SETTLES_MS;
+use crate::scenario::SETTLE_TIMEOUT_MS;
 use crate::time::moment;
 use crate::world::{RACKS, World};
 
 /// How often the administrator checks the status, in milliseconds.
-const LOOKS_MS: u64 = 5000;
+const POLL_INTERVAL_MS: u64 = 5000;
 
 type Remedy = fn(&mut Federation, usize);
 
@@ -52,14 +52,18 @@ impl Person {
         for ring in all.all() {
             all.at(ring, |world| world.operator.idle = 0);
         }
-        all.until("settled with a person's help", 2 * SETTLES_MS, |all| {
-            copy_secrets(all);
-            meanwhile(all);
-            !self.follow_advice(all)
-                && all
-                    .all()
-                    .all(|it| all.is_settled(it) && !all.at(it, |it| it.has_open_work()))
-        })
+        all.until(
+            "settled with a person's help",
+            2 * SETTLE_TIMEOUT_MS,
+            |all| {
+                copy_secrets(all);
+                meanwhile(all);
+                !self.follow_advice(all)
+                    && all
+                        .all()
+                        .all(|it| all.is_settled(it) && !all.at(it, |it| it.has_open_work()))
+            },
+        )
     }
 
     /// Whether the administrator had to revert a change of the size or the racks. Such a change
@@ -78,7 +82,7 @@ impl Person {
                 continue;
             }
             is_asked = true;
-            if all.now.is_multiple_of(LOOKS_MS) {
+            if all.now.is_multiple_of(POLL_INTERVAL_MS) {
                 all.ring.say(format!(
                     "a person follows the advice of ring {ring}: {words}"
                 ));

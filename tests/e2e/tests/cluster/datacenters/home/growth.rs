@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
-use super::{LIMIT, Regions, with_regions};
+use super::{Regions, WAIT_TIMEOUT, with_regions};
 use crate::plugin::programs::Plugin;
 
 #[test]
@@ -54,8 +54,10 @@ fn rebuild_home(regions: &mut Regions<'_>, spec: &Value) -> Result<()> {
     let own = "--selector=app.kubernetes.io/instance=ring";
     near.namespace
         .kubectl(&["delete", "pvc,configmap,secret", own])?;
-    far.ring
-        .wait_status(&["HomeUnreachable", "dc1 is unreachable: see"], LIMIT)?;
+    far.ring.wait_status(
+        &["HomeUnreachable", "dc1 is unreachable: see"],
+        WAIT_TIMEOUT,
+    )?;
     let refusal = far.cli(&["SET", "refused", "1"])?;
     ensure!(refusal.ends_with("was not executed"), "{refusal}");
     far.plugin("promote --force --yes --timeout 2m")?;

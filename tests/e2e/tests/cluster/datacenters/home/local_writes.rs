@@ -8,7 +8,9 @@ use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::{Load, power, wait_for};
 use serde_json::json;
 
-use super::{LIMIT, PAUSE_LIMIT, Partition, Region, Regions, tokens, with_regions};
+use super::{
+    Partition, Region, Regions, WAIT_TIMEOUT, WRITE_STALL_THRESHOLD, tokens, with_regions,
+};
 
 #[test]
 fn local_writes_outlast_disasters() -> Result<()> {
@@ -53,7 +55,10 @@ impl Regions<'_> {
                 .keys
                 .values()
                 .all(|(acknowledged, sent)| acknowledged == sent);
-            ensure!(is_whole && client.pause < PAUSE_LIMIT, "{client:?}");
+            ensure!(
+                is_whole && client.pause < WRITE_STALL_THRESHOLD,
+                "{client:?}"
+            );
         }
 
         let loads = self.share("local-killed")?;
@@ -154,7 +159,7 @@ impl Regions<'_> {
                 "local writes still work",
                 "EveryTokenServed",
             ],
-            LIMIT,
+            WAIT_TIMEOUT,
         )
     }
 
@@ -173,7 +178,7 @@ impl Regions<'_> {
     fn check_delivery(&self) -> Result<()> {
         self.far
             .wait_journals("the delivery", |it| it["pending"] == 0)?;
-        wait_for("equal regions with every INCR", LIMIT, || {
+        wait_for("equal regions with every INCR", WAIT_TIMEOUT, || {
             self.check().map(Ok)
         })?;
         self.wait_in_sync()

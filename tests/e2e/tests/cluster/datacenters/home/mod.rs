@@ -11,9 +11,9 @@ use dynomite_e2e::load::Counters;
 use dynomite_e2e::{Load, Namespace, Operator, TestCluster, data, harm, order, wait_for};
 use jiff::Timestamp;
 
-use super::region::{LIMIT, Partition, Region, tokens};
+use super::region::{Partition, Region, WAIT_TIMEOUT, tokens};
 
-const PAUSE_LIMIT: Duration = Duration::from_secs(2);
+const WRITE_STALL_THRESHOLD: Duration = Duration::from_secs(2);
 const LONG_RUN_WRITES: u64 = 1_000_000;
 const UNDELIVERED: u64 = 137;
 
@@ -61,7 +61,11 @@ impl Regions<'_> {
         self.stage("partition", Self::partition)?;
         for client in self.stage("switchovers", Self::switch_over_and_back)? {
             ensure!(client.failures.is_empty(), "{:?}", client.failures);
-            ensure!(client.pause < PAUSE_LIMIT, "a pause of {:?}", client.pause);
+            ensure!(
+                client.pause < WRITE_STALL_THRESHOLD,
+                "a pause of {:?}",
+                client.pause
+            );
         }
         ensure!(
             copies == [self.near.copies()?, self.far.copies()?],
@@ -143,7 +147,7 @@ impl Regions<'_> {
     }
 
     fn check(&self) -> Result<()> {
-        wait_for("equal digests", LIMIT, || {
+        wait_for("equal digests", WAIT_TIMEOUT, || {
             let (near, far) = (
                 data::in_sync(&self.near.ring)?,
                 data::in_sync(&self.far.ring)?,
@@ -165,7 +169,7 @@ impl Regions<'_> {
 
     fn join(&self, cluster: &TestCluster) -> Result<()> {
         for region in self.both() {
-            region.ring.wait_settled(3 * region.size()?, LIMIT)?;
+            region.ring.wait_settled(3 * region.size()?, WAIT_TIMEOUT)?;
         }
         data::fill(cluster, &self.near.ring, "ring-a-0", "before", 200)?;
         let data = data::in_sync(&self.near.ring)?;
@@ -187,7 +191,7 @@ impl Regions<'_> {
         let _partition = Partition::begin()?;
         self.far
             .ring
-            .wait_status(&["HomeUnreachable", "18441 does not answer"], LIMIT)?;
+            .wait_status(&["HomeUnreachable", "18441 does not answer"], WAIT_TIMEOUT)?;
         let refusal = self.far.cli(&["SET", "refused", "1"])?;
         ensure!(
             refusal.contains("dc1"),
@@ -212,9 +216,13 @@ impl Regions<'_> {
 
     /// Kills each leader, and the replica of the same name in the other region.
     fn kill_leaders(&self) -> Result<()> {
-        for pod in order::wait_primaries(&self.near.ring, tokens(), LIMIT)? {
+        for pod in order::wait_primaries(&self.near.ring, tokens(), WAIT_TIMEOUT)? {
             for region in self.both() {
-                harm::kill_and_see_others(&region.ring.pod_uids()?[&pod], harm::ENGINE, LIMIT)?;
+                harm::kill_and_see_others(
+                    &region.ring.pod_uids()?[&pod],
+                    harm::ENGINE,
+                    WAIT_TIMEOUT,
+                )?;
             }
         }
         Ok(())
@@ -246,7 +254,7 @@ impl Regions<'_> {
         self.both()
             .into_iter()
             .zip(&pods)
-            .try_for_each(|(region, pods)| region.ring.wait_replaced(pods, 3 * LIMIT))
+            .try_for_each(|(region, pods)| region.ring.wait_replaced(pods, 3 * WAIT_TIMEOUT))
     }
 
     fn fail_over(&self) -> Result<()> {
@@ -288,5 +296,5 @@ fn delete_pods(region: &Region<'_>) -> Result<()> {
     region
         .namespace
         .kubectl(&["delete", "pod", "--all", "--wait=false"])?;
-    region.ring.wait_replaced(&pods, LIMIT)
+    region.ring.wait_replaced(&pods, WAIT_TIMEOUT)
 }

@@ -14,7 +14,7 @@ const HISTORY: &str = "00112233445566778899aabbccddeeff00112233";
 
 /// A ping interval that never fires in a test. A PING advances the replica's offset, which would
 /// break a check of that offset on a slow machine.
-const NO_PINGS: Duration = Duration::from_hours(1);
+const LONG_PING_INTERVAL: Duration = Duration::from_hours(1);
 
 /// Replication commands and state of a test store.
 trait Copies {
@@ -86,7 +86,7 @@ impl Primary {
                 let serve = async {
                     let gate = Gate::default();
                     while let Ok((stream, _)) = listener.accept().await {
-                        let _ = play_with_pings(stream, &given, &gate, NO_PINGS).await;
+                        let _ = play_with_pings(stream, &given, &gate, LONG_PING_INTERVAL).await;
                     }
                 };
                 tokio::select! {

@@ -11,26 +11,30 @@ use tokio::time::Instant;
 
 /// The limit on the extra time. While a reconcile waits for one node, the reports of the other
 /// nodes grow stale.
-pub(super) const EXTRA_MAX: Duration = Duration::from_secs(7);
+pub(super) const MAX_EXTRA_TIMEOUT: Duration = Duration::from_secs(7);
 /// A node gets extra time only if an answer took at least this long.
-const SLOW: Duration = Duration::from_millis(500);
+const SLOW_ANSWER_THRESHOLD: Duration = Duration::from_millis(500);
 /// How long a node keeps its extra time after a slow answer.
-const REMEMBERED: Duration = Duration::from_mins(2);
+const SLOW_ANSWER_RETENTION: Duration = Duration::from_mins(2);
 
 /// The extra time and when it was earned, by pod UID.
 #[derive(Default)]
-pub(super) struct Patience(HashMap<String, (Duration, Instant)>);
+pub(super) struct AdaptiveTimeouts(HashMap<String, (Duration, Instant)>);
 
-impl Patience {
+impl AdaptiveTimeouts {
     pub(super) fn extra(&self, pod_uid: &str, now: Instant) -> Duration {
-        let current = self.0.get(pod_uid).filter(|(_, at)| now < *at + REMEMBERED);
+        let current = self
+            .0
+            .get(pod_uid)
+            .filter(|(_, at)| now < *at + SLOW_ANSWER_RETENTION);
         current.map_or(Duration::ZERO, |(extra, _)| *extra)
     }
 
     pub(super) fn note_answer(&mut self, pod_uid: &str, took: Duration, now: Instant) {
-        self.0.retain(|_, (_, at)| now < *at + REMEMBERED);
-        if took >= SLOW {
-            let extra = (2 * took).clamp(self.extra(pod_uid, now), EXTRA_MAX);
+        self.0
+            .retain(|_, (_, at)| now < *at + SLOW_ANSWER_RETENTION);
+        if took >= SLOW_ANSWER_THRESHOLD {
+            let extra = (2 * took).clamp(self.extra(pod_uid, now), MAX_EXTRA_TIMEOUT);
             self.0.insert(pod_uid.to_owned(), (extra, now));
         }
     }
@@ -48,13 +52,16 @@ mod tests {
 
     #[test]
     fn a_slow_answer_earns_time_until_the_node_is_silent_or_fast_for_long() {
-        let (mut patience, now) = (Patience::default(), Instant::now());
+        let (mut timeouts, now) = (AdaptiveTimeouts::default(), Instant::now());
         for (took, extra) in [(10, 0), (1500, 3), (10, 3), (600, 3), (6000, 7)] {
-            patience.note_answer("uid", Duration::from_millis(took), now);
-            assert_eq!(patience.extra("uid", now), Duration::from_secs(extra));
+            timeouts.note_answer("uid", Duration::from_millis(took), now);
+            assert_eq!(timeouts.extra("uid", now), Duration::from_secs(extra));
         }
-        assert_eq!(patience.extra("uid", now + REMEMBERED), Duration::ZERO);
-        patience.note_timeout("uid", now);
-        assert_eq!(patience.extra("uid", now), Duration::ZERO);
+        assert_eq!(
+            timeouts.extra("uid", now + SLOW_ANSWER_RETENTION),
+            Duration::ZERO
+        );
+        timeouts.note_timeout("uid", now);
+        assert_eq!(timeouts.extra("uid", now), Duration::ZERO);
     }
 }
