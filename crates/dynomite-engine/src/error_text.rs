@@ -231,7 +231,7 @@ pub fn reply(text: &'static [u8]) -> Bytes {
 /// The error of a follower datacenter that cannot forward a request to its home.
 pub fn no_home(home: &AbsentHome, was_sent: bool) -> Bytes {
     let name = home.name.as_ref().map_or_default(|it| format!(" {it}"));
-    let cause = if home.is_heard {
+    let cause = if home.is_reachable {
         "is too far ahead of this datacenter"
     } else if home.is_unlinked {
         "is not linked to this ring now"

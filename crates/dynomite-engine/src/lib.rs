@@ -106,7 +106,7 @@ mod users;
 
 pub use command::Greeting;
 pub use dynomite_order::{
-    Backlog, BacklogJob, Bottleneck, Files, ProcessorUse, VolumeCondition, VolumeEvent, VolumeJob,
+    Backlog, BacklogJob, Bottleneck, CpuUsage, Files, VolumeCondition, VolumeEvent, VolumeJob,
 };
 pub use engine::{Engine, Report};
 pub use interface::{

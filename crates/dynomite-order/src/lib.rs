@@ -121,8 +121,8 @@ pub use backlog::{
     Backlog, BacklogJob, BacklogPiece, BacklogReader, Continuation, Files, sample_file,
 };
 pub use interface::{
-    Beginning, Bottleneck, CallerId, Config, CutId, Member, Membership, Now, Operation, PeerId,
-    ProcessorUse, Protection, Reply, Waiter, identify, identify_bytes, in_messages,
+    Beginning, Bottleneck, CallerId, Config, CpuUsage, CutId, Member, Membership, Now, Operation,
+    PeerId, Protection, Reply, Waiter, identify, identify_bytes, in_messages,
 };
 pub use local::{
     Effect, Expiry, KeyWrite, LocalFormat, LocalStore, LocalWrites, PlainWrite, Step, Transaction,

@@ -1,6 +1,6 @@
 //! Opens and closes sessions (accepted connections) and links (outgoing connections).
 
-use dynomite_order::ProcessorUse;
+use dynomite_order::CpuUsage;
 
 use super::Engine;
 use crate::command::{Greeting, StoreAbility};
@@ -179,7 +179,7 @@ impl Engine {
 
     /// Reports the CPU usage. Call this about once a second, so that a leader under heavy load is
     /// not mistaken for a slow leader.
-    pub fn set_processor_use(&mut self, used: ProcessorUse) {
+    pub fn set_processor_use(&mut self, used: CpuUsage) {
         self.replication.replica_io().set_processor_use(used);
     }
 

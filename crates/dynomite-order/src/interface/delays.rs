@@ -29,7 +29,7 @@ impl Bottleneck {
 
 /// The recent CPU usage of a replica's processes, in percent of one core.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct ProcessorUse {
+pub struct CpuUsage {
     pub engine: u32,
     /// `None` if the host cannot see the store's process.
     pub store: Option<u32>,

@@ -10,7 +10,7 @@ mod protection;
 
 pub use self::config::{Beginning, Config, Member, Membership};
 pub(crate) use self::delays::Delays;
-pub use self::delays::{Bottleneck, ProcessorUse};
+pub use self::delays::{Bottleneck, CpuUsage};
 pub(crate) use self::id::{Attempt, Incarnation, NodeId, Recipient};
 pub use self::id::{CallerId, CutId, PeerId, identify, identify_bytes};
 pub use self::now::Now;

@@ -30,7 +30,7 @@ pub struct Operation {
     pub local: bool,
     /// A repeatable quorum read that may be a follower read: answered from a follower's own store.
     /// Only the replica to which the coordinator submits the read sees this flag.
-    pub in_rack: bool,
+    pub allows_follower_read: bool,
     /// Grows whenever a write at `DC_ONE` is sent again. If both sides of a partition have executed the write, the
     /// higher number shows which side has answered its client.
     pub retries: u64,

@@ -53,7 +53,7 @@ pub enum Protection {
     /// position.
     Floor,
     /// A restarted replica counts at once if its files have every entry that it has confirmed.
-    WholeFiles,
+    CompleteFiles,
     /// The hard state includes the peers' serials, so that a stale volume is detected even after
     /// all replicas were down.
     SavedSerials,
@@ -85,7 +85,7 @@ pub enum Protection {
     ConcurrentWrites,
     /// A write that is delivered late respects its key's TTL, and does not recreate an expired key
     /// without one.
-    Lifetime,
+    Ttl,
     /// If a local write has extended a key's TTL, the key's value is sent to the home, where the
     /// key may have expired.
     Rescue,

@@ -347,7 +347,7 @@ impl Leader {
     ) {
         let awaits_commit = log.traffic_after(log.committed()) >= WINDOW_BYTES;
         let may_go = |it: &mut Queued| !(it.operation.quorum && awaits_commit);
-        while driver.store().has_room()
+        while driver.store().has_capacity()
             && driver
                 .store_mut()
                 .prepare_for(self.queue.front().map(|it| &it.operation))

@@ -173,7 +173,7 @@ impl Reception {
                 || item.is_lost_extension(*expiry, now);
             let is_restored =
                 write.kind != WriteKind::Expire && self.rescued.has(&write.key, write.id);
-            if write.kind == WriteKind::Change && !is_overwritten && !has(Protection::Lifetime) {
+            if write.kind == WriteKind::Change && !is_overwritten && !has(Protection::Ttl) {
                 steps.push(Step::Run(write.command.clone()));
             } else if !is_overwritten && !is_restored {
                 steps.extend(item.steps(concurrent, &executed, expiry, now));

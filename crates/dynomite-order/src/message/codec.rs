@@ -14,7 +14,7 @@ use crate::interface::{Delays, Operation};
 use crate::wire::{Field, Sink, Truncated, fields, later};
 
 fields! {
-    Operation { origin id quorum write payload } (apart repeatable local in_rack retries hints)
+    Operation { origin id quorum write payload } (apart repeatable local allows_follower_read retries hints)
     ExecutionHints { takes_resp3 runs_aside }
     DirectAnswer { origin id reply }
     Join { term attempt common has_suffix keys acknowledged copied_at } [later origins executed lacks entries unanswered]
@@ -192,14 +192,14 @@ impl Operation {
         let before = |next: usize, own: usize| if next > 0 { operations.len() } else { own };
         let hints = flagged(|it| it.hints != ExecutionHints::NONE);
         let retries = before(hints, flagged(|it| it.retries > 0));
-        let in_rack = before(retries, flagged(|it| it.in_rack));
+        let in_rack = before(retries, flagged(|it| it.allows_follower_read));
         let local = before(in_rack, flagged(|it| it.local));
         let to = operations[..local]
             .iter()
             .fold(to, |to, it| to.field(&it.local));
         let to = operations[..in_rack]
             .iter()
-            .fold(to, |to, it| to.field(&it.in_rack));
+            .fold(to, |to, it| to.field(&it.allows_follower_read));
         let to = operations[..retries]
             .iter()
             .fold(to, |to, it| to.field(&it.retries));
@@ -218,7 +218,7 @@ impl Operation {
             operation.local = later(from);
         }
         for operation in &mut operations {
-            operation.in_rack = later(from);
+            operation.allows_follower_read = later(from);
         }
         for operation in &mut operations {
             operation.retries = later(from);
@@ -286,7 +286,7 @@ mod tests {
         };
         let operation = |repeatable: bool| Operation {
             local: false,
-            in_rack: false,
+            allows_follower_read: false,
             retries: u64::from(!repeatable),
             hints: ExecutionHints {
                 takes_resp3: !repeatable,

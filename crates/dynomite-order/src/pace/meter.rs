@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::interface::{Delays, ProcessorUse};
+use crate::interface::{CpuUsage, Delays};
 use crate::limits::{LARGE_BYTES, SLOWNESS_THRESHOLD, TICK};
 
 /// The minimum time that one reading covers. It is not counted in ticks, because a slow engine gets
@@ -58,11 +58,11 @@ pub(crate) struct Meter {
     period: Period,
     /// The reply from the store that is outstanding, and since when.
     awaited: Option<(u64, Duration)>,
-    processor_use: ProcessorUse,
+    processor_use: CpuUsage,
 }
 
 impl Meter {
-    pub(crate) fn set_processor_use(&mut self, used: ProcessorUse) {
+    pub(crate) fn set_processor_use(&mut self, used: CpuUsage) {
         self.processor_use = used;
     }
 
@@ -169,7 +169,7 @@ mod tests {
         bytes: usize,
     ) -> [u128; 3] {
         let (mut meter, ms) = (Meter::default(), Duration::from_millis);
-        meter.set_processor_use(ProcessorUse { engine, store });
+        meter.set_processor_use(CpuUsage { engine, store });
         meter.note_entry(bytes);
         for at in 0..=1000 {
             meter.watch_store(ms(at), Some(at / silence));
@@ -182,7 +182,7 @@ mod tests {
     fn a_heavy_request_excuses_a_store_with_a_tenth_of_a_processor_but_not_a_starved_store() {
         for (store, seconds) in [(None, 0), (Some(10), 0), (Some(5), 1)] {
             let mut meter = Meter::default();
-            meter.set_processor_use(ProcessorUse { engine: 0, store });
+            meter.set_processor_use(CpuUsage { engine: 0, store });
             meter.watch_store(Duration::ZERO, Some(1));
             for second in 1..=3 {
                 let reading = meter

@@ -3,7 +3,7 @@
 use super::Replica;
 use crate::extension::Extension;
 use crate::group::RoundTrips;
-use crate::interface::{Bottleneck, ProcessorUse};
+use crate::interface::{Bottleneck, CpuUsage};
 use crate::rules::{handover, slowness};
 use crate::state::Role;
 use crate::store::Store;
@@ -11,7 +11,7 @@ use crate::store::Store;
 impl<S: Store, E: Extension<S>> Replica<S, E> {
     /// Reports the CPU usage. Call this about once a second. A leader with high CPU usage counts as
     /// loaded and not as slow, so it stays the leader.
-    pub fn set_processor_use(&mut self, used: ProcessorUse) {
+    pub fn set_cpu_usage(&mut self, used: CpuUsage) {
         self.meter.set_processor_use(used);
     }
 

@@ -154,7 +154,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
 
     /// How many follower reads this replica has served: quorum reads that it has answered from its
     /// own store.
-    pub fn rack_reads(&self) -> u64 {
+    pub fn follower_reads(&self) -> u64 {
         self.pending.reads().answered()
     }
 

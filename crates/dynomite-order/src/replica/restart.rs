@@ -202,7 +202,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 self.driver.note_position(&found);
                 if self.view().recovers_from_disk()
                     && found.has_all_confirmed()
-                    && self.protections.has(Protection::WholeFiles)
+                    && self.protections.has(Protection::CompleteFiles)
                 {
                     self.admission.limit_debt(position);
                 }

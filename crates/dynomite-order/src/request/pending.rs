@@ -40,7 +40,7 @@ impl Waiting {
     /// Whether this follower read still waits for the local store, so that it may yet have to go to
     /// the leader.
     fn awaits_own_store(&self) -> bool {
-        self.operation.in_rack && !matches!(self.own, Some(OwnRead::Answered(_)))
+        self.operation.allows_follower_read && !matches!(self.own, Some(OwnRead::Answered(_)))
     }
 }
 
@@ -81,7 +81,7 @@ impl Queue {
             if request.outdated_answers > 0 {
                 request.outdated_answers -= 1;
             } else if request.own.is_none() {
-                request.operation.in_rack = false;
+                request.operation.allows_follower_read = false;
                 // A merge may replace the result of a write by that of the other side.
                 let is_replaced =
                     |(entry, _): &mut (LogIndex, _)| (LogIndex(1)..number).contains(entry);
@@ -121,7 +121,7 @@ impl Queue {
             read.outdated_answers += u32::from(is_at_leader && read.outcome.is_none());
             // A request that has already failed has entry 0, and keeps its error.
             read.outcome.take_if(|(entry, _)| *entry > LogIndex::ZERO);
-            read.operation.in_rack = false;
+            read.operation.allows_follower_read = false;
         }
     }
 
@@ -247,7 +247,7 @@ impl Pending {
     /// Whether any pending read is a follower read, or may become one.
     pub(crate) fn has_rack_reads(&self) -> bool {
         let mut requests = self.by_origin.values().flat_map(|it| &it.requests);
-        requests.any(|it| it.operation.in_rack)
+        requests.any(|it| it.operation.allows_follower_read)
     }
 
     /// Sends this replica's store the new reads that it can answer as follower reads.
@@ -255,11 +255,11 @@ impl Pending {
         for queue in self.by_origin.values_mut() {
             for read in queue
                 .unsent()
-                .filter(|it| it.operation.in_rack && it.own.is_none())
+                .filter(|it| it.operation.allows_follower_read && it.own.is_none())
             {
                 match self.reads.offer(&read.operation, applied, store) {
                     Offer::Taken => read.own = Some(OwnRead::Open),
-                    Offer::ForLeader => read.operation.in_rack = false,
+                    Offer::ForLeader => read.operation.allows_follower_read = false,
                     Offer::Later => return,
                 }
             }
@@ -276,7 +276,7 @@ impl Pending {
             && self.reads.expects(ticket)
         {
             read.own = self.reads.take_answer(ticket, reply).map(OwnRead::Answered);
-            read.operation.in_rack = read.own.is_some();
+            read.operation.allows_follower_read = read.own.is_some();
         }
     }
 

@@ -184,7 +184,7 @@ impl RackReads {
             payload: store.take_uses(),
             repeatable: true,
             local: false,
-            in_rack: false,
+            allows_follower_read: false,
             retries: 0,
         })
     }

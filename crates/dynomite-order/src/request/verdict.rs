@@ -97,7 +97,7 @@ impl Situation {
                 let home = AbsentHome {
                     name: seen.name_of_home(view),
                     is_unlinked: view.config.desired.is_some_and(|it| it.is_unlinked),
-                    is_heard: reading::hears_home(view),
+                    is_reachable: reading::hears_home(view),
                 };
                 (Prospect::NoHome(home), log.committed())
             }
@@ -250,7 +250,7 @@ mod tests {
                 let operation = Operation {
                     hints: ExecutionHints::NONE,
                     local: false,
-                    in_rack: false,
+                    allows_follower_read: false,
                     retries: 0,
                     origin: 1,
                     id: 1,

@@ -43,7 +43,8 @@ pub(crate) fn own_state(view: &View) -> PeerState {
             fit: view.is_fit(),
             busy: view.is_busy(),
             overrun: matches!(view.life, Life::Lost { overrun: true }) || view.health.is_endless,
-            hangs: view.health.is_stuck && TICK * view.health.silent_ticks >= view.config.timeout,
+            hangs: view.health.is_stuck
+                && TICK * view.health.unresponsive_ticks >= view.config.timeout,
         },
         volume: VolumeState {
             serial: view.volume.map_or(0, |it| it.hard_state().serial()),

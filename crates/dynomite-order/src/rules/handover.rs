@@ -91,7 +91,8 @@ fn has_majority_of_followers(view: &View, leader: &Leader) -> bool {
 /// and a store that is not `fit` is better than a store that hangs. The extra second lets a peer
 /// whose store has stalled at the same time report that.
 fn has_working_replica(view: &View, leader: &Leader) -> bool {
-    let hangs = TICK * view.health.silent_ticks >= view.config.timeout + TICK * STALL_TIMEOUT_TICKS;
+    let hangs =
+        TICK * view.health.unresponsive_ticks >= view.config.timeout + TICK * STALL_TIMEOUT_TICKS;
     view.group.voters().any(|peer| {
         let is_damaged = (leader.progress(peer.id())).is_some_and(Progress::awaits_repair);
         peer.with_log().is_some_and(|(it, _)| {
@@ -109,7 +110,7 @@ pub(crate) fn is_due(view: &View) -> bool {
     };
     // An unresponsive store may be working on a slow request, which would stall the next leader
     // too. So a leader waits until the request has timed out before it steps down.
-    let silent = view.health.silent_ticks;
+    let silent = view.health.unresponsive_ticks;
     let had_time = TICK * leader.age().saturating_sub(silent).max(silent) >= view.config.timeout;
     // Without this store, a successor would have no majority either. And undoing a large write may
     // need a full copy.

@@ -22,8 +22,9 @@ pub(crate) fn attempt(view: &View) -> Option<Attempt> {
         && status.state.store_rank() == view.health.rank;
     // Allow one tick without a reply from the store, because a tick may fall between a request and
     // its answer.
-    let is_quick =
-        view.phase == StorePhase::Following && view.health.silent_ticks < 2 && view.is_in_sync();
+    let is_quick = view.phase == StorePhase::Following
+        && view.health.unresponsive_ticks < 2
+        && view.is_in_sync();
     // A store whose clock is behind would show a key after its expiry, until the leader deletes it.
     let is_punctual = leader.has_same_time();
     let may_read = status.gives_read_index && view.config.serves && view.has_quorum();

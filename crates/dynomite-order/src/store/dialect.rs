@@ -12,7 +12,7 @@ pub struct AbsentHome {
     /// This ring is detached, or has no link Secret.
     pub is_unlinked: bool,
     /// The home is reachable and serves, but this replica has not caught up with it.
-    pub is_heard: bool,
+    pub is_reachable: bool,
 }
 
 /// The format of a store's effects. Concatenated effects must also be valid effects.

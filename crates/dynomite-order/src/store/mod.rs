@@ -94,7 +94,7 @@ pub trait Store {
     fn take_uses(&mut self) -> Bytes;
 
     /// Whether the store leads and can accept another operation now.
-    fn has_room(&self) -> bool;
+    fn has_capacity(&self) -> bool;
 
     /// While the store can accept operations: begins internal work that must precede the `next`
     /// operation, and that may form a batch of its own. Returns false while operations must wait.
@@ -200,7 +200,7 @@ pub struct StoreHealth {
     /// the effects of a store with a higher rank.
     pub rank: u64,
     /// Ticks for which a reply has been outstanding, and the store has shown no sign of work.
-    pub silent_ticks: u32,
+    pub unresponsive_ticks: u32,
     /// The store has been unresponsive for too long.
     pub is_stuck: bool,
     /// The store works on a slow request, or a large request, answer or effect is in flight.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use dynomite_engine::ProcessorUse;
+use dynomite_engine::CpuUsage;
 
 use super::store_activity::StoreActivity;
 use crate::thread_count::processor_time;
@@ -27,7 +27,7 @@ impl ProcessorMeter {
     }
 
     /// Returns a reading once in each period.
-    pub(super) fn read(&mut self, now: Instant, store: &StoreActivity) -> Option<ProcessorUse> {
+    pub(super) fn read(&mut self, now: Instant, store: &StoreActivity) -> Option<CpuUsage> {
         let passed = now.duration_since(self.at);
         if passed < SAMPLE_INTERVAL {
             return None;
@@ -37,7 +37,7 @@ impl ProcessorMeter {
         let percent = |(before, after): (Duration, Duration)| {
             u32::try_from(100 * after.checked_sub(before)?.as_micros() / passed.as_micros()).ok()
         };
-        Some(ProcessorUse {
+        Some(CpuUsage {
             engine: percent((last.engine, self.engine))?,
             store: last.store.zip(self.store).and_then(percent),
         })

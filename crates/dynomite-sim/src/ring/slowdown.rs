@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dynomite_engine::ProcessorUse;
+use dynomite_engine::CpuUsage;
 use serde::{Deserialize, Serialize};
 
 use super::network::Part;
@@ -68,11 +68,11 @@ impl Ring {
         pod.freeze == Freeze::BusyStore || pod.slowdown == Some(Slowdown::StarvedStore)
     }
 
-    pub(super) fn processor_use(&self, node: usize) -> ProcessorUse {
+    pub(super) fn processor_use(&self, node: usize) -> CpuUsage {
         let pod = &self.nodes[node];
         let computes =
             pod.freeze == Freeze::BusyStore || pod.slowdown == Some(Slowdown::HeavyRequests);
-        ProcessorUse {
+        CpuUsage {
             engine: 100 / FACTOR,
             store: Some(if computes { 100 } else { 100 / FACTOR }),
         }

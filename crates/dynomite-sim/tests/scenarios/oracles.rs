@@ -75,7 +75,7 @@ fn a_durable_ring_needs_each_of_its_rules() {
         (rule(Rule::WrittenCopy), "unwritten copy", LOSS),
         (rule(Rule::SavedSerials), "only a follower", OUTAGE),
         (rule(Rule::Serial), "old volume", LOSS),
-        (rule(Rule::WholeFiles), "only a follower", OUTAGE),
+        (rule(Rule::CompleteFiles), "only a follower", OUTAGE),
         (rule(Rule::Floor), "large write", OUTAGE),
         (Without::AppliedPositions, "only the leader", OUTAGE),
         (Without::DonorPosition, "survivor behind", OUTAGE),
@@ -352,7 +352,7 @@ fn local_writes_that_ignore_later_writes() {
 
 #[test]
 fn local_writes_that_outlive_their_key() {
-    expect_need(Rule::Lifetime, "a partition", "in a single store Nil");
+    expect_need(Rule::Ttl, "a partition", "in a single store Nil");
 }
 
 #[test]

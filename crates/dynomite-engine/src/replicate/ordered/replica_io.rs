@@ -1,7 +1,7 @@
 //! The driver's events that concern only this node's replica: its volume, and its connections.
 
 use bytes::Bytes;
-use dynomite_order::{ProcessorUse, VolumeEvent};
+use dynomite_order::{CpuUsage, VolumeEvent};
 
 use super::Ordered;
 use crate::interface::{Attempt, Conn, LinkId, Now, SessionId};
@@ -91,8 +91,8 @@ impl ReplicaIo<'_> {
         }
     }
 
-    pub(crate) fn set_processor_use(self, used: ProcessorUse) {
-        self.0.replica.set_processor_use(used);
+    pub(crate) fn set_processor_use(self, used: CpuUsage) {
+        self.0.replica.set_cpu_usage(used);
     }
 
     /// Counts a large write to a socket as progress: a store that is still reading a large request

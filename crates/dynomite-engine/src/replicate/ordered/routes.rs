@@ -34,7 +34,7 @@ pub(super) const FAILOVER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a replica gets no requests after it has refused a request.
 const REFUSAL_BACKOFF: Duration = Duration::from_millis(250);
 
-/// See [`Operation::repeatable`], [`Operation::local`] and [`Operation::in_rack`].
+/// See [`Operation::repeatable`], [`Operation::local`] and [`Operation::allows_follower_read`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Handling {
     pub is_repeatable: bool,
@@ -149,7 +149,7 @@ impl Routes {
             write: found.question.access == Access::Write,
             local: handling.is_local,
             repeatable,
-            in_rack: repeatable
+            allows_follower_read: repeatable
                 && handling.is_in_rack
                 && found.needs_quorum()
                 && !found.needs_decider,

@@ -39,7 +39,7 @@ impl<'a> OrderView<'a> {
     }
 
     pub(crate) fn rack_reads(self) -> u64 {
-        self.0.replica.rack_reads()
+        self.0.replica.follower_reads()
     }
 
     pub(crate) fn confirmed_on_receipt(self) -> u64 {

@@ -29,7 +29,7 @@ impl Store for OwnStore {
     fn health(&self) -> StoreHealth {
         StoreHealth {
             rank: self.backend.rank(),
-            silent_ticks: self.pace.silent_ticks(),
+            unresponsive_ticks: self.pace.silent_ticks(),
             is_stuck: self.pace.silent_ticks() >= self.backend.stuck_after_ticks(),
             has_heavy_work: self.has_heavy_work(),
             is_endless: self.pace.is_endless(),
@@ -173,7 +173,7 @@ impl Store for OwnStore {
         self.touch_of_used_keys()
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.phase() == StorePhase::Leading
             && self.batches.has_room()
             && self.window.has_room()

@@ -173,7 +173,7 @@ impl Judge {
             payload,
             local: false,
             repeatable: !write,
-            in_rack: quorum && !write,
+            allows_follower_read: quorum && !write,
             retries: 0,
         }
     }

@@ -14,11 +14,11 @@ fn with_data(size: usize, without: Option<Protection>) -> World {
 
 /// Returns whether the read came from the store of replica 1.
 fn read(world: &mut World) -> Result<bool, Violation> {
-    let before = world.replica(1).rack_reads();
+    let before = world.replica(1).follower_reads();
     world.submit(1, false, true);
     world.run(12)?;
     assert_eq!(world.open_requests(), 0);
-    Ok(world.replica(1).rack_reads() > before)
+    Ok(world.replica(1).follower_reads() > before)
 }
 
 #[test]

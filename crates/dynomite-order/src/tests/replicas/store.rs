@@ -313,7 +313,7 @@ impl Store for ListStore {
         Bytes::new()
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.phase == StorePhase::Leading
     }
 

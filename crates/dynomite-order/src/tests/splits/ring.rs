@@ -199,7 +199,7 @@ impl Ring {
             payload: request(verb, item, keys),
             repeatable: false,
             local: false,
-            in_rack: false,
+            allows_follower_read: false,
             retries: 0,
         };
         self.replicas[index].submit(Waiter::Own, operation);

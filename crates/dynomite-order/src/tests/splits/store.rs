@@ -345,7 +345,7 @@ impl Store for StreamStore {
         Bytes::new()
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.phase == StorePhase::Leading
     }
 
