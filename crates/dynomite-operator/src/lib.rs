@@ -20,7 +20,7 @@
 //!   │ └ assign_all                       gives each sidecar its desired document, which may allow a warm-up
 //!   ├ dynomite_planner::status        6. computes the status from the observed state and the plan
 //!   ├ status::publish                 7. writes the status, Events and metrics
-//!   └ Pace::next                      8. picks the requeue delay, because reports must be polled
+//!   └ RequeuePolicy::next             8. picks the requeue delay, because reports must be polled
 //! ```
 //!
 //! Secrets are not watched, because the operator may not list them. The deletion of a certificate's
@@ -62,7 +62,7 @@
 //! | [`status`] | the status and Events |
 //! | [`context`] | what all reconciles share |
 //! | [`watch`] | the watches and their caches |
-//! | [`pace`], [`queue`] | when a cluster is reconciled |
+//! | [`requeue`], [`queue`] | when a cluster is reconciled |
 //! | [`metrics`] | the page at `/metrics` |
 //! | [`apply_error`] | why an action has failed |
 //! | [`nodes`] | calls to sidecars |
@@ -86,11 +86,11 @@ pub mod memory;
 pub mod metrics;
 pub mod nodes;
 pub mod observation;
-pub mod pace;
 pub mod queue;
 pub mod rbac;
 pub mod reconcile;
 pub mod remotes;
+pub mod requeue;
 pub mod runtime;
 pub mod status;
 pub mod watch;

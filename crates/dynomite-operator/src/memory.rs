@@ -14,8 +14,8 @@ use crate::backup::tasks::BucketTasks;
 use crate::certificates::cache::CertificateCache;
 use crate::nodes::polling::PollBackoffs;
 use crate::nodes::refusals::Refusals;
-use crate::pace::Pace;
 use crate::remotes::Remotes;
+use crate::requeue::RequeuePolicy;
 
 /// State cached between reconciles of one cluster, to save calls. No decision depends on
 /// it: a restarted operator starts without it.
@@ -50,7 +50,7 @@ pub struct Memory {
     pub remotes: Remotes,
     /// How long the last reconcile waited for the nodes' answers.
     pub asking: Duration,
-    pub pace: Pace,
+    pub requeue: RequeuePolicy,
 }
 
 impl Memory {

@@ -13,9 +13,9 @@ use crate::locks::lock;
 
 /// How many clusters are reconciled concurrently. This limits memory, because each reconcile holds
 /// all objects of its ring decompressed.
-const AT_ONCE: usize = 24;
+const MAX_CONCURRENT_RECONCILES: usize = 24;
 /// How many of those clusters may be healthy, so that an unhealthy ring always finds a free slot.
-const WELL_AT_ONCE: usize = 8;
+const MAX_CONCURRENT_RESYNCS: usize = 8;
 /// Changes within this time cause one reconcile.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(10);
 
@@ -25,21 +25,21 @@ pub enum Priority {
     /// The cluster is new or being deleted, or its spec has changed.
     Change,
     /// The cluster does not match its spec.
-    Help,
+    Unhealthy,
     /// The cluster was healthy at its last reconcile.
-    Nothing,
+    Resync,
 }
 
-const NEEDS: [Priority; 3] = [Priority::Change, Priority::Help, Priority::Nothing];
+const PRIORITIES: [Priority; 3] = [Priority::Change, Priority::Unhealthy, Priority::Resync];
 
 /// The time and priority of a cluster's next reconcile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Turn {
+struct ScheduledReconcile {
     at: Instant,
     need: Priority,
 }
 
-impl Turn {
+impl ScheduledReconcile {
     /// The earlier time and the higher priority of the two.
     fn merged(self, other: Option<Self>) -> Self {
         other.map_or(self, |other| Self {
@@ -51,35 +51,35 @@ impl Turn {
 
 /// The state of the queue. It reads no clock: callers pass the time in.
 #[derive(Debug, Default)]
-struct Order {
-    turns: HashMap<ClusterKey, Turn>,
-    by_need: [BTreeSet<(Instant, ClusterKey)>; NEEDS.len()],
+struct QueueState {
+    turns: HashMap<ClusterKey, ScheduledReconcile>,
+    by_priority: [BTreeSet<(Instant, ClusterKey)>; PRIORITIES.len()],
     /// The running reconciles, each with the next reconcile if the cluster was enqueued again
     /// meanwhile.
-    begun: HashMap<ClusterKey, (Priority, Option<Turn>)>,
+    begun: HashMap<ClusterKey, (Priority, Option<ScheduledReconcile>)>,
 }
 
-impl Order {
-    fn add(&mut self, cluster: ClusterKey, turn: Turn) {
+impl QueueState {
+    fn add(&mut self, cluster: ClusterKey, turn: ScheduledReconcile) {
         if let Some((_, next)) = self.begun.get_mut(&cluster) {
             *next = Some(turn.merged(*next));
             return;
         }
         let before = self.turns.remove(&cluster);
         if let Some(before) = before {
-            self.by_need[before.need as usize].remove(&(before.at, cluster.clone()));
+            self.by_priority[before.need as usize].remove(&(before.at, cluster.clone()));
         }
         let turn = turn.merged(before);
-        self.by_need[turn.need as usize].insert((turn.at, cluster.clone()));
+        self.by_priority[turn.need as usize].insert((turn.at, cluster.clone()));
         self.turns.insert(cluster, turn);
     }
 
     /// Starts the next cluster that is due, if a slot is free.
     fn begin(&mut self, now: Instant) -> Option<ClusterKey> {
-        for need in NEEDS {
-            let due = self.by_need[need as usize].first();
-            if due.is_some_and(|(at, _)| *at <= now) && self.has_room(need) {
-                let (_, cluster) = self.by_need[need as usize].pop_first()?;
+        for need in PRIORITIES {
+            let due = self.by_priority[need as usize].first();
+            if due.is_some_and(|(at, _)| *at <= now) && self.has_free_slot(need) {
+                let (_, cluster) = self.by_priority[need as usize].pop_first()?;
                 self.turns.remove(&cluster);
                 self.begun.insert(cluster.clone(), (need, None));
                 return Some(cluster);
@@ -88,15 +88,17 @@ impl Order {
         None
     }
 
-    fn has_room(&self, need: Priority) -> bool {
+    fn has_free_slot(&self, need: Priority) -> bool {
         let begun = self.begun.values();
         match need {
-            Priority::Change | Priority::Help => begun.len() < AT_ONCE,
-            Priority::Nothing => begun.filter(|(of, _)| *of == need).count() < WELL_AT_ONCE,
+            Priority::Change | Priority::Unhealthy => begun.len() < MAX_CONCURRENT_RECONCILES,
+            Priority::Resync => {
+                begun.filter(|(of, _)| *of == need).count() < MAX_CONCURRENT_RESYNCS
+            }
         }
     }
 
-    fn end(&mut self, cluster: ClusterKey, next: Option<Turn>) {
+    fn end(&mut self, cluster: ClusterKey, next: Option<ScheduledReconcile>) {
         let woken = self.begun.remove(&cluster).and_then(|(_, woken)| woken);
         if let Some(next) = next.map(|next| next.merged(woken)).or(woken) {
             self.add(cluster, next);
@@ -105,13 +107,15 @@ impl Order {
 
     /// The earliest time at which a cluster is due, among the priorities that have a free slot.
     fn next(&self) -> Option<Instant> {
-        let needs = NEEDS.into_iter().filter(|need| self.has_room(*need));
-        let first = needs.filter_map(|need| self.by_need[need as usize].first());
+        let needs = PRIORITIES
+            .into_iter()
+            .filter(|need| self.has_free_slot(*need));
+        let first = needs.filter_map(|need| self.by_priority[need as usize].first());
         first.map(|(at, _)| *at).min()
     }
 
     fn due(&self, now: Instant) -> usize {
-        let all = self.by_need.iter();
+        let all = self.by_priority.iter();
         all.map(|turns| turns.iter().take_while(|(at, _)| *at <= now).count())
             .sum()
     }
@@ -119,14 +123,14 @@ impl Order {
 
 #[derive(Debug, Default)]
 pub struct Queue {
-    order: Mutex<Order>,
+    order: Mutex<QueueState>,
     woken: Notify,
 }
 
 impl Queue {
     pub fn push(&self, cluster: ClusterKey, need: Priority) {
         let at = Instant::now() + DEBOUNCE_DELAY;
-        lock(&self.order).add(cluster, Turn { at, need });
+        lock(&self.order).add(cluster, ScheduledReconcile { at, need });
         self.woken.notify_one();
     }
 
@@ -151,7 +155,7 @@ impl Queue {
     /// Ends a reconcile, and requeues the cluster after the given delay. Without a delay, the
     /// cluster is not reconciled until it is pushed again.
     pub fn end(&self, cluster: ClusterKey, pause: Option<(Duration, Priority)>) {
-        let next = pause.map(|(pause, need)| Turn {
+        let next = pause.map(|(pause, need)| ScheduledReconcile {
             at: Instant::now() + pause,
             need,
         });
@@ -170,7 +174,7 @@ impl Queue {
 }
 
 /// How urgent a cluster is, by its last status.
-pub(crate) fn need_of(cluster: &DynomiteCluster) -> Priority {
+pub(crate) fn priority_of(cluster: &DynomiteCluster) -> Priority {
     let current = cluster.status.as_ref().filter(|status| {
         status.observed_generation == cluster.metadata.generation
             && cluster.metadata.deletion_timestamp.is_none()
@@ -178,9 +182,9 @@ pub(crate) fn need_of(cluster: &DynomiteCluster) -> Priority {
     match current.map(|status| status.phase) {
         None => Priority::Change,
         Some(Some(ClusterPhase::Ready | ClusterPhase::Paused | ClusterPhase::Hibernated)) => {
-            Priority::Nothing
+            Priority::Resync
         }
-        Some(_) => Priority::Help,
+        Some(_) => Priority::Unhealthy,
     }
 }
 
@@ -201,17 +205,17 @@ mod tests {
     async fn a_storm_of_events_wakes_a_cluster_once() {
         let queue = Queue::default();
         for _ in 0..1000 {
-            queue.push(key("ring"), Priority::Nothing);
+            queue.push(key("ring"), Priority::Resync);
         }
         assert_eq!(queue.begin().await, key("ring"));
         assert!(queue.begin().now_or_never().is_none());
         // A cluster that is enqueued during its reconcile runs once more, but not concurrently.
-        queue.push(key("ring"), Priority::Nothing);
+        queue.push(key("ring"), Priority::Resync);
         tokio::time::sleep(DEBOUNCE_DELAY).await;
         assert!(queue.begin().now_or_never().is_none());
         queue.end(
             key("ring"),
-            Some((Duration::from_mins(1), Priority::Nothing)),
+            Some((Duration::from_mins(1), Priority::Resync)),
         );
         assert_eq!(queue.begin().await, key("ring"));
         queue.end(key("ring"), None);
@@ -222,25 +226,25 @@ mod tests {
     async fn a_ring_in_need_waits_behind_no_other() {
         let queue = Queue::default();
         for ring in 0..1000 {
-            queue.push(key(&format!("ring-{ring}")), Priority::Nothing);
+            queue.push(key(&format!("ring-{ring}")), Priority::Resync);
         }
-        for _ in 0..WELL_AT_ONCE {
+        for _ in 0..MAX_CONCURRENT_RESYNCS {
             queue.begin().await;
         }
         assert!(queue.begin().now_or_never().is_none(), "the rest waits");
-        queue.push(key("zz-in-need"), Priority::Help);
+        queue.push(key("zz-in-need"), Priority::Unhealthy);
         assert_eq!(queue.begin().await, key("zz-in-need"));
         // A waiting cluster moves ahead when its priority rises.
-        queue.push(key("ring-999"), Priority::Help);
+        queue.push(key("ring-999"), Priority::Unhealthy);
         assert_eq!(queue.begin().await, key("ring-999"));
-        assert_eq!(queue.len(), 1000 - WELL_AT_ONCE - 1);
+        assert_eq!(queue.len(), 1000 - MAX_CONCURRENT_RESYNCS - 1);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_changed_ring_goes_before_a_thousand_that_are_stuck() {
         let queue = Queue::default();
         for ring in 0..1000 {
-            queue.push(key(&format!("ring-{ring}")), Priority::Help);
+            queue.push(key(&format!("ring-{ring}")), Priority::Unhealthy);
         }
         queue.push(key("zz-changed"), Priority::Change);
         assert_eq!(queue.begin().await, key("zz-changed"));
@@ -249,13 +253,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_pause_is_kept_and_a_change_ends_it() {
         let (queue, begun) = (Queue::default(), Instant::now());
-        queue.push(key("ring"), Priority::Nothing);
+        queue.push(key("ring"), Priority::Resync);
         let cluster = queue.begin().await;
-        queue.end(cluster, Some((Duration::from_mins(1), Priority::Nothing)));
+        queue.end(cluster, Some((Duration::from_mins(1), Priority::Resync)));
         let cluster = queue.begin().await;
         assert!(begun.elapsed() >= Duration::from_mins(1));
-        queue.end(cluster, Some((Duration::from_mins(1), Priority::Nothing)));
-        queue.push(key("ring"), Priority::Help);
+        queue.end(cluster, Some((Duration::from_mins(1), Priority::Resync)));
+        queue.push(key("ring"), Priority::Unhealthy);
         queue.begin().await;
         assert!(begun.elapsed() < Duration::from_secs(61));
     }

@@ -25,8 +25,8 @@ use crate::context::Context;
 use crate::locks::lock;
 use crate::memory::Memory;
 use crate::observation::observe;
-use crate::pace::{Went, backoff};
 use crate::queue::Priority;
+use crate::requeue::{ReconcileOutcome, backoff};
 use crate::status::{self, publish};
 
 /// The requeue interval while this operator is not the leader.
@@ -94,22 +94,22 @@ impl Reconciler {
     }
 
     /// Reconciles a cluster that was taken from the queue, and requeues it.
-    pub async fn take_turn(&self, key: ClusterKey) {
+    pub async fn reconcile_and_requeue(&self, key: ClusterKey) {
         let watches = &self.ctx.watches;
-        let pause = match watches.clusters.get(&key.namespace, &key.name) {
+        let requeue_after = match watches.clusters.get(&key.namespace, &key.name) {
             Some(resource) => match self.reconcile(&resource).await {
                 Ok(requeue_after) => Some(requeue_after),
                 Err(error) => self.error_policy(&key, &error),
             },
             None => self.clean_up(&key).await,
         };
-        watches.look_again(key, pause);
+        watches.requeue(key, requeue_after);
     }
 
     /// Reconciles one cluster and returns its requeue delay. A panic affects no other cluster.
     pub async fn reconcile(&self, resource: &DynomiteCluster) -> Result<Duration, ReconcileError> {
         let (ctx, key) = (&self.ctx, ClusterKey::of_self(resource).unwrap_or_default());
-        if !is_seen(ctx, &key, resource) {
+        if !is_cache_complete(ctx, &key, resource) {
             return Ok(SKIPPED_REQUEUE_INTERVAL);
         }
         let begun = Instant::now();
@@ -117,7 +117,7 @@ impl Reconciler {
         let memory = &mut *memory.lock().await;
         let result = guarded(reconcile_once(ctx, memory, &key, resource).boxed()).await;
         let outcome = match &result {
-            Ok((went, _)) => went.label(),
+            Ok((reconcile_outcome, _)) => reconcile_outcome.label(),
             Err(error) => error.label(),
         };
         ctx.metrics.reconciled(outcome, begun.elapsed());
@@ -126,14 +126,14 @@ impl Reconciler {
                 ctx.metrics.spent(&key, begun.elapsed(), memory.asking);
                 lock(&self.failures).remove(&key);
             }
-            Err(ReconcileError::Panicked(words)) => {
+            Err(ReconcileError::Panicked(panic_text)) => {
                 // A panic may have left the cached state inconsistent.
                 lock(&self.memories).remove(&key);
-                tell_of_panic(ctx, resource, words).boxed().await;
+                report_panic(ctx, resource, panic_text).boxed().await;
             }
             Err(_) => {}
         }
-        result.map(|(_, pause)| pause)
+        result.map(|(_, requeue_after)| requeue_after)
     }
 
     /// The requeue delay after an error; `None` if only a change of the resource can help. An
@@ -164,7 +164,7 @@ impl Reconciler {
         lock(&self.memories).remove(cluster);
         lock(&self.failures).remove(cluster);
         ctx.metrics.forget(cluster);
-        ctx.watches.note_need(cluster, Priority::Nothing);
+        ctx.watches.set_priority(cluster, Priority::Resync);
         orphans::release_orphaned::<DynomiteBackup>(ctx, cluster).await;
         orphans::release_orphaned::<DynomiteRestore>(ctx, cluster).await;
         let backups = orphans::fail_orphaned::<DynomiteBackup>(ctx, cluster).await;
@@ -175,7 +175,7 @@ impl Reconciler {
 
 /// Whether the cache is complete enough to plan from: a missing object would count as
 /// deleted. A cluster that is being deleted needs only its namespace's initial lists.
-fn is_seen(ctx: &Context, key: &ClusterKey, resource: &DynomiteCluster) -> bool {
+fn is_cache_complete(ctx: &Context, key: &ClusterKey, resource: &DynomiteCluster) -> bool {
     let leaves = resource.metadata.deletion_timestamp.is_some();
     ctx.watches.has_listed(&key.namespace) && (leaves || !ctx.watches.hides(key))
 }
@@ -186,16 +186,16 @@ async fn guarded<T>(
     AssertUnwindSafe(work)
         .catch_unwind()
         .await
-        .unwrap_or_else(|panic| Err(ReconcileError::Panicked(words_of(panic.as_ref()))))
+        .unwrap_or_else(|panic| Err(ReconcileError::Panicked(panic_message(panic.as_ref()))))
 }
 
 /// Reports a panic in the status. The ring keeps serving, and the next successful
 /// reconcile clears the condition.
-async fn tell_of_panic(ctx: &Context, resource: &DynomiteCluster, words: &str) {
+async fn report_panic(ctx: &Context, resource: &DynomiteCluster, panic_text: &str) {
     let mut status = resource.status.clone().unwrap_or_default();
     let message = format!(
         "the operator failed on this resource and retries; the nodes keep serving. \
-         Report it with the operator's log: {words}"
+         Report it with the operator's log: {panic_text}"
     );
     set_condition(
         &mut status.conditions,
@@ -220,7 +220,7 @@ async fn reconcile_once(
     memory: &mut Memory,
     key: &ClusterKey,
     resource: &DynomiteCluster,
-) -> Result<(Went, Duration), ReconcileError> {
+) -> Result<(ReconcileOutcome, Duration), ReconcileError> {
     ctx.leadership
         .check()
         .map_err(|_| ReconcileError::NotLeader)?;
@@ -248,7 +248,7 @@ async fn reconcile_once(
     // The namespace is being deleted. Kubernetes deletes this resource next, and every action fails
     // until then.
     if !cluster.deleting && memory.namespace_leaves {
-        return Ok((Went::Waited, SKIPPED_REQUEUE_INTERVAL));
+        return Ok((ReconcileOutcome::Waiting, SKIPPED_REQUEUE_INTERVAL));
     }
     let mut applied = apply(ctx, memory, resource, &cluster, &plan.actions).await;
     let mut failures = applied.outcome.failures.iter();
@@ -271,44 +271,53 @@ async fn reconcile_once(
     if applied.deposed {
         return Err(ReconcileError::NotLeader);
     }
-    let went = went(&plan, &applied);
-    let need = if went == Went::Settled {
-        Priority::Nothing
+    let reconcile_outcome = reconcile_outcome(&plan, &applied);
+    let priority = if reconcile_outcome == ReconcileOutcome::Settled {
+        Priority::Resync
     } else {
-        Priority::Help
+        Priority::Unhealthy
     };
-    ctx.watches.note_need(key, need);
-    let asks = !observed.reports.is_empty();
-    let crowd = ctx.watches.crowd(asks);
-    let pause = memory.pace.next(went, changed, crowd, Instant::now());
-    if !crowd.keeps_connections(need) {
+    ctx.watches.set_priority(key, priority);
+    let has_nodes_to_poll = !observed.reports.is_empty();
+    let load = ctx.watches.operator_load(has_nodes_to_poll);
+    let requeue_after = memory
+        .requeue
+        .next(reconcile_outcome, changed, load, Instant::now());
+    if !load.keeps_connections(priority) {
         memory.certificates.rest();
     }
     let wake_at = plan
         .wake_at
         .into_iter()
         .chain(memory.grace_periods.next(ctx.now()));
-    Ok((went, until_wake(wake_at.min(), pause, ctx)))
+    Ok((
+        reconcile_outcome,
+        earliest_requeue(wake_at.min(), requeue_after, ctx),
+    ))
 }
 
-fn went(plan: &Plan, applied: &Applied) -> Went {
+fn reconcile_outcome(plan: &Plan, applied: &Applied) -> ReconcileOutcome {
     let settled = plan.waits.iter().all(|waiting| waiting.wait.informs());
     let compares = |planned: &Planned| planned.step == StepName::Compare;
     if !applied.outcome.failures.is_empty() {
-        Went::Failed
+        ReconcileOutcome::Failed
     } else if applied.tried > 0 && settled && plan.actions.iter().all(compares) {
-        Went::Compared
+        ReconcileOutcome::ComparisonStarted
     } else if applied.tried > 0 {
-        Went::Acted
+        ReconcileOutcome::ActionsApplied
     } else if settled {
-        Went::Settled
+        ReconcileOutcome::Settled
     } else {
-        Went::Waited
+        ReconcileOutcome::Waiting
     }
 }
 
 /// The requeue delay, shortened if the plan needs a reconcile before then.
-fn until_wake(wake_at: Option<Timestamp>, requeue_after: Duration, ctx: &Context) -> Duration {
+fn earliest_requeue(
+    wake_at: Option<Timestamp>,
+    requeue_after: Duration,
+    ctx: &Context,
+) -> Duration {
     let Some(wake_at) = wake_at else {
         return requeue_after;
     };
@@ -316,18 +325,18 @@ fn until_wake(wake_at: Option<Timestamp>, requeue_after: Duration, ctx: &Context
     Duration::try_from(until).map_or(Duration::ZERO, |until| until.min(requeue_after))
 }
 
-impl Went {
+impl ReconcileOutcome {
     fn label(self) -> &'static str {
         match self {
-            Self::Acted | Self::Compared => "acted",
+            Self::ActionsApplied | Self::ComparisonStarted => "acted",
             Self::Failed => "action_failed",
-            Self::Waited => "waited",
+            Self::Waiting => "waited",
             Self::Settled => "settled",
         }
     }
 }
 
-fn words_of(panic: &(dyn std::any::Any + Send)) -> String {
+fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned())
         .unwrap_or_else(|| "no panic message".to_owned())
@@ -345,7 +354,9 @@ mod tests {
             Ok(())
         });
         let result = panics.await;
-        assert!(matches!(&result, Err(ReconcileError::Panicked(words)) if words.contains("a bug")));
+        assert!(
+            matches!(&result, Err(ReconcileError::Panicked(panic_text)) if panic_text.contains("a bug"))
+        );
         assert!(guarded(async { Ok(which()) }).await.is_ok());
     }
 }

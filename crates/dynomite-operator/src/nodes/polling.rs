@@ -95,10 +95,10 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
-    use crate::pace::interval::Crowd;
-    use crate::pace::interval::next_look;
-    use crate::pace::interval::{LOOKS_A_SECOND, STUCK_RESYNC_INTERVAL};
     use crate::queue::Priority;
+    use crate::requeue::interval::OperatorLoad;
+    use crate::requeue::interval::resync_interval;
+    use crate::requeue::interval::{RESYNCS_PER_SECOND, STUCK_RESYNC_INTERVAL};
 
     const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
@@ -126,15 +126,15 @@ mod tests {
 
     #[test]
     fn connections_are_bounded_when_all_rings_are_in_need() {
-        let among = |rings, in_need| Crowd {
+        let among = |rings, in_need| OperatorLoad {
             rings,
-            in_need,
-            asks: true,
+            unhealthy: in_need,
+            has_nodes_to_poll: true,
         };
-        assert!(among(10, 0).keeps_connections(Priority::Nothing));
-        assert!(among(1000, 1).keeps_connections(Priority::Help));
-        assert!(!among(1000, 1).keeps_connections(Priority::Nothing));
-        assert!(!among(1000, 1000).keeps_connections(Priority::Help));
+        assert!(among(10, 0).keeps_connections(Priority::Resync));
+        assert!(among(1000, 1).keeps_connections(Priority::Unhealthy));
+        assert!(!among(1000, 1).keeps_connections(Priority::Resync));
+        assert!(!among(1000, 1000).keeps_connections(Priority::Unhealthy));
     }
 
     #[test]
@@ -147,15 +147,17 @@ mod tests {
     #[test]
     fn a_settled_cluster_is_looked_at_most_rarely() {
         let (long, crowd) = (Duration::from_hours(1), crowd(1, 1, true));
-        assert!(next_look(false, Duration::ZERO, crowd) < next_look(false, long, crowd));
-        assert!(next_look(false, long, crowd) < next_look(true, Duration::ZERO, crowd));
+        assert!(
+            resync_interval(false, Duration::ZERO, crowd) < resync_interval(false, long, crowd)
+        );
+        assert!(resync_interval(false, long, crowd) < resync_interval(true, Duration::ZERO, crowd));
     }
 
-    fn crowd(rings: usize, in_need: usize, asks: bool) -> Crowd {
-        Crowd {
+    fn crowd(rings: usize, in_need: usize, asks: bool) -> OperatorLoad {
+        OperatorLoad {
             rings,
-            in_need,
-            asks,
+            unhealthy: in_need,
+            has_nodes_to_poll: asks,
         }
     }
 
@@ -166,10 +168,10 @@ mod tests {
             for (settled, in_need, asks) in
                 [(true, 0, true), (false, rings, true), (false, rings, false)]
             {
-                let pause = next_look(settled, long, crowd(rings, in_need, asks));
+                let pause = resync_interval(settled, long, crowd(rings, in_need, asks));
                 let looks = rings as u128 * 1000 / pause.as_millis();
                 assert!(
-                    looks <= u128::from(LOOKS_A_SECOND),
+                    looks <= u128::from(RESYNCS_PER_SECOND),
                     "{rings} rings: {looks} a second"
                 );
             }
@@ -177,7 +179,7 @@ mod tests {
         // One unhealthy ring among thousands of healthy rings is reconciled as often as if it were
         // alone.
         assert_eq!(
-            next_look(false, long, crowd(5000, 1, true)),
+            resync_interval(false, long, crowd(5000, 1, true)),
             STUCK_RESYNC_INTERVAL
         );
     }

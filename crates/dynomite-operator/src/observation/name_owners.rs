@@ -138,7 +138,7 @@ pub async fn add_strangers(
         }
     }
     add_foreign_claims(ctx, cluster, observed);
-    look_again(ctx, memory, namespace, now).await;
+    poll_foreign_objects(ctx, memory, namespace, now).await;
     for (_, object) in memory.strangers.values() {
         show(observed, object.clone());
     }
@@ -162,7 +162,7 @@ fn add_foreign_claims(ctx: &Context, cluster: &Cluster, observed: &mut Observed)
 
 /// Reads unlabelled objects again when they are due. If the read fails, the object is
 /// assumed to exist still.
-async fn look_again(ctx: &Context, memory: &mut Memory, namespace: &str, now: Instant) {
+async fn poll_foreign_objects(ctx: &Context, memory: &mut Memory, namespace: &str, now: Instant) {
     let due: Vec<(ObjectKind, String)> = memory
         .strangers
         .iter()

@@ -47,7 +47,7 @@ pub async fn look(
         return BTreeMap::new();
     }
     // The longer the status is unchanged, the longer the polling interval.
-    let unchanged = memory.pace.unchanged_for(now);
+    let unchanged = memory.requeue.unchanged_for(now);
     let pause = (unchanged / 4).clamp(MIN_EVENT_POLL_INTERVAL, MAX_EVENT_POLL_INTERVAL);
     match &memory.warnings {
         Some((at, held)) if now.duration_since(*at) < pause => return held.clone(),

@@ -88,13 +88,13 @@ impl Election {
             }
         }
         self.leadership.end();
-        self.give_back().await;
+        self.release().await;
     }
 
     /// One attempt to acquire or renew the lease, with at most one read and one write. Returns the
     /// delay before the next attempt.
     async fn round(&mut self) -> Duration {
-        let why = match timeout(CALL_TIMEOUT, self.try_round()).await {
+        let why = match timeout(CALL_TIMEOUT, self.try_acquire_or_renew()).await {
             Ok(Ok(pause)) => {
                 if std::mem::take(&mut self.failing) {
                     tracing::info!("the leader lease is reachable again");
@@ -121,7 +121,7 @@ impl Election {
         RETRY_INTERVAL
     }
 
-    async fn try_round(&mut self) -> Result<Duration, kube::Error> {
+    async fn try_acquire_or_renew(&mut self) -> Result<Duration, kube::Error> {
         let mine = self.seen.as_ref().is_some_and(|seen| {
             holder(&seen.lease) == self.me && seen.lease.metadata.resource_version.is_some()
         });
@@ -194,7 +194,7 @@ impl Election {
     }
 
     /// Releases the lease, so that a successor can take over at once.
-    async fn give_back(&mut self) {
+    async fn release(&mut self) {
         let Some(seen) = &self.seen else { return };
         if holder(&seen.lease) != self.me {
             return;

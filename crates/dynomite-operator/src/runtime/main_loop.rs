@@ -149,7 +149,7 @@ pub async fn reconcile_all(reconciler: &Reconciler, stop: CancellationToken) {
     loop {
         tokio::select! {
             () = stop.cancelled() => break,
-            cluster = ctx.watches.queue.begin() => begun.push(reconciler.take_turn(cluster)),
+            cluster = ctx.watches.queue.begin() => begun.push(reconciler.reconcile_and_requeue(cluster)),
             Some(()) = begun.next() => {}
             Ok(()) = leads.changed() => {
                 let leading = *leads.borrow_and_update();

@@ -36,8 +36,8 @@ use crate::api::errors::is_final;
 use crate::cluster_key::ClusterKey;
 use crate::locks::lock;
 use crate::metrics::Metrics;
-use crate::pace::interval::Crowd;
-use crate::queue::{Priority, Queue, need_of};
+use crate::queue::{Priority, Queue, priority_of};
+use crate::requeue::interval::OperatorLoad;
 use cache::{Change, Index, Scope};
 use decoding::{Decoded, Undecodable, sorted};
 use machines::node_facts;
@@ -416,7 +416,7 @@ impl Watches {
     }
 
     /// Ends a cluster's reconcile, and requeues the cluster after the delay, if one is given.
-    pub fn look_again(&self, cluster: ClusterKey, pause: Option<Duration>) {
+    pub fn requeue(&self, cluster: ClusterKey, pause: Option<Duration>) {
         let need = self.need(&cluster);
         self.queue.end(cluster, pause.map(|pause| (pause, need)));
     }
@@ -425,22 +425,22 @@ impl Watches {
         lock(&self.in_need)
             .get(cluster)
             .copied()
-            .unwrap_or(Priority::Nothing)
+            .unwrap_or(Priority::Resync)
     }
 
-    pub fn crowd(&self, asks: bool) -> Crowd {
-        Crowd {
+    pub fn operator_load(&self, asks: bool) -> OperatorLoad {
+        OperatorLoad {
             rings: self.clusters.len(),
-            in_need: lock(&self.in_need).len(),
-            asks,
+            unhealthy: lock(&self.in_need).len(),
+            has_nodes_to_poll: asks,
         }
     }
 
-    pub fn note_need(&self, cluster: &ClusterKey, need: Priority) {
+    pub fn set_priority(&self, cluster: &ClusterKey, need: Priority) {
         let mut in_need = lock(&self.in_need);
         match need {
-            Priority::Change | Priority::Help => in_need.insert(cluster.clone(), need),
-            Priority::Nothing => in_need.remove(cluster),
+            Priority::Change | Priority::Unhealthy => in_need.insert(cluster.clone(), need),
+            Priority::Resync => in_need.remove(cluster),
         };
     }
 
@@ -456,16 +456,16 @@ impl Watches {
         {
             let gone = matches!(change, Change::Deleted(_));
             let need = if gone {
-                Priority::Nothing
+                Priority::Resync
             } else {
-                need_of(cluster)
+                priority_of(cluster)
             };
-            self.note_need(&key, need);
+            self.set_priority(&key, need);
         } else if let Some(pod) = object.downcast_ref::<Pod>()
             && let Some(key) = ClusterKey::of_child(pod)
             && !pod_status::is(pod, "Ready")
         {
-            self.note_need(&key, self.need(&key).min(Priority::Help));
+            self.set_priority(&key, self.need(&key).min(Priority::Unhealthy));
         }
     }
 }

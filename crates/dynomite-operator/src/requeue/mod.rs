@@ -7,11 +7,11 @@ use std::time::Duration;
 use dynomite_protocol::backoff::doubled;
 use tokio::time::Instant;
 
-use self::interval::{Crowd, next_look};
+use self::interval::{OperatorLoad, resync_interval};
 
 /// How many reconciles with actions may follow each other without backoff. Even provisioning needs
 /// fewer, so more than this indicates a hot loop.
-pub(crate) const HURRIED_MAX: u32 = 12;
+pub(crate) const IMMEDIATE_REQUEUES_MAX: u32 = 12;
 
 /// The requeue delay after a reconcile that carried out actions.
 const AFTER_ACTION_REQUEUE_DELAY: Duration = Duration::from_millis(20);
@@ -25,57 +25,69 @@ const MAX_ACTION_BACKOFF: Duration = Duration::from_secs(5);
 
 /// The outcome of a reconcile, which decides when the next reconcile runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Went {
+pub enum ReconcileOutcome {
     /// Actions ran, and their effect must be observed.
-    Acted,
+    ActionsApplied,
     /// The only action was to start a comparison of replicas.
-    Compared,
+    ComparisonStarted,
     Failed,
     /// No actions, but the plan waits for something.
-    Waited,
+    Waiting,
     /// No actions and no waits.
     Settled,
 }
 
 /// The requeue and backoff state of one cluster.
 #[derive(Default)]
-pub struct Pace {
-    hurried: u32,
+pub struct RequeuePolicy {
+    immediate_requeues: u32,
     failures: u32,
     settled: bool,
     changed_at: Option<Instant>,
 }
 
-impl Pace {
+impl RequeuePolicy {
     /// Records a reconcile's outcome and returns the requeue delay.
     pub fn next(
         &mut self,
-        went: Went,
+        reconcile_outcome: ReconcileOutcome,
         status_changed: bool,
-        crowd: Crowd,
+        crowd: OperatorLoad,
         now: Instant,
     ) -> Duration {
         if status_changed || self.changed_at.is_none() {
             self.changed_at = Some(now);
         }
-        self.settled = matches!(went, Went::Settled | Went::Compared);
-        self.failures = match went {
-            Went::Failed => self.failures.saturating_add(1),
+        self.settled = matches!(
+            reconcile_outcome,
+            ReconcileOutcome::Settled | ReconcileOutcome::ComparisonStarted
+        );
+        self.failures = match reconcile_outcome {
+            ReconcileOutcome::Failed => self.failures.saturating_add(1),
             _ => 0,
         };
-        self.hurried = match went {
-            Went::Acted | Went::Compared => self.hurried.saturating_add(1),
+        self.immediate_requeues = match reconcile_outcome {
+            ReconcileOutcome::ActionsApplied | ReconcileOutcome::ComparisonStarted => {
+                self.immediate_requeues.saturating_add(1)
+            }
             _ => 0,
         };
-        match went {
-            Went::Failed => crowd.pause(backoff(self.failures - 1).min(MAX_ACTION_BACKOFF)),
-            Went::Acted | Went::Compared if self.hurried <= HURRIED_MAX => {
+        match reconcile_outcome {
+            ReconcileOutcome::Failed => {
+                crowd.pause(backoff(self.failures - 1).min(MAX_ACTION_BACKOFF))
+            }
+            ReconcileOutcome::ActionsApplied | ReconcileOutcome::ComparisonStarted
+                if self.immediate_requeues <= IMMEDIATE_REQUEUES_MAX =>
+            {
                 AFTER_ACTION_REQUEUE_DELAY
             }
-            Went::Acted | Went::Compared => {
-                backoff(self.hurried - HURRIED_MAX).min(crowd.pause(MAX_ACTION_BACKOFF))
+            ReconcileOutcome::ActionsApplied | ReconcileOutcome::ComparisonStarted => {
+                backoff(self.immediate_requeues - IMMEDIATE_REQUEUES_MAX)
+                    .min(crowd.pause(MAX_ACTION_BACKOFF))
             }
-            Went::Waited | Went::Settled => next_look(self.settled, self.unchanged_for(now), crowd),
+            ReconcileOutcome::Waiting | ReconcileOutcome::Settled => {
+                resync_interval(self.settled, self.unchanged_for(now), crowd)
+            }
         }
     }
 
@@ -99,58 +111,64 @@ pub fn backoff(tries: u32) -> Duration {
 mod tests {
     use super::*;
 
-    const ALONE: Crowd = Crowd {
+    const ALONE: OperatorLoad = OperatorLoad {
         rings: 1,
-        in_need: 1,
-        asks: true,
+        unhealthy: 1,
+        has_nodes_to_poll: true,
     };
 
     #[test]
     fn reconciles_that_keep_acting_back_off() {
-        let (mut pace, now) = (Pace::default(), Instant::now());
+        let (mut policy, now) = (RequeuePolicy::default(), Instant::now());
         let pauses: Vec<Duration> = (0..40)
-            .map(|_| pace.next(Went::Acted, false, ALONE, now))
+            .map(|_| policy.next(ReconcileOutcome::ActionsApplied, false, ALONE, now))
             .collect();
         assert_eq!(pauses[0], AFTER_ACTION_REQUEUE_DELAY);
         assert!(pauses.windows(2).all(|pair| pair[0] <= pair[1]));
         assert_eq!(pauses[39], MAX_ACTION_BACKOFF);
-        pace.next(Went::Settled, false, ALONE, now);
+        policy.next(ReconcileOutcome::Settled, false, ALONE, now);
         assert_eq!(
-            pace.next(Went::Acted, false, ALONE, now),
+            policy.next(ReconcileOutcome::ActionsApplied, false, ALONE, now),
             AFTER_ACTION_REQUEUE_DELAY
         );
     }
 
     #[test]
     fn a_comparison_leaves_a_ring_settled() {
-        let (mut pace, now) = (Pace::default(), Instant::now());
+        let (mut policy, now) = (RequeuePolicy::default(), Instant::now());
         assert_eq!(
-            pace.next(Went::Compared, false, ALONE, now),
+            policy.next(ReconcileOutcome::ComparisonStarted, false, ALONE, now),
             AFTER_ACTION_REQUEUE_DELAY
         );
-        assert!(pace.is_settled());
+        assert!(policy.is_settled());
     }
 
     #[test]
     fn failures_back_off_and_a_success_forgives_them() {
-        let (mut pace, now) = (Pace::default(), Instant::now());
+        let (mut policy, now) = (RequeuePolicy::default(), Instant::now());
         let pauses: Vec<Duration> = (0..20)
-            .map(|_| pace.next(Went::Failed, false, ALONE, now))
+            .map(|_| policy.next(ReconcileOutcome::Failed, false, ALONE, now))
             .collect();
         assert!(pauses.windows(2).all(|pair| pair[0] <= pair[1]));
         assert_eq!((pauses[0], pauses[19]), (backoff(0), MAX_ACTION_BACKOFF));
-        pace.next(Went::Waited, false, ALONE, now);
-        assert_eq!(pace.next(Went::Failed, false, ALONE, now), backoff(0));
+        policy.next(ReconcileOutcome::Waiting, false, ALONE, now);
+        assert_eq!(
+            policy.next(ReconcileOutcome::Failed, false, ALONE, now),
+            backoff(0)
+        );
     }
 
     #[test]
     fn a_cluster_that_does_not_move_is_looked_at_more_rarely() {
-        let (mut pace, now) = (Pace::default(), Instant::now());
-        let moving = pace.next(Went::Waited, true, ALONE, now);
+        let (mut policy, now) = (RequeuePolicy::default(), Instant::now());
+        let moving = policy.next(ReconcileOutcome::Waiting, true, ALONE, now);
         let later = now + Duration::from_mins(10);
-        let stuck = pace.next(Went::Waited, false, ALONE, later);
+        let stuck = policy.next(ReconcileOutcome::Waiting, false, ALONE, later);
         assert!(moving < stuck);
-        assert_eq!(pace.next(Went::Waited, true, ALONE, later), moving);
-        assert!(stuck < pace.next(Went::Settled, false, ALONE, later));
+        assert_eq!(
+            policy.next(ReconcileOutcome::Waiting, true, ALONE, later),
+            moving
+        );
+        assert!(stuck < policy.next(ReconcileOutcome::Settled, false, ALONE, later));
     }
 }

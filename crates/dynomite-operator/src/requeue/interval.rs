@@ -22,7 +22,7 @@ const NO_NODES_RESYNC_INTERVAL: Duration = Duration::from_secs(20);
 
 /// The limit on periodic reconciles per second. With more clusters the intervals grow, so the idle
 /// cost stays constant.
-pub(crate) const LOOKS_A_SECOND: u32 = 10;
+pub(crate) const RESYNCS_PER_SECOND: u32 = 10;
 
 /// How many rings keep their connections open. A connection takes more memory than everything else
 /// that the operator keeps for a node. The limit applies to unhealthy rings too, because after an
@@ -34,20 +34,20 @@ const STUCK_THRESHOLD: Duration = Duration::from_mins(1);
 
 /// The operator's load, which stretches a cluster's intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Crowd {
+pub struct OperatorLoad {
     pub rings: usize,
     /// The number of clusters that do not match their spec.
-    pub in_need: usize,
+    pub unhealthy: usize,
     /// Whether this cluster has a node that can be polled.
-    pub asks: bool,
+    pub has_nodes_to_poll: bool,
 }
 
-impl Crowd {
+impl OperatorLoad {
     /// Whether the connections to a ring's nodes stay open until the next reconcile.
     pub fn keeps_connections(self, need: Priority) -> bool {
         let rings = match need {
-            Priority::Nothing => self.rings,
-            Priority::Change | Priority::Help => self.in_need,
+            Priority::Resync => self.rings,
+            Priority::Change | Priority::Unhealthy => self.unhealthy,
         };
         rings <= CONNECTED_RINGS_MAX
     }
@@ -55,23 +55,23 @@ impl Crowd {
     /// Lengthens the requeue delay of an unhealthy cluster when there are many, so that all of them
     /// get reconciled.
     pub fn pause(self, pause: Duration) -> Duration {
-        pause.max(share(self.in_need))
+        pause.max(min_resync_interval(self.unhealthy))
     }
 }
 
-/// The shortest interval per cluster that keeps this many clusters within [`LOOKS_A_SECOND`].
-fn share(clusters: usize) -> Duration {
-    Duration::from_secs(1) * u32::try_from(clusters).unwrap_or(u32::MAX) / LOOKS_A_SECOND
+/// The shortest interval per cluster that keeps this many clusters within [`RESYNCS_PER_SECOND`].
+fn min_resync_interval(clusters: usize) -> Duration {
+    Duration::from_secs(1) * u32::try_from(clusters).unwrap_or(u32::MAX) / RESYNCS_PER_SECOND
 }
 
 /// The delay before a cluster's next periodic reconcile.
-pub fn next_look(settled: bool, unchanged_for: Duration, crowd: Crowd) -> Duration {
+pub fn resync_interval(settled: bool, unchanged_for: Duration, crowd: OperatorLoad) -> Duration {
     match (settled, unchanged_for > STUCK_THRESHOLD) {
-        (true, _) => SETTLED_RESYNC_INTERVAL.max(share(crowd.rings)),
-        (false, _) if !crowd.asks => crowd.pause(NO_NODES_RESYNC_INTERVAL),
+        (true, _) => SETTLED_RESYNC_INTERVAL.max(min_resync_interval(crowd.rings)),
+        (false, _) if !crowd.has_nodes_to_poll => crowd.pause(NO_NODES_RESYNC_INTERVAL),
         // Poll often while a node copies or starts, but limit the CPU cost when many clusters do
         // so.
-        (false, false) => CHANGING_RESYNC_INTERVAL.max(share(crowd.in_need) / 4),
+        (false, false) => CHANGING_RESYNC_INTERVAL.max(min_resync_interval(crowd.unhealthy) / 4),
         (false, true) => crowd.pause(STUCK_RESYNC_INTERVAL),
     }
 }
