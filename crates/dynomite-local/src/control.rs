@@ -12,8 +12,8 @@ use dynomite_api::contract::{Grant, NodeReport};
 use crate::foreground::say;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long to wait for a supervisor to carry out a request, or for nodes to respond after they
-/// start.
+/// How long to wait for the supervisor (the process that runs the nodes) to carry out a request, or
+/// for nodes to respond after they start.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long to wait for a supervisor that was launched a moment ago to start running.
@@ -56,8 +56,9 @@ pub(crate) fn status(dir: &Path, wait_seconds: u32) -> Result<()> {
     let all_serve = |nodes: &[(NodeDir, Option<NodeReport>)]| {
         let whole = nodes[0].0.desired().peers.len() < nodes.len();
         let serves = |it: &Option<NodeReport>| it.as_ref().is_some_and(report::serves);
-        // While a new ring's directories are being written, some nodes may be missing. In a ring on
-        // several machines, each machine has only its own node.
+        // Require a directory for every node, because some may be missing while a new ring is being
+        // written. A single directory is fine too: in a ring on several machines, each machine has
+        // only its own node.
         (whole || nodes.len() == 1) && nodes.iter().all(|(_, it)| serves(it))
     };
     let mut nodes = look();
@@ -101,7 +102,7 @@ pub(crate) fn status(dir: &Path, wait_seconds: u32) -> Result<()> {
     Ok(())
 }
 
-/// The nodes of a rack, or one node.
+/// The nodes that `name` selects: all nodes of a rack, or one node.
 fn chosen(dir: &Path, name: &str) -> Result<Vec<NodeDir>> {
     let mut nodes = running(dir)?;
     let mut racks: Vec<_> = nodes.iter().map(|it| it.rack().to_owned()).collect();
@@ -115,8 +116,8 @@ fn chosen(dir: &Path, name: &str) -> Result<Vec<NodeDir>> {
     Ok(nodes)
 }
 
-/// Sets or withdraws a supervisor request for each node, and waits until `is_done` is true for all
-/// nodes.
+/// Sets or withdraws a request to the process that runs the nodes, once for each node. Then waits
+/// until `is_done` is true for all nodes.
 fn ask(
     nodes: &[NodeDir],
     (request, is_asked): (Request, bool),

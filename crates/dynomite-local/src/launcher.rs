@@ -8,7 +8,7 @@ use std::process::{Child, Command, ExitStatus};
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
-/// The launcher and its program are killed when this is dropped.
+/// A running launcher. The launcher and its program are killed when this is dropped.
 pub struct Launcher {
     child: Child,
     /// The PID of the launcher's program at the last [`Self::status`]. It is remembered because the
@@ -17,7 +17,8 @@ pub struct Launcher {
 }
 
 impl Launcher {
-    /// The caller adds further options, `--`, and the launcher's program.
+    /// The start of a launcher's command line. The caller adds further options, `--`, and the
+    /// program to launch.
     pub fn command(sidecar: &Path, name: &str, run_dir: &Path) -> Command {
         let mut command = Command::new(sidecar);
         command.args(["launch", name, "--run-dir"]).arg(run_dir);
@@ -45,8 +46,8 @@ impl Launcher {
         }
     }
 
-    /// `None` while the launcher runs. The program of a killed launcher is killed too, as the
-    /// kernel does in a container.
+    /// The launcher's exit status, or `None` while it runs. If the launcher was killed, this kills
+    /// its program too, as the kernel does in a container.
     pub fn status(&mut self) -> Option<ExitStatus> {
         let program = self.program();
         let status = self.child.try_wait().ok().flatten();

@@ -1,4 +1,4 @@
-//! The racks and hosts of a new ring, and the files that describe its nodes.
+//! Lays out the racks and hosts of a new ring, and writes the files that describe its nodes.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 
 use crate::{NodeDir, Ports};
 
-/// With fewer racks, a quorum does not survive the loss of one.
+/// The minimum number of racks. With fewer, a quorum does not survive the loss of a rack.
 const FEWEST_RACKS: usize = 3;
-/// Racks are named by letters.
+/// The maximum number of racks, because each rack is named by a letter.
 const MOST_RACKS: usize = 26;
 /// The size of each node's backlog of recent writes. A replica that was down catches up from the
 /// backlog and needs no full copy.
@@ -26,7 +26,7 @@ const BACKLOG_BYTES: u64 = 256 << 20;
 /// start them by hand.
 const CACHE_BYTES: u64 = 256 << 20;
 
-/// A ring that does not exist yet.
+/// The plan of a ring that does not exist yet.
 pub struct Layout {
     /// The host of each node, rack after rack.
     hosts: Vec<String>,
@@ -90,7 +90,8 @@ impl Layout {
             "{shown} already has files: choose a new or empty directory"
         );
         let cannot = || format!("cannot write {shown}: choose a directory that you may write");
-        // The files hold a private key, and later all data.
+        // Only the owner may read the directories, because they hold a private key, and later all
+        // data.
         let mut private = fs::DirBuilder::new();
         private.recursive(true).mode(0o700);
         private.create(dir).with_context(cannot)?;
@@ -152,7 +153,8 @@ impl Layout {
         NodeDir::all_in(dir)
     }
 
-    /// Nodes copy each other over mutual TLS, with one certificate. The key of its CA is not kept.
+    /// Creates the one certificate with which all nodes copy each other over mutual TLS. The key of
+    /// its CA is not kept.
     fn certificates(&self) -> Result<[(&'static str, String); 3]> {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "ring");

@@ -1,4 +1,4 @@
-//! The running processes of a node: what a pod is on Kubernetes.
+//! Runs the processes of one node, as a pod does on Kubernetes.
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt as _;
@@ -19,7 +19,8 @@ use crate::{Launcher, NodeDir, Programs};
 const GRACE_PERIOD_SECONDS: &str = "75";
 const RUN_DIR_PREFIX: &str = "dynomite-run-";
 
-/// The processes of a node. Each has a launcher, as in the containers of a pod.
+/// The processes of a node. Each runs under a launcher process that starts it, as in the containers
+/// of a pod.
 #[derive(Clone, Copy, Debug)]
 pub enum NodeProcess {
     Sidecar,
@@ -39,7 +40,7 @@ impl NodeProcess {
         }
     }
 
-    /// Its log, in the node's directory.
+    /// The name of the process's log file in the node's directory.
     pub fn log(self) -> String {
         format!("{}.log", self.name())
     }
@@ -54,9 +55,9 @@ pub enum Output {
     Inherited,
 }
 
-/// All processes are killed when this is dropped.
+/// The running processes of one node. All of them are killed when this is dropped.
 pub(crate) struct RunningNode {
-    /// In the order of [`NodeProcess::ALL`].
+    /// The launcher of each process, in the order of [`NodeProcess::ALL`].
     launchers: Vec<Launcher>,
     /// The lock on `run_dir`, which stops `systemd-tmpfiles` from emptying that directory.
     _in_use: File,
@@ -85,7 +86,8 @@ impl RunningNode {
         dir.link(Link::RunDir, run_dir.path());
         let start = |process: NodeProcess| -> Result<Launcher> {
             let mut command = command(process, dir, run_dir.path(), programs);
-            // Ctrl-C must reach only the supervisor, which shuts the nodes down gracefully.
+            // Use a separate process group, so that Ctrl-C reaches only this program, which then
+            // shuts the nodes down gracefully.
             command.process_group(0).stdin(lock.try_clone()?);
             if output == Output::Files {
                 let log = dir.path().join(process.log());
@@ -128,8 +130,9 @@ impl RunningNode {
     }
 }
 
-/// Removes the socket directory that a killed supervisor left behind. A locked directory stays: if
-/// the directory of a running node was copied, the copy links to sockets that are still in use.
+/// Removes the socket directory that a killed `dynomite-local` left behind. A locked directory
+/// stays, because its sockets are in use. That happens if `dir` is a copy of a running node's
+/// directory.
 fn remove_left_run_dir(dir: &NodeDir) -> Option<()> {
     let left = dir.linked(Link::RunDir)?;
     let is_ours = left.file_name()?.to_str()?.starts_with(RUN_DIR_PREFIX);

@@ -1,4 +1,4 @@
-//! The directory of one node.
+//! Reads and writes the directory of one node. The *supervisor* is the process that runs the node.
 //!
 //! ```text
 //! desired.yaml      what the sidecar follows; people may edit it
@@ -31,7 +31,8 @@ const GRANT: &str = "grant:";
 const DISTRUST: &str = "distrust:";
 const SUPERVISOR_LOCK: &str = "supervisor.lock";
 const PROCESSES_LOCK: &str = "processes.lock";
-/// How long to wait for the processes of a killed supervisor to exit.
+/// How long to wait for a node's processes to exit after the `dynomite-local` that ran them was
+/// killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A symlink to a path outside the node's directory. The node uses it to remember that path from
@@ -62,7 +63,8 @@ pub enum Request {
 #[derive(Clone)]
 pub struct NodeDir {
     path: PathBuf,
-    /// The document as it was when the directory was opened. A node's identity never changes.
+    /// The node's configuration as it was when the directory was opened. The node's identity in it
+    /// never changes.
     desired: NodeDesired,
 }
 
@@ -147,7 +149,7 @@ impl NodeDir {
         Site::of(&self.desired)
     }
 
-    /// Edits the desired document and rewrites its file. Comments in the file are lost.
+    /// Edits the node's configuration and rewrites `desired.yaml`. Comments in the file are lost.
     pub fn change(&mut self, change: impl FnOnce(&mut NodeDesired)) -> Result<()> {
         *self = Self::open(&self.path)?;
         change(&mut self.desired);
@@ -206,8 +208,8 @@ impl NodeDir {
         sync().with_context(|| format!("cannot sync {}: check its disk", self.path.display()))
     }
 
-    /// The pod UID in the file's grant, which identifies the start of the node that the grant
-    /// applies to.
+    /// The pod UID in the file's grant (the permission to serve without copying a replica). The UID
+    /// identifies the one start of the node to which the grant applies.
     pub(crate) fn granted_pod(&self) -> Option<String> {
         let text = fs::read_to_string(self.path.join(DESIRED)).ok()?;
         let grant = text.lines().find_map(|line| line.strip_prefix(GRANT))?;
@@ -257,13 +259,13 @@ impl NodeDir {
             }
         };
         Ok(Locks {
-            // `is_running` holds this lock for a moment.
+            // Wait briefly for this lock, because `is_running` takes it for a moment.
             _supervisor: take(SUPERVISOR_LOCK, Duration::from_millis(200))?,
             processes: take(PROCESSES_LOCK, STOP_TIMEOUT)?,
         })
     }
 
-    /// Whether the node has a supervisor.
+    /// Whether a `dynomite-local` process is running this node.
     pub fn is_running(&self) -> bool {
         let lock = File::open(self.path.join(SUPERVISOR_LOCK));
         lock.is_ok_and(|it| matches!(it.try_lock_shared(), Err(TryLockError::WouldBlock)))

@@ -12,7 +12,8 @@ use dynomite_protocol::store::{Module, ModuleFile};
 use crate::programs::check_size_for_search;
 use crate::{Layout, NodeDir, Output, Ports, Programs, Supervisor, control, foreground, kind_of};
 
-/// Each node is six processes, so a larger ring only slows a laptop down.
+/// The largest rack of a local ring. Each node is six processes, so a larger ring only slows a
+/// laptop down.
 const MOST_NODES_PER_RACK: i64 = 8;
 
 /// Runs a Dynomite ring without Kubernetes and without root.
@@ -146,7 +147,8 @@ enum Durability {
 }
 
 impl Durability {
-    /// Whether writes must be on disk. Fails if so and this kind of store cannot sync to disk.
+    /// Whether writes must be on disk. Fails if they must, but this kind of store cannot sync to
+    /// disk.
     fn is_disk_for(self, kind: StoreKind) -> Result<bool> {
         ensure!(
             self == Self::Memory || !kind.sync_settings().is_empty(),

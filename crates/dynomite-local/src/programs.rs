@@ -1,4 +1,4 @@
-//! The three programs of a node.
+//! Finds the three programs of a node: the sidecar, the engine and the store.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
@@ -23,8 +23,9 @@ pub struct Programs {
 }
 
 impl Programs {
-    /// Finds our programs beside this program or on the `PATH`. Without a `named` store, an existing
-    /// `node` keeps its store, because another product or an older release may not read its files.
+    /// Finds the sidecar and the engine beside this program or on the `PATH`. Unless a store is
+    /// `named`, an existing `node` keeps its previous store program, because another product or an
+    /// older release may not read its files.
     pub fn find(
         named: Option<&Path>,
         modules: &[ModuleFile],
@@ -49,7 +50,7 @@ impl Programs {
         })
     }
 
-    /// The options for the store's launcher.
+    /// The options that tell the store's launcher which modules to load.
     pub fn module_options(&self) -> impl Iterator<Item = String> {
         let option = |(module, file): (_, &PathBuf)| {
             format!("{}={module}={}", ModuleFile::OPTION, file.display())

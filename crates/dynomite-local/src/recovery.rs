@@ -1,9 +1,9 @@
 //! Chooses the replica that serves when no replica has proven data: in a new ring, and after all
 //! replicas were down.
 //!
-//! Replicas are ranked as the operator ranks them. Unlike the operator, this code never stops
-//! waiting for a missing replica by itself, unless the other replicas of a durable ring have every
-//! acknowledged write.
+//! Replicas are ranked as the operator ranks them. But unlike the operator, this code waits for a
+//! missing replica without a time limit. The exception is a durable ring whose other replicas have
+//! every acknowledged write on disk.
 
 use std::cmp::Reverse;
 
@@ -17,8 +17,8 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::{NodeDir, report};
 
-/// How many seconds to wait for the other replicas when a majority already has volumes with all
-/// confirmed writes. The wait may avoid a full copy.
+/// How many seconds to wait for the remaining replicas once a majority has volumes with all
+/// confirmed writes. Waiting may avoid a full copy.
 const GRACE_PERIOD_SECONDS: u32 = 10;
 
 /// The replicas of one token, each with its name and its report.
@@ -92,7 +92,8 @@ impl Replicas {
         )
     }
 
-    /// Lets `node` serve the data that it has. Its supervisor withdraws the grant after its use.
+    /// Permits `node` to serve the data that it has. The process that runs the node withdraws the
+    /// permission after its use.
     pub fn grant(&self, node: &NodeDir, grant: fn(String) -> Grant) -> Result<()> {
         let own = self.reports().find(|it| it.node == node.name());
         node.set_grant(own.map(|it| grant(it.pod_uid.clone())).as_ref())
@@ -157,8 +158,8 @@ impl Replicas {
     }
 }
 
-/// Counts the volumes that hold all writes which they confirmed, and that can be compared with the
-/// freshest volume. The freshest volume is then known to have those writes too.
+/// Counts the volumes whose confirmed writes the freshest volume is known to have. Such a volume
+/// holds every write that it confirmed, and can be compared with the freshest volume.
 fn witnesses(volumes: &[Volume<'_>]) -> usize {
     let whole = || volumes.iter().filter(|it| it.has_all_confirmed());
     let best = freshest(volumes).and_then(|best| whole().find(|it| it.node == best.node));

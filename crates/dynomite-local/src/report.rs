@@ -9,10 +9,10 @@ use dynomite_api::contract::{NodeReport, OrderFacts, OrderRole, Permission, Proo
 use crate::{NodeDir, Request};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// A report has a few KiB.
+/// The size limit for a status report, in bytes. A normal report has a few KiB.
 const LARGEST: u64 = 1 << 20;
 
-/// Why a node that is ready fails quorum requests.
+/// The message that explains why a ready node fails quorum requests.
 pub const NO_MAJORITY: &str = "quorum requests fail until the missing replicas are back. A replica \
     that has restarted meanwhile counts for a majority only after order.waitSeconds, which a durable \
     ring ignores. If the missing replica will never return, set that to 0 and remove log.isDurable in \
@@ -63,8 +63,8 @@ pub(crate) fn permission(report: &NodeReport) -> Option<Permission> {
     report.unproven.as_ref()?.permission
 }
 
-/// Whether the sidecar still uses the desired document of an earlier start, because it has not
-/// accepted the current file.
+/// Whether the sidecar still uses the configuration of an earlier start, because it has not
+/// accepted the current `desired.yaml`.
 pub(crate) fn lacks_document(report: &NodeReport) -> bool {
     let held = report.desired.as_ref();
     held.is_some_and(|it| it.pod_uid != report.pod_uid)

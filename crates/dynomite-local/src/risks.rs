@@ -1,5 +1,5 @@
-//! Warnings about a token's writes: why a node must not stop, and which writes are missing or lost.
-//! The user must act on them, because there is no operator.
+//! Builds the warnings about a token's writes: why a node must not stop, and which writes are
+//! missing or lost. The user must act on these warnings, because there is no operator.
 
 use dynomite_api::contract::{NodeReport, OrderFacts, OrderRole, Received, explain_loss};
 use jiff::Timestamp;
@@ -7,7 +7,8 @@ use jiff::Timestamp;
 use crate::recovery::Replicas;
 use crate::{NodeDir, report};
 
-/// The record of the writes that a node has received, if the node serves in a classical ring.
+/// The sequence numbers of the writes that a node has received, if the node serves in a classical
+/// (leaderless) ring.
 fn classical_writes(report: &NodeReport) -> Option<&Received> {
     let received = report.engine.as_ref()?.received.as_ref();
     received.filter(|it| report.ready && it.position.is_none())
@@ -67,8 +68,8 @@ impl Replicas {
         let lacks = |it: &NodeReport| classical_writes(it).map_or(0, |it| own.lacks(it));
         let fullest = self.reports().max_by_key(|it| lacks(it));
         let fullest = fullest.filter(|it| lacks(it) > 0)?;
-        // A node does not trust the write counts of a replica that crashed while it had
-        // unreplicated data, so that replica is no donor.
+        // Do not count a replica that crashed while it had unreplicated data as a donor, because a
+        // restarted node would not trust that replica's write counts.
         let is_donor = |it: &NodeReport| lacks(it) > 0 && !it.proof.is_approximate;
         let remedy = if self.covering(name).any(is_donor) {
             "Restart it, so that it copies a replica"
@@ -82,8 +83,8 @@ impl Replicas {
         ))
     }
 
-    /// Warns if a follower began the order from other data than its leader. On Kubernetes, the
-    /// operator would make that follower copy the leader.
+    /// Warns if a follower's data differed from its leader's when the ring switched to leader-based
+    /// replication. On Kubernetes, the operator would make that follower copy the leader.
     fn other_base_of(&self, own: &NodeReport) -> Option<String> {
         let base = |it: &NodeReport| Some(report::order(it)?.position?.base);
         let leads = |it: &OrderFacts| it.role == OrderRole::Leader && it.majority;

@@ -1,4 +1,4 @@
-//! The addresses and ports of a node, which follow from its desired document.
+//! Derives the addresses and ports of a node from its `desired.yaml`.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
@@ -27,10 +27,11 @@ impl Ports {
         plain: PORT_PLAIN,
         secure: PORT_SECURE,
     };
-    /// The highest port for clients that leaves room for the others.
+    /// The highest possible client port, because the node also uses the next three ports.
     pub const HIGHEST: u16 = u16::MAX - 3;
 
-    /// Four ports in a row. On a laptop, some web server usually has the standard ports 8080 and 8443.
+    /// Four consecutive ports. A local ring avoids the standard ports, because on a laptop some web
+    /// server usually has 8080 and 8443.
     pub fn beginning_at(client: u16) -> Self {
         Self {
             client,
@@ -48,7 +49,7 @@ impl Ports {
         in_a_row.unwrap_or(Self::STANDARD)
     }
 
-    /// Writes these ports into a desired document.
+    /// Writes these ports into a node's configuration.
     pub(crate) fn apply(self, desired: &mut NodeDesired) {
         for peer in &mut desired.peers {
             peer.port = self.peer;
@@ -64,7 +65,7 @@ impl Ports {
 pub struct Site {
     /// The address for clients and other nodes; all addresses if the node's host is a name.
     pub(crate) listen: IpAddr,
-    /// The loopback address between the node's own processes.
+    /// The loopback address on which the node's own processes talk to each other.
     pub(crate) local: IpAddr,
     pub ports: Ports,
 }

@@ -13,11 +13,11 @@ use crate::node_dir::{Link, Locks};
 use crate::recovery::{Replicas, Verdict};
 use crate::{NodeDir, NodeProcess, Output, Programs, Request, report};
 
-/// A launcher that exits within this time after its start counts as unable to start, and is not
-/// restarted.
+/// If the launcher of a node's process exits within this time after its start, the node counts as
+/// unable to start, and is not restarted.
 const FAILED_START_WINDOW: Duration = Duration::from_secs(1);
 
-/// All nodes are killed when this is dropped.
+/// Runs the nodes of this machine. All nodes are killed when this is dropped.
 pub struct Supervisor {
     nodes: Vec<Supervised>,
     programs: Programs,
@@ -48,7 +48,7 @@ impl Supervisor {
                 dir.set_asked(request, false)?;
             }
             for log in NodeProcess::ALL.map(|it| dir.path().join(it.log())) {
-                // A new node has no log.
+                // Ignore errors, because a new node has no log yet.
                 let _ = fs::rename(&log, log.with_extension("previous.log"));
             }
             nodes.push(Supervised {
@@ -69,9 +69,9 @@ impl Supervisor {
         })
     }
 
-    /// Carries out the user's requests, restarts nodes whose launchers have exited, and lets the
-    /// freshest replica serve. Returns messages about what the nodes wait for, where only the user
-    /// can help. Call it in a loop.
+    /// Carries out the user's requests, restarts nodes whose launcher processes have exited, and
+    /// lets the freshest replica serve if no replica does. Returns a message for each wait that
+    /// only the user can end. Call it in a loop.
     pub fn tend(&mut self) -> Result<Vec<String>> {
         for node in &mut self.nodes {
             node.tend(&self.programs, self.output)?;
@@ -160,14 +160,14 @@ impl Supervised {
         if self.dir.is_asked(Request::Off) {
             self.running = None;
         } else if self.running.is_none() && self.dir.site().check_free().is_ok() {
-            // Killed processes keep their ports for a moment.
+            // The ports were checked first, because killed processes keep them for a moment.
             let running = RunningNode::start(&self.dir, &self.locks.processes, programs, output)?;
             self.running = Some((running, Instant::now()));
         }
         if self.dir.is_asked(Request::KillStore) {
             let running = self.running.as_ref();
             if let Some(store) = running.and_then(|(it, _)| it.pid(NodeProcess::Store)) {
-                // The store may already have exited.
+                // Ignore errors, because the store may already have exited.
                 let _ = kill_process(store, Signal::KILL);
             }
             self.dir.set_asked(Request::KillStore, false)?;
@@ -203,7 +203,8 @@ impl Supervised {
         Ok(())
     }
 
-    /// Fetches the report, and withdraws a grant that can have no further effect.
+    /// Fetches the node's status report. Also withdraws the node's permission to serve without a
+    /// donor, once that permission can have no further effect.
     fn listen(&mut self, programs: &Programs) -> Result<()> {
         self.report = self.running.as_ref().and_then(|_| report::of(&self.dir));
         let Some(report) = &self.report else {
@@ -232,9 +233,9 @@ impl Supervised {
     }
 }
 
-/// Grants one replica of a token the permission to serve, if this supervisor runs all replicas
-/// (`own`). Supervisors on several machines could each choose a different replica, so there the
-/// user decides.
+/// Permits one replica of a token to serve without a donor, if this process runs all the token's
+/// replicas (`own`). In a ring on several machines the user decides instead, because each machine
+/// could choose a different replica.
 fn recover(own: &[&Supervised]) -> Result<Option<String>> {
     let is_settled = |it: &&Supervised| {
         it.running.is_some() && it.dir.granted_pod().is_some()

@@ -1,5 +1,5 @@
-//! A node of a classical ring restarts while each of its replicas has missed different quorum
-//! writes. The ring has real sidecars and no operator.
+//! Tests the restart of a node in a classical (leaderless) ring, while each of its replicas has
+//! missed different quorum writes. The ring has real sidecars and no operator.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -10,13 +10,14 @@ use dynomite_local::recovery::Replicas;
 use dynomite_rig::{NodeProcess, Relay, SidecarRing, stores};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_dynomite-local");
-/// The node that misses no write.
+/// The index of the node that misses no write.
 const WHOLE: usize = 1;
 const KEYS_PER_CUT: u64 = 20;
 
 struct Trial {
     ring: SidecarRing,
-    /// The links between engines, each with the names of its two racks.
+    /// The TCP relays through which the engines connect, so that a test can partition them. Each
+    /// has the names of its two racks.
     relays: Vec<([String; 2], Relay)>,
 }
 
@@ -81,7 +82,7 @@ impl Trial {
         self.ring.wait_until_all_serve();
     }
 
-    /// Kills a process, and waits for the node's next proof.
+    /// Kills a process of the node, and waits until the node serves again with a new proof.
     fn kill(&mut self, node: usize, process: NodeProcess) {
         let proof = self.report(node).proof.since;
         self.ring.kill(node, process);
@@ -131,7 +132,7 @@ fn all_quorum_writes_stay_when_the_only_whole_replica_restarts() {
     trial.restart(WHOLE);
     assert_eq!(trial.keys(), [20, 40, 20]);
 
-    // The first donor that the last node tries is not the replica that has all writes.
+    // Restart the last node first, because the first donor that it tries is missing writes.
     trial.restart(2);
     trial.restart(0);
     assert_eq!(trial.keys(), [40; 3]);

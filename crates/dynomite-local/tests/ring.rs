@@ -22,8 +22,8 @@ struct Laptop {
 
 impl Laptop {
     fn with(store: Option<PathBuf>) -> Option<Self> {
-        // The path is too long for a socket, and has spaces, quotes and a non-ASCII letter, which
-        // break a badly quoted command line.
+        // Use an awkward path on purpose. It is too long for a socket, and its spaces, quotes and
+        // non-ASCII letter would break a badly quoted command line.
         let name = format!("my 'ring' é{}", "-long".repeat(20));
         Some(Self {
             running: None,
@@ -152,7 +152,7 @@ fn a_ring_keeps_its_data_through_ctrl_c_a_kill_and_another_port() {
     laptop.refuse("status", "does not run");
     laptop.refuse("start --nodes-per-rack 1", "--nodes-per-rack 2");
 
-    // Imitate a ring of an older release, whose desired documents have no `firstGroup`.
+    // Imitate a ring of an older release, whose `desired.yaml` files have no `firstGroup`.
     for mut node in laptop.nodes() {
         node.change(|it| it.log.first_group = None).unwrap();
     }
@@ -200,8 +200,8 @@ fn followers_copy_their_leader_if_a_rejected_write_cannot_be_repaired() {
             leader = Some(store);
         }
     }
-    // Write a key to the store's database 2, which clients of the ring cannot select. A repair
-    // entry cannot replicate such a key.
+    // Write a key to the store's database 2, which clients of the ring cannot select. The leader
+    // cannot replicate such a key by putting its value into the log.
     let script = "redis.call('RPUSH','list','x')~redis.call('COPY','list','copy','DB',2)";
     leader.unwrap().ask_text(&format!("EVAL {script} 1 list"));
     for node in laptop.nodes() {
@@ -230,7 +230,7 @@ fn after_a_power_cut_the_rack_that_was_off_first_does_not_win() {
     eventually("two racks take a write", || {
         client.ask_text("SET count 2") == "+OK"
     });
-    // The nodes save their positions once a second.
+    // Keep writing for two seconds, because the nodes save their log positions only once a second.
     let cut = std::time::Instant::now() + Duration::from_secs(2);
     eventually("writes go on", || {
         client.expect("SET other 1", "+OK");
@@ -253,7 +253,8 @@ fn a_damaged_or_deleted_node_copies_the_others_and_a_ring_without_data_asks() {
         return;
     };
     laptop.start(&any_port());
-    // Only the last node's files stay intact, so it must be among the nodes that have the write.
+    // Write through the last node, so that it has the write. Only that node's files will stay
+    // intact.
     laptop.client(2).expect("SET kept 1", "+OK");
     assert!(laptop.signal(Signal::TERM));
     let data: Vec<_> = laptop
@@ -278,7 +279,7 @@ fn a_damaged_or_deleted_node_copies_the_others_and_a_ring_without_data_asks() {
     laptop.client(2).expect("DBSIZE", ":0");
 }
 
-/// Corrupts the files directly in `dir`, which are the node's own records.
+/// Corrupts the files directly in `dir`, in which the node keeps its own state.
 fn spoil(dir: &Path) {
     let files = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
     let files: Vec<_> = files.filter(|it| it.is_file()).collect();

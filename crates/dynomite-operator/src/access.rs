@@ -37,15 +37,16 @@ const MIN_AWAITED_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the reads of a credential may fail before the status says so.
 const UNREADABLE_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
-/// The objects of one ring as they were last read or written.
+/// A cache of one ring's access control objects, as they were last read or written.
 #[derive(Debug, Default)]
 pub struct AccessCache {
     objects: BTreeMap<SourceName, Seen<Option<SourceObject>>>,
-    /// When all were read, and the generation and annotations of the resource then.
+    /// When all objects were last read, with the DynomiteCluster's generation and a digest of its
+    /// annotations at that time.
     read: Option<(Instant, i64, String)>,
     /// Since when the plan has waited for one of the objects.
     awaited_since: Option<Instant>,
-    /// Since when the reads of an object have failed.
+    /// For each object whose reads fail, the time of the first failure.
     failing_since: BTreeMap<SourceName, Instant>,
 }
 
@@ -126,7 +127,7 @@ fn api(ctx: &Context, namespace: &str, kind: SourceKind) -> (Api<DynamicObject>,
     (api, resource)
 }
 
-/// Reads the objects that are new or due, and returns them all.
+/// Reads the objects that are not cached yet or are due for a poll. Returns all objects.
 pub async fn look(
     ctx: &Context,
     cache: &mut AccessCache,
@@ -216,7 +217,8 @@ fn understood(kind: SourceKind, mut object: DynamicObject) -> SourceObject {
     }
 }
 
-/// Carries out a write. After a failure the objects are read again.
+/// Writes or deletes one access control object. After a failure, the next reconcile reads all
+/// objects again.
 pub async fn write(
     ctx: &Context,
     cache: &mut AccessCache,
@@ -281,7 +283,7 @@ async fn send(
         return Ok(Some(api.create(&post_parameters(), &object).await?));
     };
     object.metadata.resource_version = Some(seen.version.clone());
-    // A Secret's type cannot be changed.
+    // Leave `type` out of the patch, because a Secret's type cannot be changed.
     object
         .data
         .as_object_mut()
@@ -304,7 +306,8 @@ fn secret_fields<'a>(kind: &str, entries: impl Iterator<Item = (&'a String, &'a 
     json!({"type": kind, "data": encoded.collect::<Map<_, _>>()})
 }
 
-/// Makes a merge patch remove the fields that only `held` has.
+/// Adds `null` to the merge patch `wanted` for each field that only the existing object (`held`)
+/// has, so that the patch removes those fields.
 fn remove_the_rest(wanted: &mut Value, held: &Value) {
     let (Some(wanted), Some(held)) = (wanted.as_object_mut(), held.as_object()) else {
         return;

@@ -1,4 +1,4 @@
-//! Why an action has failed.
+//! Defines the error that says why an action of a plan has failed.
 
 use crate::api::errors::is_conflict;
 use crate::authority::CertificateError;
@@ -19,21 +19,22 @@ pub enum ApplyError {
     NoClient(String),
     #[error("{0}")]
     Certificate(#[from] CertificateError),
-    /// The node rejected its desired document, usually because it already holds another document.
-    /// Repeated rejections are reported in the status.
+    /// The node rejected the configuration that the operator sent, usually because the node already
+    /// has a conflicting configuration. Repeated rejections are reported in the status.
     #[error("{0}")]
     Refused(String),
     /// Another object already has the name.
     #[error("{0}")]
     Taken(String),
-    /// The object changed since it was observed, or a disruption budget blocks its eviction. The
+    /// The object changed since it was observed, or a PodDisruptionBudget blocks its eviction. The
     /// next reconcile plans again.
     #[error("the object has changed meanwhile")]
     Outdated,
 }
 
 impl ApplyError {
-    /// The error of a write with preconditions: a conflict only means that the view was stale.
+    /// Converts the error of a write with preconditions. A conflict becomes [`Self::Outdated`],
+    /// because it only means that the operator's cache was stale.
     pub(crate) fn of_write(error: kube::Error) -> Self {
         if is_conflict(&error) {
             Self::Outdated

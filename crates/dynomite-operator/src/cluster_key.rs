@@ -1,4 +1,4 @@
-//! The name of a cluster, and the cluster that an object belongs to.
+//! Identifies a cluster by namespace and name, and finds the cluster that an object belongs to.
 
 use dynomite_api::annotations::LABEL_INSTANCE;
 use dynomite_planner::Cluster;
@@ -36,7 +36,8 @@ impl ClusterKey {
         Self::named_by(object, object.meta().name.as_ref()?)
     }
 
-    /// No cluster: for kinds that are looked up by name only.
+    /// Always returns `None`. It is used for kinds of objects that are looked up by name only,
+    /// never by cluster.
     pub fn none<K: Resource>(_: &K) -> Option<Self> {
         None
     }

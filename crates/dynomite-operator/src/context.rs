@@ -1,4 +1,4 @@
-//! What every part of a reconcile may use: the client, the caches of the watches, and the
+//! Defines what every part of a reconcile may use: the Kubernetes client, the watch caches, and the
 //! leadership check.
 
 use std::collections::HashMap;
@@ -26,7 +26,7 @@ pub struct Context {
     pub watches: Arc<Watches>,
     pub metrics: Arc<Metrics>,
     pub recorder: Recorder,
-    /// Serialises the creation of objects within each namespace.
+    /// One lock for each namespace, so that only one reconcile at a time creates objects there.
     turns: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 
@@ -54,7 +54,7 @@ impl Context {
         Api::namespaced(self.client.clone(), namespace)
     }
 
-    /// Counts a failed call of this step, and describes the error.
+    /// Counts a failed API call in the metrics under the label `step`, and describes the error.
     pub fn failed(&self, step: &'static str, error: &kube::Error) -> DescribedError {
         let failure = describe(error);
         self.metrics.call_failed(step, &failure.reason);

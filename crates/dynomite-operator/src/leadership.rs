@@ -1,5 +1,5 @@
-//! Whether this operator may write. Leadership is valid for a limited time after each renewal of
-//! the lease, and is checked before every write.
+//! Tracks whether this operator is the leader, and so may write. Leadership is valid for a limited
+//! time after each renewal of the Lease, and is checked before every write.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -35,7 +35,7 @@ impl Leadership {
         Self::with(Term::None)
     }
 
-    /// For an operator that runs without election.
+    /// Leadership that never expires, for an operator that runs without leader election.
     pub fn unlimited() -> Self {
         Self::with(Term::Unlimited)
     }
@@ -50,8 +50,8 @@ impl Leadership {
 
     /// Extends leadership until `validity` after `asked_at`, the moment the renewal was sent.
     ///
-    /// The lease lasts longer, so that a write checked at the last moment has time to
-    /// arrive.
+    /// The Lease itself lasts longer than `validity`, so that a write which is checked at the last
+    /// moment still has time to arrive.
     pub fn extend(&self, asked_at: Instant, validity: Duration) {
         let lapsed = self.check().is_err();
         *lock(&self.until) = Term::Until(asked_at + validity);

@@ -1,4 +1,4 @@
-//! What the operator keeps between the reconciles of one cluster.
+//! Defines the state that the operator keeps between the reconciles of one cluster.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,18 +31,19 @@ pub struct Memory {
     /// Since when each node has been unreachable, and since when the plan has been waiting.
     pub grace_periods: GracePeriods,
     pub poll_backoffs: PollBackoffs,
-    /// Objects without our label that occupy names which the ring needs.
+    /// Objects that have a name which the ring needs, but lack the operator's label.
     pub strangers: BTreeMap<(ObjectKind, String), (Instant, Object)>,
-    /// The volumes that were read, and when.
+    /// The persistent volumes that were read, each with the time of the read.
     pub volumes: BTreeMap<String, (Instant, Seen<VolumeFacts>)>,
-    /// The newest warning of each `StatefulSet`, pod and claim that is stuck.
+    /// The newest warning Event of each `StatefulSet`, pod and volume claim that is stuck, and when
+    /// the Events were read.
     pub warnings: Option<(Instant, BTreeMap<String, String>)>,
     pub status_written: Option<Instant>,
     /// In-place resizes that the API server refused, by pod name.
     pub resizes_refused: BTreeMap<String, ResizeRefused>,
     /// The API server's answers to earlier dry runs, evictions and writes.
     pub tried: ApiReplies,
-    /// Rejections of desired documents, by node name.
+    /// For each node, its rejections of the configuration that the operator sent.
     pub refusals: BTreeMap<String, Refusals>,
     /// The credentials of the backup stores, while they are needed.
     pub stores: CredentialCache,

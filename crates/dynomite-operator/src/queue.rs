@@ -1,4 +1,5 @@
-//! The work queue of clusters: urgent clusters first, and each cluster at most once.
+//! Queues the clusters that need a reconcile. Urgent clusters come first, and each cluster is
+//! queued at most once.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Mutex;
@@ -16,7 +17,8 @@ use crate::locks::lock;
 const MAX_CONCURRENT_RECONCILES: usize = 24;
 /// How many of those clusters may be healthy, so that an unhealthy ring always finds a free slot.
 const MAX_CONCURRENT_RESYNCS: usize = 8;
-/// Changes within this time cause one reconcile.
+/// The delay before a reconcile starts, so that several changes in quick succession cause only one
+/// reconcile.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(10);
 
 /// The priority of a cluster, highest first.
@@ -74,7 +76,7 @@ impl QueueState {
         self.turns.insert(cluster, turn);
     }
 
-    /// Starts the next cluster that is due, if a slot is free.
+    /// Takes the most urgent cluster that is due from the queue, if another reconcile may start.
     fn begin(&mut self, now: Instant) -> Option<ClusterKey> {
         for need in PRIORITIES {
             let due = self.by_priority[need as usize].first();
@@ -105,7 +107,8 @@ impl QueueState {
         }
     }
 
-    /// The earliest time at which a cluster is due, among the priorities that have a free slot.
+    /// The earliest time at which a cluster is due. Priorities that have reached their limit of
+    /// concurrent reconciles are ignored.
     fn next(&self) -> Option<Instant> {
         let needs = PRIORITIES
             .into_iter()

@@ -1,5 +1,5 @@
-//! The minimal RBAC permissions that the operator needs, as a table that manifests and chart are
-//! checked against.
+//! Lists the minimal RBAC permissions that the operator needs. Tests check the Kubernetes manifests
+//! and the Helm chart against this list.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RuleScope {

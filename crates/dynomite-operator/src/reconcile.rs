@@ -1,4 +1,4 @@
-//! The reconcile of one cluster: observe, plan, apply, publish.
+//! Reconciles one cluster: observes it, plans actions, carries them out, and publishes the status.
 
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
@@ -47,7 +47,7 @@ pub enum ReconcileError {
     NotLeader,
     #[error("publishing the status: {0}")]
     Publish(status::PublishError),
-    /// A bug. The other clusters do not suffer from it.
+    /// The reconcile panicked, which is a bug. The other clusters are not affected.
     #[error("panicked: {0}")]
     Panicked(String),
 }
@@ -76,7 +76,7 @@ impl From<status::PublishError> for ReconcileError {
 pub struct Reconciler {
     ctx: Context,
     memories: Mutex<HashMap<ClusterKey, Arc<tokio::sync::Mutex<Memory>>>>,
-    /// How often in a row a cluster could not be reconciled at all.
+    /// For each cluster, how many reconciles in a row have failed with an error.
     failures: Mutex<HashMap<ClusterKey, u32>>,
 }
 
@@ -127,7 +127,7 @@ impl Reconciler {
                 lock(&self.failures).remove(&key);
             }
             Err(ReconcileError::Panicked(panic_text)) => {
-                // A panic may have left the cached state inconsistent.
+                // Drop the cluster's cached state, because the panic may have left it inconsistent.
                 lock(&self.memories).remove(&key);
                 report_panic(ctx, resource, panic_text).boxed().await;
             }
@@ -137,8 +137,8 @@ impl Reconciler {
     }
 
     /// The requeue delay after an error; `None` if only a change of the resource can help. An
-    /// operator that is not the leader requeues all clusters when it takes over. Until then an
-    /// occasional requeue costs nothing, because the reconcile stops at the leadership check.
+    /// operator that is not the leader requeues only rarely, because it requeues all clusters when
+    /// it takes over. Its reconciles cost nothing, because they stop at the leadership check.
     fn error_policy(&self, cluster: &ClusterKey, error: &ReconcileError) -> Option<Duration> {
         match error {
             ReconcileError::NotLeader => Some(NOT_LEADER_REQUEUE_INTERVAL),
@@ -173,8 +173,9 @@ impl Reconciler {
     }
 }
 
-/// Whether the cache is complete enough to plan from: a missing object would count as
-/// deleted. A cluster that is being deleted needs only its namespace's initial lists.
+/// Whether the cache is complete enough to plan from. The planner would take an object that is
+/// missing from the cache for deleted. For a cluster that is being deleted, it is enough that the
+/// watches have listed its namespace.
 fn is_cache_complete(ctx: &Context, key: &ClusterKey, resource: &DynomiteCluster) -> bool {
     let leaves = resource.metadata.deletion_timestamp.is_some();
     ctx.watches.has_listed(&key.namespace) && (leaves || !ctx.watches.hides(key))
@@ -245,8 +246,8 @@ async fn reconcile_once(
     let plan = plan(&cluster, &observed, ctx.now());
     memory.bucket_tasks.confirm(&plan.bucket_tasks, began);
     memory.access.note(&plan, began);
-    // The namespace is being deleted. Kubernetes deletes this resource next, and every action fails
-    // until then.
+    // Do nothing while the namespace is being deleted, because every action would fail. Kubernetes
+    // deletes this resource next.
     if !cluster.deleting && memory.namespace_leaves {
         return Ok((ReconcileOutcome::Waiting, SKIPPED_REQUEUE_INTERVAL));
     }

@@ -1,8 +1,8 @@
-//! Fetches the descriptions of remote datacenters in the background, over plain HTTP,
-//! with limits on time and size.
+//! Fetches the node lists (*descriptions*) of remote datacenters in the background, over plain
+//! HTTP, with limits on time and size.
 //!
-//! The author of a `DynomiteCluster` decides where the operator connects. So the
-//! operator requests only one path, follows no redirect, refuses addresses of its own
+//! The author of a `DynomiteCluster` decides where the operator connects, which must not be open to
+//! abuse. So the operator requests only one path, follows no redirect, refuses addresses of its own
 //! machine, and never quotes an answer.
 
 use std::collections::BTreeMap;
@@ -25,8 +25,8 @@ use crate::cluster_key::ClusterKey;
 use crate::context::Context;
 use crate::locks::lock;
 
-/// The polling interval of a datacenter that answers. It is slightly shorter than a
-/// settled cluster's reconcile interval, so that every reconcile polls.
+/// The polling interval of a datacenter that answers. It is slightly shorter than the reconcile
+/// interval of an idle cluster, so that every reconcile polls.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(4);
 /// The longest backoff after failed requests.
 const MAX_POLL_BACKOFF: Duration = Duration::from_mins(1);
@@ -36,7 +36,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How many addresses of a name are tried.
 const ADDRESSES_MAX: usize = 4;
-/// The largest answer in bytes. Each node takes a few hundred.
+/// The size limit for an answer, in bytes. Each listed node takes a few hundred bytes.
 const ANSWER_MAX: usize = 1 << 20;
 
 /// The state of one cluster's remote datacenters, shared with the request tasks.
@@ -48,13 +48,14 @@ struct RemoteState {
     busy: bool,
     next: Instant,
     failures: u32,
-    /// `None` until the first request has ended.
+    /// The datacenter's last known nodes, and the error of the last request. `None` until the first
+    /// request has ended.
     described: Option<Described>,
 }
 
 impl Remotes {
-    /// Starts the requests that are due and returns the known descriptions. Never waits
-    /// for an answer.
+    /// Starts the requests that are due, and returns what is known about each remote datacenter's
+    /// nodes. Never waits for an answer.
     pub fn look(
         &self,
         ctx: &Context,
@@ -274,7 +275,7 @@ mod tests {
                 let read = stream.read(&mut request).await.unwrap_or(0);
                 *heard.lock().expect("unpoisoned") =
                     String::from_utf8_lossy(&request[..read]).into_owned();
-                // The client may hang up early.
+                // Ignore write errors, because the client may hang up early.
                 let _ = stream.write_all(answer.as_bytes()).await;
                 if answer.is_empty() {
                     std::future::pending::<()>().await;

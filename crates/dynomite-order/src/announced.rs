@@ -1,5 +1,5 @@
-//! What this replica last told its peers in a heartbeat, and which changes must be sent before the
-//! next tick.
+//! Remembers what this replica last told its peers in a heartbeat, and decides whether a change
+//! needs a heartbeat before the next timer tick.
 
 use dynomite_protocol::order::LogIndex;
 
@@ -26,7 +26,7 @@ impl Announced {
     /// at ticks, their memory would grow with the write rate.
     pub(crate) fn note_progress(&mut self, log: &Log, applied: LogIndex) -> bool {
         let answered = log.committed().min(applied);
-        // A log that was replaced may be shorter.
+        // Cap the remembered index, because the log may have been replaced by a shorter one.
         let known = self.answered.min(answered);
         let is_news = log.bytes_after(known) - log.bytes_after(answered) >= ANNOUNCED_BYTES;
         self.answered = if is_news { answered } else { known };

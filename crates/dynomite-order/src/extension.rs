@@ -1,4 +1,5 @@
-//! The interface for a layer on top of the consensus, such as local writes.
+//! Defines the interface for an *extension*: a layer on top of the consensus. An example is the
+//! layer that lets a datacenter other than the home answer writes itself.
 //!
 //! An extension may answer operations itself, and use the store between two batches. It cannot vote, commit
 //! or change a role, because it sees the consensus only through the read-only [`View`].
@@ -25,8 +26,9 @@ use crate::request::{Pending, Submission};
 use crate::store::{Outcomes, Ticket};
 use crate::view::View;
 
-/// A replica creates its extension when a home datacenter is first configured, or when a peer's
-/// extension sends a message. So a ring with a single datacenter runs none of the extension's code.
+/// A layer on top of the consensus. A replica creates its extension when a home datacenter is first
+/// configured, or when a peer's extension sends a message. So a ring with a single datacenter runs
+/// none of the extension's code.
 pub(crate) trait Extension<S>: Default {
     fn handle(&mut self, cx: &mut Context<S>, event: Event);
     /// Offers the extension an operation. Returns the operation, unless the extension answers it or
@@ -35,12 +37,14 @@ pub(crate) trait Extension<S>: Default {
     /// Whether the extension is using the store, which must then neither get entries nor change its
     /// role.
     fn holds_store(&self, cx: &Context<S>) -> bool;
-    /// Lets the extension use the leader's store before the next batch. Returns false while that batch must wait.
+    /// Lets the extension use the leader's store before the next batch of requests. Returns false
+    /// while that batch must wait.
     fn precede_batch(&mut self, cx: &mut Context<S>) -> bool;
-    /// Lets the extension amend the entry of each batch before it is appended. Returns how many of
-    /// the extension's writes the entry has.
+    /// Lets the extension amend the log entry of each batch of requests before the entry is
+    /// appended. Returns how many of the extension's writes the entry has.
     fn complete_entry(&mut self, entry: &mut Entry) -> usize;
-    /// The log must not compact the entries after this index.
+    /// The extension still needs the log entries after this index, so the log must not compact
+    /// them.
     fn needed_entry(&self) -> Option<LogIndex>;
     /// Whether all intercepted operations are answered.
     fn is_at_rest(&self) -> bool;
@@ -59,10 +63,12 @@ pub(crate) enum Event {
     /// The settings specify a home datacenter.
     HomeNamed,
     Tick,
-    /// The extension's step in [`Replica::advance`](crate::Replica::advance).
+    /// Lets the extension do its work, as one step of
+    /// [`Replica::advance`](crate::Replica::advance). The value says how far the store has caught
+    /// up with the log.
     Turn(Feed),
-    /// A message from another replica's extension, with its sender and the milliseconds to add to
-    /// that sender's expiry times.
+    /// A message from another replica's extension. The number is the clock offset: the milliseconds
+    /// to add to the sender's expiry times.
     Message(Recipient, i64, Arc<AnyValue>),
     /// A connection to a peer has changed, so messages may have been lost.
     Reconnected,

@@ -1,10 +1,11 @@
-//! How the host distributes keys over groups: the epoch of its ring map, and which group holds the
+//! Tracks the *layout*, which is how the engine distributes keys over the tokens' Raft groups. It
+//! consists of the version number (epoch) of the ring map, and of the token that holds the
 //! databases other than 0.
 //!
-//! No vote and no commit depends on this. A replica reports the layout to linked rings in its
-//! heartbeats, and to the archive in *stamps*: a stamp is the time and the layout, attached to an
-//! entry. If an entry has effects but no stamp, the archive knows that it cannot continue past that
-//! entry.
+//! No vote and no commit depends on the layout. A replica reports it to linked datacenters in its
+//! heartbeats. It also reports it to the archive for point-in-time restores, in *stamps*. A stamp
+//! is the time and the layout, attached to a log entry. If an entry changes data but has no stamp,
+//! the archive knows that it cannot continue past that entry.
 
 use std::time::Duration;
 
@@ -18,9 +19,10 @@ use crate::store::EffectFormat;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Layout {
-    /// `None` while keys may move between groups.
+    /// The version number of the ring map. `None` during a rescale, while keys may move between
+    /// tokens.
     map_epoch: Option<u64>,
-    /// The earliest time at which an entry without effects gets a stamp again.
+    /// The earliest time at which an entry that changes no data gets a stamp again.
     next_stamp: Duration,
 }
 
@@ -40,13 +42,14 @@ impl Layout {
         self.map_epoch.is_none()
     }
 
-    /// The value for [`Stamp::layout`]; `None` while entries get no stamps.
+    /// The layout as one number, for [`Stamp::layout`]. `None` while entries get no timestamps for
+    /// the archive.
     fn number(&self, config: &Config) -> Option<u64> {
         let desired = config.desired.as_ref().filter(|it| it.archives)?;
         Some(self.map_epoch? << 1 | u64::from(desired.first_group.is_some()))
     }
 
-    /// Whether an entry without effects would get a stamp.
+    /// Whether it is time to give even an entry that changes no data a timestamp for the archive.
     pub(crate) fn is_stamp_due(&self, now: Now, config: &Config) -> bool {
         self.number(config).is_some() && now.since_start >= self.next_stamp
     }
@@ -77,7 +80,7 @@ impl Layout {
     }
 }
 
-/// The layout information in a heartbeat to a replica of the same datacenter.
+/// What a heartbeat to a replica of the same datacenter says about the databases other than 0.
 pub(crate) fn note(config: &Config) -> LayoutNote {
     LayoutNote {
         knows_databases: true,
@@ -86,8 +89,8 @@ pub(crate) fn note(config: &Config) -> LayoutNote {
     }
 }
 
-/// The layout information in a heartbeat to another datacenter, combined from all peers. An
-/// unreachable peer is `None` in `peers`.
+/// What a heartbeat to another datacenter says about the databases other than 0, including whether
+/// all peers support them. An unreachable peer is `None` in `peers`.
 pub(crate) fn beacon_note(
     config: &Config,
     mut peers: impl Iterator<Item = Option<LayoutNote>>,

@@ -1,4 +1,4 @@
-//! Raft for the writes of a group of replicas, as a state machine without IO.
+//! Implements Raft for the writes of one token's replicas, as a state machine without IO.
 //!
 //! It has Raft's terms and log, with three main changes:
 //!

@@ -1,12 +1,14 @@
-//! Dual writes and a backfill, for a store without a replication stream. The cut comes first.
+//! Warms up a store that has no replication stream, by dual writes and a backfill. The cut-over to
+//! live writes comes first, and the copy second.
 //!
 //! ```text
 //!   Connect -> Hold -> ReadCut -> Check -> LetThrough -> Fill
 //!   STANDBY   `----------- WRITES_ONLY -------------'   RESUMING
 //! ```
 //!
-//! From the cut on, the engine applies every write and answers no read. The donor has all earlier
-//! writes. The sidecar then empties the store and *fills* it with the donor's items, key by key.
+//! From the cut-over on, the engine applies every write and answers no read. The donor has all
+//! earlier writes. The sidecar then empties the store and copies the donor's items into it, key by
+//! key. That copy is called the *fill*.
 
 use dynomite_api::contract::EngineState;
 use dynomite_protocol::store::Ability;
@@ -21,10 +23,11 @@ use crate::proof::OpeningCause;
 use crate::reason;
 use crate::time::elapsed;
 
-/// A full cache loses some items in every fill. Losing more than this percentage causes a warning.
+/// A warning is reported if a key-by-key copy loses more than this percentage of the donor's items.
+/// A smaller loss is normal for a full cache.
 const LOSS_LIMIT_PERCENT: u64 = 50;
 
-/// The steps of a warm-up after its engine has begun to apply writes.
+/// The steps of the key-by-key copy, which starts once the engine applies live writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FillStep {
     AwaitStore,
@@ -33,7 +36,8 @@ pub(crate) enum FillStep {
 }
 
 impl WarmUp {
-    /// Takes the steps of the exact cut, and skips those that handle a stream.
+    /// Advances the warm-up of a store without a replication stream. It takes the usual steps of
+    /// the cut-over to live writes, but skips the steps that handle a stream.
     pub(super) fn advance_without_stream(&mut self, cx: &mut Context) -> Outcome {
         match self.step.clone() {
             Step::Connect => ask(cx, Command::ReadDonor),
@@ -42,7 +46,8 @@ impl WarmUp {
             {
                 Outcome::Advance(self.begin_cut(cx))
             }
-            // A cut has failed, perhaps because the donor is gone.
+            // Connect to the donor again, because the cut-over has failed and the donor may be
+            // gone.
             Step::Follow { read_at, .. } if read_at <= cx.now => Outcome::Advance(Step::Connect),
             Step::Introduce { .. } => {
                 let why = "an engine does not number its writes: remove spec.dynomite.image";
@@ -79,8 +84,8 @@ impl WarmUp {
         }
     }
 
-    /// Whether `id` is the command of the running fill. That command has no time limit while it
-    /// makes progress.
+    /// Whether `id` is the command that runs the key-by-key copy. That command has no time limit
+    /// while it makes progress.
     pub(crate) fn awaits_fill(&self, id: CommandId) -> bool {
         matches!(self.step, Step::Fill(FillStep::Running(own, _)) if own == id)
     }

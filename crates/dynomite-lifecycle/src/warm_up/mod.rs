@@ -1,4 +1,5 @@
-//! A warm-up is a state transfer: the store copies a snapshot of a donor, and follows its log.
+//! Runs a node's warm-up: the store copies a snapshot of a donor, and then follows the donor's
+//! replication stream.
 //!
 //! [`WarmUp`] is one attempt, and answers each event with an [`Outcome`]. [`WarmUps`] chooses the
 //! donor, and turns that outcome into a proof or a retry.
@@ -7,7 +8,7 @@
 //! - `copy`, `cut`: the running copy, and the cut-over to live writes
 //! - `fill`: the key-by-key copy of a store without a replication stream
 //! - `resumption`: catching up from the node's own files instead of copying
-//! - `rejoin`: serving those files without a log, if no donor has all their writes
+//! - `rejoin`: serving those files in a leaderless ring, if no donor has all their writes
 //! - `renewal`: dropping a proof and resyncing after missed writes
 
 mod attempt;
@@ -41,11 +42,10 @@ pub(crate) use fill::{FillStep, fills_by_key};
 pub(crate) use renewal::{Renewal, give_up_proof};
 pub(crate) use resumption::{check_resumable, track_resumable};
 
-/// The backoff after an attempt in which the store kept restarting the full sync, which cost the
-/// donor several forks. It doubles each time.
+/// The backoff after an attempt in which the store kept restarting the full sync. Such an attempt
+/// costs the donor several forks, so the backoff doubles each time.
 const NOT_TAKEN_BACKOFF: Duration = Duration::from_secs(10);
-/// The cap on that backoff. It limits how long the node waits needlessly once there is enough
-/// space.
+/// The cap on that backoff, so that the node retries soon after its store has enough space again.
 const MAX_NOT_TAKEN_BACKOFF: Duration = Duration::from_mins(2);
 
 /// The delay before a lagging donor is checked again. A donor reports its position about this
@@ -56,7 +56,7 @@ const LAGGING_DONOR_BACKOFF: Duration = Duration::from_secs(1);
 /// from its own files, and the other replicas must copy it.
 const ELECTION_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What an event means for an attempt.
+/// What an event means for the running warm-up attempt.
 pub(crate) enum Outcome {
     Stay,
     Advance(Step),
@@ -68,42 +68,45 @@ pub(crate) enum Outcome {
     Abort(&'static str, String),
     /// The donor does not yet have all the writes in this node's files.
     DonorLags,
-    /// The node was the leader before a power cut, and its followers can elect a new leader without
-    /// it.
+    /// The node was the leader before a power cut. It should wait, because its followers can elect
+    /// a new leader without it.
     FollowersElect,
-    /// The node's files must be kept aside before the copy.
+    /// The store's files must be moved aside before the copy, because they may hold writes that the
+    /// donor does not have.
     KeepFiles,
     /// The store has caught up from its own files, by fetching this many log entries.
     Resumed(u64),
     NotResumed(String),
-    /// No donor has all writes of the node's data, so the node serves that data.
+    /// No donor has all the writes in this node's data, so the node serves its own data again.
     Rejoined(Box<Rejoin>),
     CutFailed,
-    /// The copy is complete. `true` if its cut was exact.
+    /// The copy is complete. The flag is `true` if the cut-over to live writes was exact, so that
+    /// each write was applied once.
     Copied(OpeningCause, bool),
 }
 
-/// The state of warm-ups that outlasts a single attempt.
+/// The state that is kept from one warm-up attempt to the next.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WarmUps {
-    /// Attempts that failed since the data was last proven.
+    /// The number of attempts that have failed since the node last had a proof.
     failed: u32,
-    /// The failed attempts whose copy differed from its donor.
+    /// How many of those attempts failed because the copied data differed from the donor's.
     differing_copies: u32,
-    /// Copies in a row that the store did not finish loading.
+    /// The number of consecutive copies that the store did not finish loading.
     not_taken: u32,
     /// Since when this former leader has been waiting for its followers to elect a new leader.
     awaits_election_since: Option<Timestamp>,
     last: Option<Remedy>,
-    /// The operator's order to drop the last proof and resync.
+    /// Set while the operator tells the node to drop its proof and resync.
     order: Option<Box<RenewalOrder>>,
 }
 
 impl WarmUps {
-    /// Starts a warm-up from the best donor that has not failed in this round, unless the node is
-    /// backing off or queued.
+    /// Starts a warm-up from the best donor that has not failed in this round of attempts. Returns
+    /// `None` while the node is backing off, or waits for its turn to copy.
     pub(crate) fn begin(&self, cx: &mut Context, prover: &Prover) -> Option<WarmUp> {
-        // A node that resumes costs its donor nothing, so it need not queue.
+        // Only a full copy waits for its turn, because resuming from the node's own files costs the
+        // donor nothing.
         let copies = cx.record.why_copy(&cx.desired).is_some();
         let not_before = cx.desired.get()?.copy_not_before.filter(|_| copies);
         if prover.pauses(cx.now) || not_before.is_some_and(|turn| cx.now < turn) {
@@ -112,8 +115,8 @@ impl WarmUps {
         let (donor, step) = match source_of_resumption(cx) {
             Some(home) => (home, Step::Resume { is_asked: false }),
             None => (
-                // Copies that this node's store failed to load do not advance to the next donor.
-                // The fault is this node's, and another donor's refusal would hide it.
+                // Stay with the same donor after a copy that this node's store failed to load. The
+                // fault is this node's, and a refusal from another donor would hide that fault.
                 cx.desired
                     .donor_in_turn(self.failed.saturating_sub(self.not_taken))?
                     .clone(),
@@ -242,7 +245,7 @@ impl WarmUps {
                     );
                     return Some(self.give_up_donor(cx, attempt, reason::DONOR_UNAVAILABLE, &why));
                 }
-                // No donor has refused, so the node has not failed.
+                // Reset the failure count, because a failed resumption is no refusal by a donor.
                 self.failed = 0;
                 let message = format!("the node copies a replica, because {why}");
                 Next::Unproven(reason::COPYING, message)
@@ -264,11 +267,11 @@ impl WarmUps {
         let donors = cx.desired.donors_in_round();
         let grant = cx.store.last().and_then(|store| usable_grant(cx, store));
         let pause = if grant.is_some() {
-            // A grant has arrived during this attempt. Do not back off: the token may be down until
-            // the node uses the grant.
+            // Do not back off, because the operator has meanwhile permitted the node to serve
+            // without a donor. The token may be down until the node uses that permission.
             Duration::ZERO
         } else if reason == reason::COPY_NOT_TAKEN {
-            // Another donor would fail in the same way.
+            // Back off at once, because the store would fail to load any other donor's copy too.
             self.not_taken = self.not_taken.saturating_add(1);
             doubled(NOT_TAKEN_BACKOFF, self.not_taken - 1, MAX_NOT_TAKEN_BACKOFF)
         } else if self.failed.is_multiple_of(donors) {
@@ -289,7 +292,8 @@ impl WarmUps {
         });
     }
 
-    /// Records which writes the node has when the operator's `Distrust` of its proof arrives.
+    /// Records which writes the node has at the moment when the operator tells it to drop its proof
+    /// and resync.
     pub(crate) fn track_order(&mut self, cx: &Context, proof: &ProofRecord) {
         match cx.desired.distrust(proof) {
             None => self.order = None,

@@ -1,5 +1,5 @@
-//! In a classical (leaderless) ring, a restarted node does not overwrite writes that its donor is
-//! missing.
+//! Keeps a restarted node of a classical (leaderless) ring from copying a donor that is missing
+//! some of the node's writes.
 //!
 //! ```text
 //! the donor has every write that the node's data may have -> copy
@@ -8,21 +8,22 @@
 //! ```
 //!
 //! For example, B restarts, A has missed write 1, and C has missed write 2. If B copied A, only C
-//! would have write 1, and A and B would outvote it. So B keeps its data with both writes, and its
-//! engine adopts the sequence numbers from B's account. The writes that B missed while it was down
-//! become gaps in those numbers.
+//! would have write 1, and A and B would outvote C. So B keeps its data with both writes. B's
+//! engine adopts the sequence numbers from B's *account*, the saved record of which writes its
+//! files hold. The writes that B missed while it was down become gaps in those numbers.
 //!
-//! B is then like a replica after a partition. The operator has the keys compared, and every quorum
-//! write wins by its majority. It then renews (resyncs) one node at a time. Until then, no data is
-//! overwritten.
+//! B is then like a replica after a partition. The operator has the replicas compare their keys,
+//! and every quorum write wins by its majority. The operator then resyncs one node at a time, which
+//! is called a *renewal*. Until then, no data is overwritten.
 //!
 //! If B has lost its data, it must copy A anyway. That copy is marked as *partial*: the operator
 //! assumes that B had every write, and B does not vote against a key that it does not have. A
 //! renewal clears that mark.
 //!
-//! A renewal may discard writes, but no more than the operator has counted, and no write that
-//! reaches the node after the operator's order. The node checks this itself, because the donor may
-//! be cut off while the order is on its way, or while the node drains its clients.
+//! A renewal may discard writes, but no more than the operator has counted. It must not discard a
+//! write that reaches the node after the operator's instruction. The node checks this itself,
+//! because the donor may be cut off while the instruction is on its way, or while the node drains
+//! its clients.
 
 use std::time::Duration;
 
@@ -45,16 +46,17 @@ use crate::time::elapsed;
 /// How long a write may take to reach a donor.
 const IN_FLIGHT_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
-/// The state on which the operator based its order to renew (resync) this node.
+/// The operator's instruction to resync this node, with the state on which the operator based it.
 #[derive(Clone, Debug)]
 pub(super) struct RenewalOrder {
     donors: Vec<String>,
-    /// The node's writes when the order arrived.
+    /// The writes that the node had when the instruction arrived.
     received: Received,
-    /// [`Distrust::drops`]: how many writes the renewal may discard. The operator counted them
-    /// from reports that are older than its order.
+    /// How many writes the resync may discard ([`Distrust::drops`]). The operator counted them from
+    /// reports that are older than its instruction.
     drops: Option<u64>,
-    /// The node's writes when it dropped its proof. The account on disk may be a second older.
+    /// The writes that the node had when it dropped its proof. The record of its writes on disk may
+    /// be a second older.
     last: Option<Received>,
 }
 
@@ -79,8 +81,8 @@ impl RenewalOrder {
 }
 
 impl WarmUp {
-    /// What the node does instead of a copy, if the donor may be missing writes of this node or of
-    /// another replica.
+    /// Decides what the node does instead of a copy, if the donor may be missing writes that this
+    /// node or another replica has. Returns `None` if the copy can proceed.
     pub(super) fn check_donor_writes(
         &self,
         cx: &Context,
@@ -89,16 +91,16 @@ impl WarmUp {
     ) -> Option<Outcome> {
         let report = donor.reports.iter().find(|it| it.node == self.donor.name)?;
         let account = self.own_account.as_deref();
-        // A ring that is switching to leaders stays classical until it has repaired its missed
-        // writes.
+        // Treat a ring that is switching to leaders as classical (leaderless), because it gets
+        // leaders only after its missed writes are repaired.
         let is_classical =
             cx.desired.is_classical() || account.is_some() && report.unproven.is_none();
         let theirs = numbers_of(report).filter(|_| is_classical)?;
         let own = account.and_then(|it| OwnData::new(cx, it, &donor.reports));
         let Some(own) = own.filter(|it| it.shares_history(theirs) && !it.is_superseded(donor))
         else {
-            // A node without data of its own still prefers the replica with more writes. Its copy
-            // then adds a replica of the writes that few nodes have.
+            // The node has no data of its own to protect. Still prefer a donor with more writes,
+            // because the copy then adds a replica of writes that few nodes have.
             let has_more = |it: &Received| theirs.lacks(it) > 0 && it.lacks(theirs) == 0;
             return self.skip_donor(cx, donor, has_more);
         };
@@ -113,9 +115,8 @@ impl WarmUp {
             if theirs.awaits(has) == 0 && drops.is_none_or(|it| theirs.awaits(&own.has) <= it) {
                 return None;
             }
-            // Wait briefly for writes in flight, but no longer. The donor's engine may still expect
-            // writes from a coordinator that is cut off, because it notices that only after
-            // seconds.
+            // Wait only briefly for writes in flight to reach the donor. They may never arrive: the
+            // donor's engine takes seconds to notice that the sending node is cut off.
             if prover.unproven_for(cx.now) < IN_FLIGHT_GRACE_PERIOD {
                 return Some(Outcome::DonorLags);
             }
@@ -126,9 +127,9 @@ impl WarmUp {
         })
     }
 
-    /// Whether the node has lost its data, and the donor may be missing writes that the node had
-    /// acknowledged. Another replica would have those writes. So the donor is complete only if
-    /// every replica shows that it has no more writes than the donor.
+    /// Whether this node has lost its data, and the donor may be missing writes that this node had
+    /// acknowledged. Another replica would have those writes. So the donor counts as complete only
+    /// if every replica reports no more writes than the donor has.
     pub(super) fn may_miss_lost_writes(&self, cx: &Context, donor: &DonorObservation) -> bool {
         let report = donor.reports.iter().find(|it| it.node == self.donor.name);
         let desired = cx
@@ -146,8 +147,8 @@ impl WarmUp {
             return false;
         }
         let may_have_more = |it: &NodeReport| {
-            // A replica that crashed while its token still had a leader has a log position.
-            // Sequence numbers do not show its committed writes.
+            // Assume that a replica with a log position may have more writes. It crashed while its
+            // token still had a leader, and sequence numbers do not show the writes from that log.
             let position = it.received_in_files().and_then(|it| it.position);
             it.proof.is_approximate
                 || position.is_some()
@@ -156,8 +157,8 @@ impl WarmUp {
         donor.reports.len() < cx.desired.replicas() || donor.reports.iter().any(may_have_more)
     }
 
-    /// Abandons the donor in favour of a better replica. That replica may refuse for ever, so this
-    /// is done only in the first round of donors.
+    /// Abandons the donor if another replica is a better donor. This happens only in the first
+    /// round of attempts, because the better replica may refuse for ever.
     fn skip_donor(
         &self,
         cx: &Context,
@@ -177,15 +178,15 @@ impl WarmUp {
             .then_some(Outcome::Fail(reason::DONOR_UNAVAILABLE, why))
     }
 
-    /// Whether the store still replicates after a failed attempt. It would copy the next donor by
-    /// itself, before the node has seen which writes that donor has.
+    /// Whether the store must stop replicating after a failed attempt. Otherwise the store would
+    /// copy the next donor by itself, before the node has checked which writes that donor has.
     pub(super) fn must_detach(&self, cx: &Context) -> bool {
         self.own_account.is_some() && self.attempt > 1 && is_replica(cx)
     }
 }
 
-/// The account of the data that a copy would replace, if that data was written without a leader and
-/// the ring is serving.
+/// The saved record of which writes the node's own data holds, so that a copy does not overwrite
+/// them. Returns `None` unless that data was written without a leader and the ring is serving.
 pub(super) fn account_to_protect(
     cx: &Context,
     prover: &Prover,
@@ -205,7 +206,7 @@ fn serves(desired: &NodeDesired) -> bool {
     desired.serve && desired.hold.is_none()
 }
 
-/// Waits until store and engine can open with the node's own data.
+/// Waits until the store and the engine are ready to serve the node's own data.
 pub(super) fn advance_rejoin(cx: &mut Context, rejoin: Box<Rejoin>) -> Outcome {
     // Make the store a primary first. A store that started as a replica of its engine accepts no
     // writes, and a later log could not continue its stream anyway.
@@ -231,10 +232,10 @@ fn is_replica(cx: &Context) -> bool {
 struct OwnData {
     rejoined: Rejoined,
     until: Timestamp,
-    /// The writes that the account on disk records.
+    /// The writes that the data holds according to the record on disk.
     has: Received,
     /// The writes that the data may hold. After a crash, that includes every later write, because
-    /// the account is saved only once a second.
+    /// the record on disk is saved only once a second.
     can_have: Received,
 }
 
@@ -248,8 +249,8 @@ impl OwnData {
         }
         let was_approximate = cx.record.rejoined.is_some_and(|it| it.is_approximate);
         let is_approximate = was_approximate || !account.complete || cx.volume.has_loaded_flaw();
-        // No coordinator has been connected to this data since it stopped serving, so add that time
-        // to each disconnect.
+        // Add the node's downtime to the time for which each coordinator (a node that sends writes)
+        // has been disconnected. None of them was connected while this data did not serve.
         let age = elapsed(cx.now, account.until()).as_secs();
         let aged = |(name, source): (&String, &Source)| {
             let source = Source {
@@ -267,8 +268,8 @@ impl OwnData {
             });
         }
         if was_approximate {
-            // After the earlier crash, the last writes before it were recorded as gaps, although
-            // the data may hold them.
+            // Clear the gaps, because the data may hold those writes. The last writes before an
+            // earlier crash were recorded as gaps.
             for name in sources.keys() {
                 can_have.source_mut(name).missing.clear();
             }
@@ -284,8 +285,8 @@ impl OwnData {
         })
     }
 
-    /// Whether the donor knows any coordinator that wrote this data. If not, this is an old volume
-    /// in a new ring.
+    /// Whether the donor knows any of the nodes that sent writes to this data. If not, this is an
+    /// old volume in a new ring.
     fn shares_history(&self, theirs: &Received) -> bool {
         let mut names = self.has.sources().keys();
         names.any(|it| theirs.sources().contains_key(it))
@@ -300,8 +301,8 @@ impl OwnData {
     }
 
     fn into_rejoin(mut self, replicas: &[NodeReport]) -> Rejoin {
-        // Add the coordinators that the replicas know. The engine cannot learn by itself of
-        // coordinators that exited while it was down.
+        // Add the coordinators (nodes that send writes) that the replicas know. The engine has no
+        // other way to learn of a coordinator that exited while this node was down.
         extend(&mut self.has, replicas, Source::given);
         Rejoin {
             rejoined: self.rejoined,
@@ -310,7 +311,8 @@ impl OwnData {
     }
 }
 
-/// The numbered writes of a replica's store, or of its files while it has no proof.
+/// The sequence numbers of the writes in a replica's store, or in its files while the replica has
+/// no proof.
 fn numbers_of(report: &NodeReport) -> Option<&Received> {
     let received = match &report.unproven {
         Some(_) => report.received_in_files(),
@@ -334,8 +336,9 @@ fn writes_after(own: &Received, earlier: &Received) -> Received {
     later
 }
 
-/// Calls `reach` with each coordinator's entry in `own`, and the last sequence number that a
-/// replica has from that coordinator.
+/// Calls `reach` for each coordinator (a node that sends writes) that a replica knows. The
+/// arguments are the coordinator's entry in `own`, and the last sequence number that the replica
+/// has from it.
 fn extend(own: &mut Received, replicas: &[NodeReport], reach: fn(&mut Source, u64)) {
     let all = replicas.iter().filter_map(numbers_of);
     for (name, theirs) in all.flat_map(Received::sources) {

@@ -1,5 +1,5 @@
-//! A *renewal* is the resync of a stale replica: find a donor, leave the endpoints, go to standby,
-//! and drop the proof.
+//! Prepares the resync of a stale replica, which is called a *renewal*. The node finds a donor,
+//! leaves the Service's endpoints, puts its engine on standby, and drops its proof.
 //!
 //! ```text
 //!   Open --writes missed--> Ask --a donor agrees--> Quiet --clients drained--> Standby --> Unproven
@@ -12,14 +12,14 @@
 //! time. If each replica dropped its proof for that, no replica would be left to read or to copy.
 //! The operator lets only one replica of a token leave at a time.
 //!
-//! Without numbered writes, the operator does not learn of missed writes. Then a node whose store
-//! refuses writes drops its proof by itself. It does not wait for its clients to drain, because
-//! they get errors here and would be served by another rack. It does so only when every replica
-//! agrees to a copy. That shows that no replica is out of service, or about to leave for the same
-//! reason.
+//! If the engines give writes no sequence numbers, the operator does not learn of missed writes.
+//! Then a node whose store refuses writes drops its proof by itself, but only when every replica
+//! agrees to be copied. That agreement shows that no replica is out of service, or about to leave
+//! for the same reason. The node does not wait for its clients to drain, because they get errors
+//! here and another rack would serve them.
 //!
-//! The operator's `Distrust` refers to one specific proof, so it does not apply to the proof from
-//! the next copy.
+//! The operator's instruction to resync (`Distrust`) refers to one specific proof, so it does not
+//! apply to the proof from the next copy.
 
 use std::time::Duration;
 
@@ -57,17 +57,17 @@ enum RenewalStep {
     Ask,
     /// Clients move to other nodes, and open requests finish. Other racks answer reads.
     Quiet(ClientDrain),
-    /// The engine is ordered to standby.
+    /// The engine has been told to go on standby.
     Standby { since: Timestamp },
 }
 
 impl Renewal {
-    /// Forgets the renewal, whatever step it has reached.
+    /// Cancels the resync, whatever step it has reached.
     pub(crate) fn cancel(&mut self) {
         *self = Self::default();
     }
 
-    /// Whether the node is on its way out of the endpoints.
+    /// Whether the node has begun to leave the Service's endpoints.
     pub(crate) fn is_leaving(&self) -> bool {
         !matches!(self.step, RenewalStep::Ask)
     }
@@ -104,9 +104,9 @@ impl Renewal {
             if self.is_leaving()
                 && let Some(facts) = resumes
             {
-                // The renewal was called off. The engine has accepted every write meanwhile, so it
-                // can return to NORMAL. It must be connected to its store first, because it buffers
-                // writes until then.
+                // The resync was called off. Return the engine to NORMAL, because it has accepted
+                // every write meanwhile. But wait until it is connected to its store, because it
+                // buffers writes until then.
                 if facts.store_connected.unwrap_or(true) {
                     cx.command(Command::EngineState(EngineState::Normal));
                 }
@@ -151,8 +151,9 @@ impl Renewal {
     }
 }
 
-/// The store's error for writes, if replicas may be accepting those writes and the operator cannot
-/// detect that, because writes are not numbered.
+/// The error with which the store refuses writes, if the node must act on it by itself. That is so
+/// if the node has replicas and writes have no sequence numbers, because the operator then cannot
+/// detect missed writes.
 fn refused_writes(cx: &Context) -> Option<String> {
     let unheard = cx.desired.has_replicas() && !cx.numbers_writes();
     let store = cx.store.last().filter(|it| unheard && complains(it))?;
@@ -160,8 +161,8 @@ fn refused_writes(cx: &Context) -> Option<String> {
     Some(format!("its store refuses writes: {complaint}"))
 }
 
-/// Has the engine keep accepting writes, but send reads to another rack, which has the missed
-/// writes.
+/// Tells the engine to send reads to another rack, which has the missed writes. The engine keeps
+/// accepting writes.
 fn redirect_reads(cx: &mut Context) {
     if cx.numbers_writes() && cx.engine_state() == Some(EngineState::Normal) {
         cx.command(Command::EngineState(EngineState::Resuming));

@@ -1,5 +1,5 @@
-//! Log catch-up instead of a copy: the store starts from its own files, and its engine fetches the
-//! writes that it has missed.
+//! Lets a node *resume* instead of copying a donor: the store starts from its own files, and the
+//! engine fetches the missed writes from the log.
 //!
 //! The engine checks the log position in those files. The sidecar guarantees that nothing else has
 //! changed them: [`Record::resumable`](crate::Record::resumable) is cleared whenever the store
@@ -29,7 +29,8 @@ impl WarmUp {
             }
             return Outcome::Stay;
         }
-        // On standby, the engine lets no client reach the store.
+        // It is safe to move the store's socket to the path that the engine connects to, because an
+        // engine on standby lets no client reach the store.
         if !cx.outbox.is_exposed() {
             return ask(cx, Command::Expose);
         }
@@ -51,16 +52,18 @@ impl WarmUp {
 /// it can resume later.
 pub(crate) fn track_resumable(cx: &mut Context) {
     let is_news = !cx.record.resumable && cx.order_facts().is_some_and(|it| it.resumable);
-    // A command in flight may be writing the old record.
+    // Wait until no command is in flight, because such a command may be saving the previous node
+    // record.
     if is_news && !cx.outbox.is_busy() {
         cx.record.allow_resumption(&mut cx.outbox);
     }
 }
 
-/// Rules out a resumption if the unproven store runs as a primary.
+/// Makes the node copy a donor instead of resuming from its files, if its store runs as a primary
+/// without a proof.
 pub(crate) fn check_resumable(cx: &mut Context, store: &StoreInfo) {
-    // A store without Redis replication is always a primary. It needs no check here, because it
-    // drops its log position before it leads.
+    // Skip a store that lacks Redis replication. Such a store is always a primary, and it drops its
+    // log position before its node becomes the leader.
     let has_led = !store.is_fed && cx.desired.store_has(Ability::RedisReplication);
     if cx.record.resumable && has_led && durability::files(cx).is_none() {
         let why = "its store was a primary, and may hold writes that never committed";
@@ -68,16 +71,16 @@ pub(crate) fn check_resumable(cx: &mut Context, store: &StoreInfo) {
     }
 }
 
-/// A placeholder donor for a node that follows the home datacenter and resumes. That donor is never
-/// queried: the files hold only entries that the home has committed, and the engine notices if the
-/// home has another history.
+/// A placeholder donor for a node outside the home datacenter that resumes from its own files. The
+/// node never queries that donor. Its files hold only log entries that the home has committed, and
+/// the engine notices if the home's log has diverged from them.
 pub(super) fn source_of_resumption(cx: &Context) -> Option<Donor> {
     let home = cx.desired.get()?.log.home?;
     (cx.follows_home() && cx.record.why_copy(&cx.desired).is_none())
         .then(|| Donor::in_datacenter(home.name(), 0))
 }
 
-/// The reason and message for a node that is trying to resume.
+/// The status reason and message for a node that is trying to resume from its own files.
 pub(super) fn resuming_why(cx: &Context) -> Why {
     let progress = match cx.order_facts().and_then(|it| it.resumption.as_ref()) {
         Some(Resumption::Running {

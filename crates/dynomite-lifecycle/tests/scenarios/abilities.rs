@@ -1,4 +1,4 @@
-//! A store that does not support all features of Redis.
+//! Tests how a node works with a store that does not support all features of Redis.
 
 use dynomite_api::contract::WarmUpStage;
 use dynomite_lifecycle::{StoreObservation, reason};

@@ -1,4 +1,4 @@
-//! A ring that requires passwords or TLS never stops requiring them by accident.
+//! Tests that a ring which requires passwords or TLS never stops requiring them by accident.
 
 use dynomite_api::contract::{NodeAccess, NodeDesired};
 use dynomite_lifecycle::{gets_peer_certificate, keep_access};

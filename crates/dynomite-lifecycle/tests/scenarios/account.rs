@@ -1,11 +1,11 @@
-//! The account (checkpoint) of the writes in a node's files, and how a restarted sidecar reports
-//! it.
+//! Tests how a node saves its *account*, the record of which writes its files hold, and how a
+//! restarted sidecar reports that record.
 
 use crate::world::{self, World, desired};
 use dynomite_api::contract::{Account, Permission, Persistence, ProofKind, Unproven};
 use dynomite_lifecycle::{Event, ProcessName, Record};
 
-/// A serving node with a volume and numbered writes.
+/// A serving node with a volume, in a ring whose writes have sequence numbers.
 fn serving() -> World {
     let mut world = World::new(desired());
     (world.numbered, world.files) = (true, Some([].into()));
@@ -14,7 +14,7 @@ fn serving() -> World {
     world
 }
 
-/// The sequence number of the last write in an account.
+/// The sequence number of the last write in a node's saved record of its writes.
 fn last(account: &Account) -> u64 {
     let received = account.received.as_ref().expect("it numbers");
     received
@@ -40,7 +40,7 @@ fn the_account_is_a_second_old_at_most_while_writes_come_and_costs_nothing_witho
     for _ in 0..100 {
         world.steps(1);
         let account = world.record.account.as_ref().expect("it is noted");
-        // One write arrives in each step of 50 ms.
+        // The saved record may be about a second behind, and one write arrives every 50 ms.
         let behind = world.newest() - last(account);
         assert!(behind <= 23, "{behind} writes behind");
         assert!(!account.complete);
@@ -131,7 +131,8 @@ fn a_node_that_was_killed_says_until_when_its_files_took_writes() {
         ..account
     };
     assert_eq!(noted(&world), expected);
-    // What the store writes to its files at startup must not count as a client's write.
+    // The store modifies its files at startup. That must not change the recorded time of the last
+    // client write.
     let later = world.now();
     world.send(Event::FilesFound(later));
     world.steps(20);
@@ -182,7 +183,7 @@ fn the_report_says_whether_a_permission_can_still_be_used() {
     world.steps(20);
     assert_eq!(unproven(&world).permission, None);
     let since = unproven(&world).since;
-    // Without an engine, the node cannot use the grant yet.
+    // Stop the engine first, so that the node cannot yet use the permission to serve its own data.
     world.container_goes(ProcessName::Engine);
     world.desire(|desired| {
         desired.grant = Some(dynomite_api::contract::Grant::AcceptLocal {
@@ -206,7 +207,7 @@ fn the_report_says_whether_a_permission_can_still_be_used() {
     assert_eq!(unproven(&world).permission, Some(Permission::Used));
 }
 
-/// A record as the previous release wrote it.
+/// A node record as the previous release wrote it.
 const EARLIER: &str = r#"{"proof":null,"used":[],"store":null,"engine":null,"live":{},"before":true,
   "outlived":false,"held":null,"told":{"podUid":"","engine":null,"store":null},"load":null,
   "previous":null,"setAside":false,"servedUntil":"2027-01-15T07:55:00Z"}"#;
@@ -229,9 +230,9 @@ fn a_record_of_the_release_before_opens_whole_and_gets_the_time_of_its_files() {
     );
 }
 
-/// Whether a node keeps its files when it comes back after another replica's data was accepted. The
-/// arguments say whether it shut down cleanly, whether it was up when the operator decided, and
-/// whether its volume has free space.
+/// Whether a returning node keeps its files after the operator chose another replica's data for the
+/// token. The arguments say whether the node shut down cleanly, whether it was up when the operator
+/// decided, and whether its volume has free space.
 fn kept(in_order: bool, was_there: bool, room: bool) -> (bool, bool) {
     let mut world = serving();
     if in_order {
@@ -295,8 +296,9 @@ fn no_copy_replaces_files_that_could_not_be_moved_aside() {
     assert!(world.kept.is_some());
 }
 
-/// Otherwise the donor's data would look superseded by this node's, and the donor would be resynced
-/// in turn.
+/// Tests that a node takes over its donor's `accepted` time, at which the operator last chose the
+/// token's data. If the node kept its own later time, the donor's data would look outdated, and the
+/// donor would be resynced in turn.
 #[test]
 fn a_copy_of_older_data_forgets_that_its_own_data_was_accepted() {
     let mut world = serving();

@@ -1,4 +1,5 @@
-//! The cut-over to live writes that ends a warm-up, with and without numbered writes.
+//! Tests the cut-over from copying to live writes that ends a warm-up, both with and without
+//! sequence numbers on writes.
 
 use dynomite_api::contract::{EngineState, OrderPosition};
 use dynomite_lifecycle::{Event, ProcessName, reason};
@@ -8,7 +9,7 @@ use crate::{copies, numbered, ordered, until_cut};
 
 #[test]
 fn a_cut_that_takes_too_long_lets_the_writes_go() {
-    // How long writes may be buffered in each cut, in ms.
+    // `limits` says how long writes may be buffered in each attempt at the cut-over, in ms.
     for (is_numbered, limits) in [
         (true, [250, 250, 250, 250, 250, 500].as_slice()),
         (false, &[2000, 2000, 2000]),
@@ -68,7 +69,7 @@ fn a_cut_fails_when_the_engine_stops_holding_writes() {
 
 #[test]
 fn where_writes_are_numbered_each_is_there_once() {
-    // The copy begins at each possible step of the stream.
+    // Vary the delay, so that the copy begins at each possible point in the stream of writes.
     for delay in 0..12 {
         let mut world = numbered();
         world.probing = false;

@@ -1,4 +1,4 @@
-//! The graceful shutdown of a node.
+//! Tests the graceful shutdown of a node.
 
 use dynomite_api::contract::{ConsistencyLevel, NodePhase, OrderFacts};
 use dynomite_lifecycle::{Event, ProcessEvent, ProcessName};
@@ -140,7 +140,7 @@ fn a_container_that_ends_alone_takes_the_node_down_and_up_again() {
 
 #[test]
 fn a_container_that_is_back_before_the_store_has_saved_is_waited_for() {
-    // Whether the whole pod is terminated after the container has restarted.
+    // `pod_ends` says whether the whole pod is terminated after the container has restarted.
     for pod_ends in [false, true] {
         let mut world = World::new(desired());
         world.until_ready();

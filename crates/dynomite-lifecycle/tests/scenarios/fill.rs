@@ -1,4 +1,4 @@
-//! The warm-up of a cache, which is copied key by key.
+//! Tests the warm-up of a cache, which is copied key by key.
 
 use dynomite_api::contract::{EngineState, ProofKind, StoreKind};
 use dynomite_lifecycle::{Event, FillProgress, ProcessName, reason};

@@ -1,4 +1,4 @@
-//! Findings and their automatic fixes.
+//! Tests the problems that a node reports (its *findings*), and their automatic fixes.
 
 use dynomite_api::contract::ProofKind;
 use dynomite_lifecycle::{ProcessName, reason};
@@ -39,7 +39,8 @@ fn a_store_that_hangs_is_restarted_where_a_replica_can_be_copied() {
     assert_eq!(remedied(&world), [reason::STORE_HANGS], "it is told");
 }
 
-/// Shared storage hangs all replicas at once.
+/// Tests that a hanging process is not restarted if its replicas hang too, as they do when shared
+/// storage stalls.
 #[test]
 fn replicas_that_hang_together_are_not_restarted() {
     for (name, reason) in [
@@ -75,7 +76,7 @@ fn a_store_that_hangs_for_ever_is_left_to_a_person_in_the_end() {
     world.until_ready();
     world.store_slow = true;
     world.probing = false;
-    // This is longer than all the backoffs between the restarts together.
+    // Wait for longer than all the backoffs between the restarts together.
     hours_pass(&mut world);
     let (message, remedies) = found(&world, reason::STORE_HANGS).expect("it hangs");
     assert_eq!(remedies, 5);

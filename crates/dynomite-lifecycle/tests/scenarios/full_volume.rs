@@ -1,4 +1,4 @@
-//! A store that refuses writes because its volume is full.
+//! Tests what a node does when its store refuses writes because the volume is full.
 
 use dynomite_api::contract::{NodePhase, Persistence, ProofKind};
 use dynomite_lifecycle::{
@@ -53,7 +53,8 @@ fn a_store_that_refuses_writes_costs_the_proof_where_another_takes_them() {
     complains(&mut world, None);
     world.until_ready();
     assert_eq!(copies(&world), 2);
-    // The refused writes are missing, even if space is freed at once.
+    // The node must copy again even if space is freed at once, because it has missed the refused
+    // writes.
     complains(&mut world, Some(FULL));
     world.steps(10);
     complains(&mut world, None);
@@ -267,8 +268,8 @@ fn a_failed_write_is_told_and_rewritten_once_there_is_room() {
 
 #[test]
 fn a_rewrite_begins_at_its_last_chance_and_never_without_room() {
-    // The sizes of the file, of the file after its last rewrite, and of the data; then the used
-    // percentage.
+    // Each case begins with three sizes in MiB: the append-only file, that file after its last
+    // rewrite, and the data. The used percentage of the volume follows.
     for (sizes, percent, rewrites, is_held) in [
         ((40, 20, 20), 40, false, false),
         ((65, 20, 20), 65, true, false),
@@ -291,7 +292,8 @@ fn a_rewrite_begins_at_its_last_chance_and_never_without_room() {
 
 #[test]
 fn a_rewrite_leaves_room_for_the_writes_that_go_on() {
-    // The smaller data set fits into the reserve, however fast clients write.
+    // Only the smaller data set is rewritten, because it fits into the volume's reserved space
+    // however fast clients write.
     for (data, rewrites) in [(50, false), (4, true)] {
         let mut world = with_file(1, 1, 1);
         is_used(&mut world, 40);

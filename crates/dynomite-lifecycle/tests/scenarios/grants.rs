@@ -1,4 +1,5 @@
-//! Grants: a node serves without a donor only with a permission for its pod.
+//! Tests that a node serves without a donor only if the operator has given its pod a permission (a
+//! *grant*).
 
 use dynomite_api::contract::{Awaiting, NodePhase, Permission, ProofKind};
 use dynomite_lifecycle::{Beginning, Lifecycle, ProcessName, Record, reason};
@@ -98,7 +99,7 @@ fn a_grant_that_comes_during_a_failing_warm_up_does_not_wait_for_its_pause() {
     one_donor.donors.truncate(1);
     let mut world = World::unborn(one_donor);
     world.ring.reachable = false;
-    // The backoff between attempts grows to its limit.
+    // Let the backoff between warm-up attempts grow to its limit.
     world.steps(1200);
     world.until("a pause", |it| it.phase() == NodePhase::Failed);
     world.until("an attempt", |it| it.phase() == NodePhase::WarmingUp);

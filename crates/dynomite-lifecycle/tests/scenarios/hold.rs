@@ -1,5 +1,5 @@
-//! A node that is held out of service: with its whole ring, alone, or by an administrator's REST
-//! call.
+//! Tests a node that is taken out of service (*held*): with its whole ring, alone, or by an
+//! administrator's REST call.
 
 use crate::world::{self, POD, World, desired, one_rack};
 use dynomite_api::Token;
@@ -23,7 +23,7 @@ fn may_be_copied(world: &World) -> Result<(), dynomite_lifecycle::CopyRefusal> {
     world.life.may_be_copied(world.now(), "cluster-1", Token(7))
 }
 
-/// A node that was serving, and is now held with its engine on standby.
+/// A node that was serving, and is now held out of service with its engine on standby.
 fn held(ring: bool) -> World {
     let mut world = World::new(desired());
     world.numbered = true;
@@ -288,7 +288,7 @@ fn in_one_rack_an_engine_that_was_stopped_has_missed_nothing() {
     world.until_ready();
     let since = world.outline().proof.since;
     world.tell(ProcessCall::StopEngine);
-    // All client traffic goes through this node, so writes stop with its engine.
+    // Stop the writes too, because all client traffic goes through this node's engine.
     world.ring.writes = false;
     world.until("stopped", |world| world.engine.is_none());
     assert_eq!(world.outline().proof.since, since);

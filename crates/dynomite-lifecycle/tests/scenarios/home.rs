@@ -1,5 +1,5 @@
-//! A node of linked datacenters: it copies the home, resumes without the home, and keeps its own
-//! unreplicated data.
+//! Tests that a node of linked datacenters copies the home, resumes from its files without the
+//! home, and keeps its own unreplicated data.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{

@@ -1,4 +1,5 @@
-//! Scenarios of one node's lifecycle, checked against the true state of a simulated pod.
+//! Tests one node's lifecycle in scenarios, and checks it against the true state of a simulated
+//! pod.
 
 mod abilities;
 mod access;
@@ -49,7 +50,7 @@ fn copies(world: &World) -> usize {
     commands.count()
 }
 
-/// A ring with numbered writes.
+/// A ring whose engines give each write a sequence number.
 fn numbered() -> World {
     let mut world = World::new(desired());
     world.numbered = true;

@@ -1,4 +1,4 @@
-//! A node that has missed writes drops its proof and resyncs.
+//! Tests that a node which has missed writes drops its proof and resyncs.
 
 use dynomite_api::contract::EngineState;
 use dynomite_lifecycle::reason;
@@ -71,7 +71,8 @@ fn distrust_of_another_proof_or_pod_changes_nothing() {
                 distrust.proof_since = distrust.proof_since.saturating_sub(before).expect("a time");
             }
         });
-        // The first `Distrust` was withdrawn before the node acted on it.
+        // The node must not copy again, because the operator withdrew its first instruction to
+        // resync before the node acted on it.
         world.steps(200);
         assert!(world.life.is_ready());
         assert_eq!(copies(&world), 1);

@@ -1,4 +1,5 @@
-//! Random histories: an unproven node never serves, and the node always recovers.
+//! Tests with random sequences of faults that a node without a proof never serves, and that the
+//! node always recovers.
 
 use crate::world::{self, World, bootstrap, desired};
 use dynomite_api::contract::{Distrust, StoreRole};
@@ -29,7 +30,8 @@ enum Happening {
     NoGrant,
     Donors(bool),
     Distrust,
-    /// A hold of the whole ring or of this node alone; with the store running or stopped.
+    /// The operator takes the node out of service. The flags say whether that affects the whole
+    /// ring, and whether the store keeps running.
     Hold(bool, bool),
     LetGo,
     HaltedProcesses(ProcessCall),
@@ -162,7 +164,8 @@ fn happen(world: &mut World, happening: Happening) {
         Happening::HaltedProcesses(what) => world.tell(what),
         Happening::FilesSpoilt => world.files_spoilt = world.files.is_some(),
         Happening::Terminating(who) => {
-            // The kubelet removes the container once its launcher has exited.
+            // Remove the container afterwards, as the kubelet does once the container's main
+            // process has exited.
             world.send(Event::Process(who.into(), ProcessEvent::Terminating));
             world.steps(200);
             world.container_goes(who.into());

@@ -1,4 +1,4 @@
-//! Readiness: slow processes, stale observations, and probes.
+//! Tests a node's readiness with slow processes, stale observations, and probes.
 
 use dynomite_api::contract::{ConsistencyLevel, NodePhase, OrderFacts, ProofKind};
 use dynomite_lifecycle::{Event, reason};
@@ -69,9 +69,9 @@ fn it_leaves_the_endpoints_only_if_other_nodes_serve_better() {
     for (write, dropped, refuses_quorum, majority_elsewhere, stays) in [
         (DcOne, true, false, false, false),
         (DcQuorum, false, true, true, false),
-        // No replica has a majority: all of them still answer reads.
+        // If no replica reaches a majority, the node stays ready, so that reads are still answered.
         (DcQuorum, false, true, false, true),
-        // The desired document is stale, as it is while the operator is down.
+        // The node's configuration from the operator is stale, as it is while the operator is down.
         (DcQuorum, false, false, true, true),
         (DcOne, false, true, true, true),
     ] {

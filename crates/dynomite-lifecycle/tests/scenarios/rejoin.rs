@@ -1,4 +1,5 @@
-//! A restarted node of a classical ring copies only a donor that has all writes of its own data.
+//! Tests that a restarted node of a classical (leaderless) ring copies a donor only if that donor
+//! has all the node's writes.
 
 use std::collections::BTreeSet;
 
@@ -174,8 +175,8 @@ fn after_a_crash_the_writes_of_the_last_second_count_too() {
         assert_eq!(data(&world), all);
         assert!(world.outline().proof.is_approximate);
 
-        // The node's sequence numbers may now list writes from before the crash as missing. A clean
-        // shutdown does not correct that.
+        // The proof must stay approximate even after a clean shutdown, because the node's sequence
+        // numbers may still list writes from before the crash as missing.
         world.sidecar_restarts();
         world.until_ready();
         world.steps(40);
@@ -354,13 +355,13 @@ fn data_that_the_ring_has_left_behind_is_replaced() {
             let proof = &mut world.ring.reports[1].proof;
             (proof.kind, proof.since) = (ProofKind::Restored, Some(now));
         },
-        // A new ring on old volumes.
+        // The donor knows none of this node's writes, as in a new ring on old volumes.
         |world| {
             for report in &mut world.ring.reports {
                 *numbers(report) = Received::default();
             }
         },
-        // Netflix's engine.
+        // The donor runs Netflix's engine, which gives writes no sequence numbers.
         |world| {
             world.ring.reports[0]
                 .engine

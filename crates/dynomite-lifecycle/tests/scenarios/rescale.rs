@@ -1,4 +1,5 @@
-//! During a rescale, a node saves the desired ring map and the keys that are moved to it.
+//! Tests that during a rescale, a node saves the desired ring map (which node owns which keys) and
+//! the keys that migrate to it.
 
 use dynomite_api::contract::{OrderFacts, OrderPosition, Persistence};
 use dynomite_lifecycle::{DesiredRefusal, accept};

@@ -1,4 +1,5 @@
-//! Restarts of the sidecar, the engine and the launchers, and changes from outside.
+//! Tests restarts of the sidecar, the engine and the launchers (each container's main process), and
+//! changes that are made without the sidecar's knowledge.
 
 use dynomite_api::contract::{EngineState, ProofKind, StoreRole, WarmUpStage};
 use dynomite_lifecycle::{ProcessName, reason};
@@ -89,8 +90,8 @@ fn a_new_sidecar_after_a_store_that_was_killed_trusts_nothing() {
 
 #[test]
 fn a_new_sidecar_continues_a_complete_copy_and_restarts_a_partial_one() {
-    // The stage of the copy, whether the donor has restarted by then, and how many times the store
-    // is told to copy.
+    // Each case gives the stage of the copy, whether the donor has restarted by then, and how many
+    // times the store must be told to copy.
     for (stage, changed, expected) in [
         (WarmUpStage::Copying, false, 2),
         (WarmUpStage::Following, false, 1),
@@ -171,7 +172,7 @@ fn the_volume_knows_until_which_minute_its_data_served() {
     let mut world = World::new(desired());
     world.until_ready();
     assert_eq!(world.outline().proof.served_until, None, "it serves now");
-    // Stop the clients, because the record is saved more often while writes arrive.
+    // Stop the clients, because the node record is saved more often while writes arrive.
     world.no_clients = true;
     world.steps(40);
     let before = ordered(&world, "Save(");

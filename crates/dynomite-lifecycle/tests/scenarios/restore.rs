@@ -1,5 +1,5 @@
-//! Loading a backup while the ring is held. A partial load never counts, and a load is never
-//! repeated without the operator's order.
+//! Tests how a node loads a backup while the ring is out of service. A partial load never counts as
+//! complete, and a load is repeated only if the operator asks for that.
 
 use std::collections::BTreeSet;
 
@@ -72,7 +72,7 @@ fn saved(world: &mut World, keys: usize) {
     world.send(Event::Data(WhichData::Previous, observation));
 }
 
-/// The reported state of the load.
+/// The state that the node reports for its load of the backup.
 fn state(world: &World) -> Option<RestoreState> {
     world.outline().restore.map(|report| report.state)
 }
@@ -95,7 +95,8 @@ fn loads(world: &World) -> usize {
     world.log.iter().filter(of).count()
 }
 
-/// A node that was serving, and is now held with its whole ring, with the backup staged.
+/// A node that was serving and is now out of service with its whole ring. The backup is downloaded
+/// and ready to load.
 fn held(of: NodeDesired) -> World {
     hold_it(World::new(of))
 }
@@ -103,7 +104,7 @@ fn held(of: NodeDesired) -> World {
 fn hold_it(mut world: World) -> World {
     world.numbered = true;
     world.until_ready();
-    // Nobody writes while the ring is held.
+    // Stop the writes, because the ring is out of service.
     world.ring.writes = false;
     world.desire(|desired| {
         desired.hold = Some(hold());
@@ -121,7 +122,7 @@ fn hold_it(mut world: World) -> World {
 
 fn tell(world: &mut World, goal: RestoreGoal, attempt: u32) {
     world.desire(|desired| {
-        // No node may copy data that is about to be replaced.
+        // Remove the donors, because no node may copy data that is about to be replaced.
         desired.donors.clear();
         desired.restore = Some(RestoreOrder {
             attempt,
@@ -178,7 +179,7 @@ fn a_held_node_loads_what_is_staged_and_stays_held_with_a_proof() {
     assert!(world.life.donates(), "its peers copy it while it is held");
     world.steps(100);
     assert_eq!(loads(&world), 1);
-    // After the hold, the node serves the loaded data.
+    // Once the ring is back in service, the node serves the loaded data.
     world.ring.applied_is(&backup());
     world.desire(|desired| {
         desired.hold = None;
@@ -219,7 +220,8 @@ fn a_node_that_serves_loads_nothing() {
     world.steps(100);
     assert!(world.life.is_ready());
     assert_eq!(loads(&world), 0);
-    // When the node is held alone, the other nodes still accept writes.
+    // The node must not load the backup if it alone is out of service, because the other nodes
+    // still accept writes.
     world.hold(false, true);
     world.steps(200);
     assert_eq!(loads(&world), 0);
@@ -312,7 +314,7 @@ fn a_copy_that_stands_still_or_is_not_what_was_staged_is_given_up() {
     world.steps(1000);
     world.until("given up", is_failed);
     assert_eq!(world.outline().proof.kind, ProofKind::Unproven);
-    // One key is missing, as if the stream had ended early and unnoticed.
+    // The load must fail if one key is missing, as when the stream has ended early and unnoticed.
     let mut world = held(desired());
     world.staged = Some([1_000_001].into());
     tell(&mut world, RestoreGoal::Load, 0);
@@ -322,7 +324,7 @@ fn a_copy_that_stands_still_or_is_not_what_was_staged_is_given_up() {
     };
     assert_eq!(reason, reason::LOAD_DIFFERS);
     assert_eq!(world.outline().proof.kind, ProofKind::Unproven);
-    // Keys with a TTL may be missing.
+    // The load succeeds if only keys with a TTL can be missing, because they may have expired.
     let mut world = held(desired());
     world.staged = Some([1_000_001, 1_000_002].into());
     tell(&mut world, RestoreGoal::Load, 0);
@@ -466,7 +468,8 @@ fn an_order_that_is_withdrawn_before_the_mark_changes_nothing() {
     assert_eq!(loads(&world), 0);
 }
 
-/// The data that a restarted store has read from its files is the only copy.
+/// Tests that the node still saves its data before the next load, if its store exited during the
+/// first save. The data that the restarted store reads from its files is the only copy.
 #[test]
 fn a_store_that_ends_while_it_is_saved_is_saved_before_the_next_attempt() {
     let mut world = alone();
@@ -493,7 +496,8 @@ fn a_store_that_ends_while_it_is_saved_is_saved_before_the_next_attempt() {
     assert_eq!(has(&world), before);
 }
 
-/// The volume holds half a backup, which was never the node's data.
+/// Tests that a new pod reports no data after an interrupted load. Its volume holds half a backup,
+/// which was never the node's data.
 #[test]
 fn a_pod_that_comes_after_a_load_that_was_cut_off_says_that_it_has_nothing() {
     let mut world = alone();
@@ -511,7 +515,7 @@ fn a_pod_that_comes_after_a_load_that_was_cut_off_says_that_it_has_nothing() {
     let proof = world.outline().proof;
     assert_eq!((proof.kind, proof.before), (ProofKind::Unproven, false));
     assert_eq!(proof.remembered, None);
-    // The saved data is on the same volume.
+    // The new pod can still roll back, because the saved data is on the same volume.
     world.desire(|desired| {
         desired.restore = Some(RestoreOrder {
             pod_uid: "pod-2".to_owned(),
@@ -541,7 +545,8 @@ fn a_node_that_was_never_touched_says_so_when_it_is_told_to_go_back() {
     assert_eq!(has(&world), before);
 }
 
-/// Whether a node that must revert reports that its data is changed and that no retry helps.
+/// Whether a node that was told to roll back reports that its data has changed, and that no retry
+/// helps.
 fn says_that_it_is_lost(world: &World) -> bool {
     let said = state(world);
     let Some(RestoreState::Failed { touched, retry, .. }) = said else {
@@ -550,7 +555,8 @@ fn says_that_it_is_lost(world: &World) -> bool {
     touched && !retry
 }
 
-/// The data was lost with the pod or the volume, although no load touched the empty store.
+/// Tests that a new pod without a node record reports a rollback as failed. No load has touched its
+/// empty store, but the data was lost with the old pod or its volume.
 #[test]
 fn a_pod_that_comes_without_a_record_does_not_pass_for_one_that_was_not_touched() {
     for persistence in [Persistence::None, Persistence::Aof] {
@@ -568,7 +574,8 @@ fn a_pod_that_comes_without_a_record_does_not_pass_for_one_that_was_not_touched(
     }
 }
 
-/// Otherwise a failed load would prove the empty store as the earlier data.
+/// Tests that a store without persistence, which has restarted empty, is not saved as the node's
+/// data. Otherwise a rollback would give the empty store a proof.
 #[test]
 fn the_empty_store_after_one_without_files_is_not_saved_as_the_nodes_data() {
     let mut world = alone_with(Persistence::None);
@@ -585,7 +592,8 @@ fn the_empty_store_after_one_without_files_is_not_saved_as_the_nodes_data() {
     assert!(says_that_it_is_lost(&world));
 }
 
-/// Only the engine has exited, and the store has the only copy.
+/// Tests that the node saves its data before a load even after it has lost its proof. Only the
+/// engine has exited, and the store's memory has the only copy.
 #[test]
 fn unproven_data_in_memory_is_saved_before_a_load() {
     let mut of = desired();
@@ -593,7 +601,7 @@ fn unproven_data_in_memory_is_saved_before_a_load() {
     let mut world = held(of);
     let before = has(&world);
     assert!(!before.is_empty());
-    // No node may copy data that is about to be replaced.
+    // Remove the donors, because no node may copy data that is about to be replaced.
     world.desire(|desired| desired.donors.clear());
     tell_alone(&mut world, RestoreGoal::Load, 0);
     world.until("it saves", |world| world.previous.is_some());
@@ -641,7 +649,8 @@ fn a_node_is_no_donor_while_a_restore_replaces_its_data() {
     assert!(why.contains("being replaced"), "{why}");
 }
 
-/// A replica that is down may have newer data, so a rollback must not give this copy a proof.
+/// Tests that a rollback brings back unproven data without giving it a proof, because a replica
+/// that is down may have newer data.
 #[test]
 fn a_last_copy_without_a_proof_is_saved_and_comes_back_without_a_proof() {
     let mut world = held(desired());

@@ -1,4 +1,4 @@
-//! Changes of settings, and settings that the store rejects.
+//! Tests changes of settings, and settings that the store rejects.
 
 use dynomite_lifecycle::{
     Beginning, Event, Lifecycle, NodeEffect, NotRendered, ProcessEvent, ProcessName, Record, reason,
@@ -7,7 +7,7 @@ use dynomite_lifecycle::{
 use crate::ordered;
 use crate::world::{POD, World, desired};
 
-/// The node's message about settings that are left out.
+/// The node's message about the settings that it leaves out because the store rejects them.
 fn left_out(world: &World) -> String {
     let findings = world.outline().findings;
     let found = findings
@@ -88,8 +88,8 @@ fn settings_change_live_where_the_store_takes_them() {
 
 #[test]
 fn a_setting_that_times_out_is_set_again_and_needs_no_restart() {
-    // The store may have applied the unconfirmed value, so a return to the earlier value must be
-    // sent too.
+    // After the timeout, even a return to the earlier value must be sent, because the store may
+    // have applied the new value.
     for last in ["30", "20"] {
         let mut world = World::new(desired());
         world.until_ready();

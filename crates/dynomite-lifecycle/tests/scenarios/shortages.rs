@@ -1,4 +1,4 @@
-//! A node that is short of CPU or memory.
+//! Tests a node that is short of CPU or memory.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ fn serving() -> World {
     world
 }
 
-/// Lets time pass with one check in each second.
+/// Lets time pass, with one health check in each second.
 fn pass_seconds(world: &mut World, seconds: u64) {
     for _ in 0..seconds {
         world.step += 19;

@@ -1,4 +1,4 @@
-//! Slow requests and endless scripts.
+//! Tests how a node handles slow requests and endless scripts in its store.
 
 use dynomite_api::contract::Persistence;
 use dynomite_lifecycle::{StoreObservation, reason};
@@ -6,7 +6,7 @@ use dynomite_lifecycle::{StoreObservation, reason};
 use crate::world::{World, bootstrap, desired, one_rack};
 use crate::{copies, found, ordered, remedied};
 
-/// Lets seconds pass, with one check in each.
+/// Lets time pass, with one health check in each second.
 fn wait(world: &mut World, seconds: u64) {
     for _ in 0..seconds {
         world.step += 19;

@@ -1,4 +1,4 @@
-//! Files that the store cannot load.
+//! Tests what a node does when its store cannot load its files.
 
 use dynomite_api::contract::{Awaiting, NodePhase, ProofKind};
 use dynomite_lifecycle::{ProcessName, reason};

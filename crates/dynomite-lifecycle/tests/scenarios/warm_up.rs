@@ -1,4 +1,4 @@
-//! A warm-up: the choice of a donor, the copy, and their failures.
+//! Tests the warm-up: the choice of a donor, the copy, and their failures.
 
 use dynomite_api::contract::{Awaiting, EngineState, NodePhase, ProofKind, StoreRole, WarmUpStage};
 use dynomite_lifecycle::{Event, ProcessName, reason};
@@ -50,7 +50,8 @@ fn a_store_that_is_killed_is_out_at_once_and_comes_back_warm() {
     assert_eq!(kind(&world), ProofKind::WarmUp);
 }
 
-/// A store that exits before it has rewritten its files loads the data from before the copy.
+/// Tests that copied data counts as saved only once the store has rewritten its files. A store that
+/// exits earlier would load the data from before the copy.
 #[test]
 fn copied_data_counts_as_kept_once_the_files_hold_it() {
     let mut world = World::new(desired());
@@ -279,8 +280,8 @@ fn a_cluster_made_again_takes_over_without_a_restart() {
             .may_be_copied(world.now(), cluster, dynomite_api::Token(7))
     };
     assert_eq!(may("cluster-2"), Ok(()));
-    // A peer that still belongs to the old cluster must wait for its own new document. The refusal
-    // says why.
+    // The node refuses to be a donor for a peer that still belongs to the old cluster, and says
+    // why. That peer must wait for its own new configuration.
     let why = may("cluster-1").expect_err("it is half-way").to_string();
     assert!(why.contains("cluster-2"), "{why}");
 }

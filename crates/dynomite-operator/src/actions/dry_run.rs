@@ -1,7 +1,8 @@
 //! Checks that a pod's replacement can start before the old pod is removed. It creates the pod as a
 //! server-side dry run, and checks the free capacity of the Kubernetes nodes.
 //!
-//! It creates nothing, and reads only while a pod is due for replacement or the ring is about to grow.
+//! This module creates nothing. It calls the API server only while a pod is due for replacement, or
+//! the ring is about to grow.
 
 use dynomite_api::annotations::FIELD_MANAGER;
 use dynomite_planner::trial::{
@@ -61,8 +62,8 @@ pub async fn growth(
     growth: &Growth,
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    // Admission adds the namespace's defaults and a mesh's containers, which need CPU and memory
-    // too.
+    // Use the pods as admission control returns them. It adds the namespace's defaults and a
+    // service mesh's containers, which need CPU and memory too.
     let mut admitted = growth.clone();
     let mut refusal = None;
     for pod in &mut admitted.pods {
@@ -90,8 +91,8 @@ pub async fn growth(
     Ok(())
 }
 
-/// Why the new pods could not be scheduled, if so. A failed read does not block the scale-up,
-/// because a new pod that stays pending harms no data.
+/// Why the new pods could not be scheduled, or `None` if they fit. A failed read does not block the
+/// scale-up, because a new pod that stays pending harms no data.
 async fn lack_of_places(ctx: &Context, cluster: &Cluster, growth: &Growth) -> Option<Obstacle> {
     ctx.watches.nodes.as_ref()?;
     let all = ListParams::default();
@@ -111,7 +112,7 @@ async fn lack_of_places(ctx: &Context, cluster: &Cluster, growth: &Growth) -> Op
     }
 }
 
-/// The pod as the API server would store it.
+/// Creates the pod as a dry run, and returns it as the API server would store it.
 async fn admit(ctx: &Context, cluster: &Cluster, pod: &Pod) -> Result<Pod, kube::Error> {
     let api: Api<Pod> = ctx.api(&cluster.id.namespace);
     let parameters = PostParams {
@@ -206,7 +207,8 @@ async fn obstacle(ctx: &Context, cluster: &Cluster, goes: &Pod, comes: &Pod) -> 
             });
         }
     }
-    // The pod usually returns to the same node, so check that node first.
+    // Check the pod's current Kubernetes node first, because the replacement usually runs there
+    // too.
     let host = pod_status::host(goes).map(String::as_str);
     places.sort_by_key(|place| Some(place.name) != host);
     let mut lacks = None;
@@ -230,8 +232,8 @@ async fn obstacle(ctx: &Context, cluster: &Cluster, goes: &Pod, comes: &Pod) -> 
     })
 }
 
-/// The resource, such as memory, of which a Kubernetes node has too little for a pod, given its
-/// current pods.
+/// Names the resource, such as memory, that a Kubernetes node has too little of for the new pod.
+/// Returns `None` if the pod fits beside the node's other pods, or if those cannot be listed.
 async fn lacking(
     ctx: &Context,
     place: &CandidateNode<'_>,
@@ -247,7 +249,8 @@ async fn pods_on(ctx: &Context, node: &str) -> Option<Vec<Pod>> {
     Some(known(ctx, api.list(&of_node).await)?.items)
 }
 
-/// The value of a read. A failure is counted in the metrics and gives `None`.
+/// Unwraps the result of a read from the API server. A failure is counted in the metrics and gives
+/// `None`.
 fn known<T>(ctx: &Context, read: Result<T, kube::Error>) -> Option<T> {
     read.map_err(|error| ctx.failed("trial", &error)).ok()
 }
@@ -309,8 +312,8 @@ async fn volumes(
     Ok(found)
 }
 
-/// Why a claim cannot be bound to a volume. Only its Events distinguish such a claim from a claim
-/// that waits for its first pod.
+/// Why a PersistentVolumeClaim cannot be bound to a volume. This reads the claim's Events, because
+/// nothing else distinguishes a failed claim from a claim that waits for its first pod.
 async fn binding_failure(ctx: &Context, claim: &PersistentVolumeClaim) -> Option<String> {
     if claim.spec.as_ref()?.volume_name.is_some() {
         return None;

@@ -40,7 +40,7 @@ use objects::{delete, delete_kind, only};
 
 #[derive(Debug, Default)]
 pub struct Applied {
-    /// The input for the status.
+    /// The failed actions, from which the status is computed.
     pub outcome: Outcome,
     pub tried: usize,
     pub deposed: bool,
@@ -56,7 +56,7 @@ pub async fn apply(
     actions: &[Planned],
 ) -> Applied {
     let mut applied = Applied::default();
-    // The step of the last action, and whether it was done.
+    // The planner step that the previous action belongs to, and whether that action succeeded.
     let mut last: Option<(StepName, bool)> = None;
     for group in actions.chunk_by(|a, b| class(&a.action) == class(&b.action)) {
         let results = match class(&group[0].action) {
@@ -129,7 +129,7 @@ fn note(
         Err(error @ (ApplyError::Node(_) | ApplyError::NoClient(_))) => {
             ("NodeUnreachable".to_owned(), error.to_string())
         }
-        // Only an administrator can resolve a name collision.
+        // Report a name collision in the status, because only an administrator can resolve it.
         Err(ApplyError::Taken(why)) => ("NameTaken".to_owned(), why),
         Err(error @ ApplyError::Certificate(_)) => {
             ("CertificateNotMade".to_owned(), error.to_string())
@@ -250,8 +250,9 @@ async fn carry_out(
             let seen = only(uid, resource_version.as_ref());
             delete_kind(ctx, memory, namespace, *kind, name, seen).await
         }
-        // Force-delete. A scratch pod holds no data, and on a dead machine it would stay
-        // terminating and block its name for ever.
+        // Delete without a grace period. On a dead machine, the pod would otherwise stay
+        // terminating and block its name for ever. A scratch pod is a temporary helper that holds
+        // no data.
         Action::DeleteAtOnce { name, uid } | Action::EndScratch { name, uid } => {
             let at_once = only(uid, None).grace_period(0);
             delete(ctx, namespace, name, at_once, Some(&ctx.watches.pods)).await
@@ -290,7 +291,8 @@ async fn carry_out(
             secrets::certificates(ctx, &mut memory.certificates, resource, wanted).await
         }
         Action::SetSecretOwners { seen, owners } => {
-            // Some of these Secrets are also in the access cache, which the write makes stale.
+            // Expire the cache of access control objects, because it holds some of these Secrets
+            // too.
             memory.access.expire();
             secrets::set_owners(ctx, &mut memory.certificates, namespace, seen, owners).await
         }
@@ -383,8 +385,9 @@ async fn carry_out(
     }
 }
 
-/// Writes Events. An Event reports the preceding action of its step, so it is skipped if
-/// that action failed. The reconcile in which the action succeeds writes the Event.
+/// Writes the plan's Events. An Event reports the preceding action of the same planner step, so the
+/// Event is skipped if that action failed. A later reconcile writes the Event once the action
+/// succeeds.
 async fn tell_all(
     ctx: &Context,
     memory: &mut Memory,
@@ -411,8 +414,8 @@ async fn tell_all(
     results
 }
 
-/// Creates the scratch pod. If the pod exists already, the next reconcile checks its
-/// owner.
+/// Creates the scratch pod, a temporary helper pod that holds no data. If the pod exists already,
+/// the next reconcile checks its owner.
 async fn make_scratch(
     ctx: &Context,
     memory: &mut Memory,

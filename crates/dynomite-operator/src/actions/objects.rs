@@ -45,8 +45,8 @@ pub async fn apply_all(
         Action::Apply(o) => watched(ctx, namespace, o.kind(), o.name()).is_none(),
         _ => false,
     };
-    // Two rings may want the same names. The lock lets one ring create all its objects first, so
-    // that neither ring ends up with half of them.
+    // Lock the namespace before creating objects, because two rings may want the same names. One
+    // ring then creates all its objects first, so neither ring ends up with half of them.
     let _turn = if group.iter().any(makes) {
         Some(ctx.turn_to_make(namespace).await)
     } else {
@@ -85,8 +85,8 @@ pub async fn apply_all(
             let replies = &mut memory.tried;
             replies.note_contested(&target, changed.before, false, now);
             replies.note_contested(&target, changed.always, true, now);
-            // Admission has undone a part of the write. The next reconcile leaves that field alone
-            // and reports it.
+            // Treat the write as outdated, because an admission policy has undone a part of it. The
+            // next reconcile leaves that field alone and reports it.
             if undone {
                 Err(ApplyError::Outdated)
             } else {
@@ -97,7 +97,7 @@ pub async fn apply_all(
     outcomes
 }
 
-/// Applies to the object with this UID; without a UID, creates the object.
+/// Applies `object` to the existing object with this UID. Without a UID, creates the object.
 async fn apply_object(
     ctx: &Context,
     namespace: &str,
@@ -114,8 +114,9 @@ async fn apply_object(
     }
 }
 
-/// Server-side apply. The response goes into the cache, so that the next reconcile sees this write.
-/// Force is used only for objects observed to be ours; otherwise the API server reports a conflict.
+/// Writes the object with server-side apply. The response goes into the cache, so that the next
+/// reconcile sees this write. The apply is forced only if the object was observed to be ours.
+/// Otherwise the API server reports a conflict.
 async fn patch<K: Namespaced + Serialize>(
     ctx: &Context,
     namespace: &str,
@@ -201,7 +202,8 @@ pub(crate) async fn delete<K: Namespaced>(
     ctx.leadership.check()?;
     let api: Api<K> = ctx.api(namespace);
     let leaving = match api.delete(name, &parameters).await {
-        // If the object is gone already, the answer is a Status or the object's last state.
+        // Keep the returned object only if it is still terminating. If it is gone already, the API
+        // server returns a Status or the object's last state.
         Ok(answer) => answer
             .left()
             .filter(|it| it.meta().deletion_timestamp.is_some()),

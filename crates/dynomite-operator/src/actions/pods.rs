@@ -13,8 +13,8 @@ use crate::apply_error::ApplyError;
 use crate::context::Context;
 use crate::memory::Memory;
 
-/// Evicts the observed pod. A refusal by a disruption budget is recorded, so that the
-/// planner waits.
+/// Evicts the pod that the plan observed. A refusal by a PodDisruptionBudget is recorded, so that
+/// the planner waits.
 ///
 /// An operator whose Role lacks `pods/eviction` deletes the pod instead.
 pub async fn evict(
@@ -57,7 +57,8 @@ pub async fn evict(
             "more than one PodDisruptionBudget selects this pod, and Kubernetes evicts no such \
              pod. The ring has its own for each token: delete the other one (kubectl get pdb)"
         }
-        // The operator was upgraded, but its Role was not.
+        // Delete the pod instead, because the operator may not evict. That happens if the operator
+        // was upgraded but its Role was not.
         403 if status.message.contains("pods/eviction") => {
             let seen = only(uid, resource_version);
             return delete_kind(ctx, memory, namespace, ObjectKind::Pod, name, seen).await;
@@ -68,8 +69,8 @@ pub async fn evict(
     Err(ApplyError::Outdated)
 }
 
-/// Resizes a running pod, then records the template's resources on it. A permanent refusal is
-/// remembered, so that the planner finds another way.
+/// Resizes a running pod in place, and then records the pod template's resources in an annotation
+/// of the pod. A permanent refusal is remembered, so that the planner stops trying that resize.
 pub async fn resize(
     ctx: &Context,
     memory: &mut Memory,
@@ -112,8 +113,9 @@ pub async fn resize(
     }
 }
 
-/// Records the template's resources in an annotation of the pod, so that later changes
-/// by others are left alone. Until this succeeds, the resize is repeated.
+/// Records the pod template's resources in an annotation of the pod. The operator then leaves the
+/// pod alone if somebody else resizes it later. Until this write succeeds, the operator repeats its
+/// resize.
 async fn note_said(
     ctx: &Context,
     api: &Api<Pod>,

@@ -58,7 +58,8 @@ fn forbidden(message: &str) -> (&'static str, String) {
         let remedy = "check the operator's Role and RoleBinding";
         ("Forbidden", format!("{short}: {remedy}"))
     } else {
-        // Policies, Pod Security and webhooks explain their own refusals.
+        // Add no advice, because admission policies, Pod Security and webhooks explain their own
+        // refusals.
         ("Forbidden", short)
     }
 }
@@ -102,8 +103,8 @@ fn is_leaving(message: &str) -> bool {
     message.contains("because it is being terminated")
 }
 
-/// The beginning of a message. Some messages quote a whole object, and their beginning says what is
-/// wrong.
+/// Shortens a message to its beginning. Some messages quote a whole object, and their beginning
+/// says what is wrong.
 fn shortened(message: &str) -> String {
     let line = message.lines().next().unwrap_or_default();
     line.chars().take(500).collect()

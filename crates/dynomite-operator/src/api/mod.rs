@@ -1,4 +1,4 @@
-//! What all calls to the API server share.
+//! Provides the helpers that all calls to the API server share.
 
 pub mod errors;
 pub mod replies;

@@ -9,20 +9,22 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 const WRITTEN_EVENTS_MAX: usize = 64;
 
-/// How long the operator remembers that somebody changed one of its fields. A field that was
-/// changed so often that the operator has stopped setting it is remembered without a limit.
+/// How long the operator remembers that somebody else changed a field that it sets. If that happens
+/// too often, the operator stops setting the field, and remembers that without a time limit.
 const CONTESTED_FIELD_RETENTION: SignedDuration = SignedDuration::from_mins(10);
 
 /// The API server's answers, kept between reconciles.
 #[derive(Default)]
 pub struct ApiReplies {
     pub(crate) replies: LatestReplies,
-    /// Evicted pods with their UIDs. The watch may show them as running a moment longer.
+    /// The UID of each evicted pod, by pod name. The watch may show these pods as running a moment
+    /// longer.
     evicted: BTreeMap<String, String>,
 }
 
 impl ApiReplies {
-    /// Returns the answers about these pods, and marks evicted pods as terminating.
+    /// Returns the API server's remembered replies about these pods. Also marks the evicted pods in
+    /// `pods` as terminating.
     pub fn look(&mut self, pods: &mut BTreeMap<String, Pod>, now: Timestamp) -> LatestReplies {
         let is = |name: &String, uid: &String| {
             let pod = pods.get(name).and_then(|pod| pod.metadata.uid.as_ref());
@@ -49,7 +51,7 @@ impl ApiReplies {
         replies.clone()
     }
 
-    /// Records an eviction's result: `Err` says why a disruption budget refused it.
+    /// Records an eviction's result. `Err` says why a PodDisruptionBudget refused the eviction.
     pub fn note_eviction(
         &mut self,
         name: &str,

@@ -1,5 +1,5 @@
-//! Reads the facts of certificates, and rejects a certificate that an engine could not present in a
-//! TLS handshake.
+//! Reads the validity, names and CAs of certificates. Rejects a certificate that an engine could
+//! not present in a TLS handshake.
 
 use std::net::IpAddr;
 
@@ -18,8 +18,8 @@ use super::{
     value,
 };
 
-/// The facts of the server certificate for Redis clients, or why an engine could not use it. All
-/// three arguments are PEM.
+/// Describes the server certificate that Redis clients see, or says why an engine could not use it.
+/// All three arguments are PEM.
 pub fn server_facts(
     chain: &[u8],
     key: &[u8],
@@ -46,7 +46,7 @@ pub fn server_facts(
     })
 }
 
-/// The certificates of a PEM text that can serve as a CA, each PEM.
+/// The certificates in a PEM text that can serve as a CA, each as its own PEM block.
 pub fn authorities(pem: &[u8]) -> Vec<String> {
     let is_usable = |block: &String| {
         let der = certificates(block.as_bytes()).pop();
@@ -55,7 +55,8 @@ pub fn authorities(pem: &[u8]) -> Vec<String> {
     pem_blocks(pem).into_iter().filter(is_usable).collect()
 }
 
-/// Facts about the CA's, the nodes' or the administrators' Secret, without key material.
+/// Describes the certificates in the CA's, the nodes' or the administrators' Secret. The result has
+/// no key material.
 pub fn secret_facts(secret: &Secret) -> SecretFacts {
     let first = |entry| certificates(value(secret, entry)?).into_iter().next();
     let (ca, leaf) = (first(KEY_CA), first(KEY_CERTIFICATE));

@@ -1,4 +1,5 @@
-//! Signs the certificates of a ring: their validity, their keys, and the CAs that stay trusted.
+//! Issues the certificates of a ring. It sets their validity and keys, and decides which CAs stay
+//! trusted.
 //!
 //! ```text
 //! CA (10 years) --+-- operator's client certificate (CN dynomite-operator)
@@ -37,13 +38,13 @@ const TRUSTED_CAS_MAX: usize = 3;
 /// certificate.
 const CN_SERVER: &str = "dynomite-server";
 
-/// Key of the certificate in a Secret, PEM.
+/// The name of the Secret's entry that holds the certificate, as PEM.
 pub const KEY_CERTIFICATE: &str = "tls.crt";
-/// Key of the private key in a Secret, PEM.
+/// The name of the Secret's entry that holds the private key, as PEM.
 pub const KEY_PRIVATE: &str = "tls.key";
-/// Key of the trusted CAs in a Secret, PEM, newest first.
+/// The name of the Secret's entry that holds the trusted CAs, as PEM, newest first.
 pub const KEY_CA: &str = "ca.crt";
-/// Key of the CA's private key in the CA's Secret, PEM.
+/// The name of the entry in the CA's Secret that holds the CA's private key, as PEM.
 pub const KEY_CA_PRIVATE: &str = "ca.key";
 
 /// Why certificates could not be issued. Never holds key material.
@@ -125,7 +126,8 @@ pub fn new_admin(ca: &Secret, now: Timestamp) -> Result<SecretData, CertificateE
     with_ca(ca, admin)
 }
 
-/// The content of the Secret of the certificate that Redis clients see, signed by the CA of `ca`.
+/// The content of the Secret with the server certificate for Redis clients. The CA in `ca` signs
+/// that certificate.
 pub fn new_server(
     ca: &Secret,
     names: &[String],

@@ -1,4 +1,4 @@
-//! The credentials of the stores of backups, read by name from Secrets.
+//! Reads the credentials of backup stores from Secrets, by name.
 //!
 //! Credentials stay in memory and go only to nodes. They are never logged: their types
 //! print no values.
@@ -21,8 +21,8 @@ use crate::context::Context;
 
 /// How often the Secrets are read again while a backup or a restore needs them.
 const CREDENTIALS_POLL_INTERVAL: Duration = Duration::from_secs(10);
-/// How often they are read again while only the log archive needs them. The archive needs them all
-/// the time.
+/// How often the Secrets are read again while only the continuous archiving of writes needs them.
+/// That need never ends, so the interval is longer.
 const ARCHIVE_CREDENTIALS_POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// How often a missing Secret is checked while nothing needs it.
 const UNREADABLE_SECRET_POLL_INTERVAL: Duration = Duration::from_secs(30);
@@ -31,7 +31,7 @@ const KEY_BYTES: usize = 32;
 
 #[derive(Default)]
 pub struct CredentialCache {
-    /// Present only while the credentials are needed.
+    /// The credentials that were last read. They are kept only while they are needed.
     held: Option<CachedCredentials>,
     checked: Option<Checked>,
 }
@@ -46,7 +46,7 @@ impl CredentialCache {
 struct Checked {
     at: Instant,
     generation: i64,
-    /// By store: why its credentials cannot be read.
+    /// For each backup store whose credentials cannot be read, the reason.
     closed: BTreeMap<String, Seen<String>>,
 }
 
@@ -56,13 +56,13 @@ struct CachedCredentials {
     spec: BackupSpec,
     /// The credentials that are sent to the nodes.
     credentials: Credentials,
-    /// By store: the id of its credentials, or why they could not be read.
+    /// For each backup store, an ID for the current version of its credentials, or the reason why
+    /// they could not be read.
     ids: BTreeMap<String, Seen<String>>,
 }
 
-/// Reads the stores' Secrets while they are needed, and drops them afterwards. Also
-/// checks them when the spec changes, so that a mistake shows before the first nightly
-/// backup.
+/// Reads the backup stores' Secrets while they are needed, and drops them afterwards. Also checks
+/// the Secrets when the spec changes, so that a mistake shows before the first nightly backup.
 pub async fn look_at_stores(
     ctx: &Context,
     cache: &mut CredentialCache,
@@ -95,8 +95,8 @@ pub async fn look_at_stores(
     ids
 }
 
-/// The stores with unreadable credentials, and why. Once all are readable, they are checked again
-/// only when the spec changes.
+/// Returns each backup store whose credentials cannot be read, with the reason. Once all
+/// credentials are readable, they are checked again only when the spec changes.
 async fn check(
     ctx: &Context,
     cache: &mut CredentialCache,
@@ -174,9 +174,9 @@ async fn read(
             (Err(why), ..) | (_, Err(why), _) | (.., Err(why)) => Seen::Unknown(why),
             (Ok((version, mut entries)), Ok((login_version, login)), Ok(key_version)) => {
                 entries.extend(login);
-                // Include the store's name in the id, because nodes report only ids. Otherwise a
-                // node with the credentials of one store would seem to have them for every store
-                // that shares the Secret.
+                // Include the backup store's name in the ID, because nodes report only the IDs of
+                // their credentials. Otherwise a node with the credentials for one backup store
+                // would seem to have them for every backup store that shares the Secret.
                 let id = id(&[
                     Some(&store.name),
                     version.as_deref(),
@@ -207,7 +207,7 @@ fn version(secret: &Secret) -> String {
     format!("{uid}/{}", secret.resource_version().unwrap_or_default())
 }
 
-/// A short digest of these versions.
+/// A short digest of these Secret versions, which identifies a set of credentials.
 fn id(versions: &[Option<&str>]) -> String {
     let text: Vec<&str> = versions.iter().map(|v| v.unwrap_or("-")).collect();
     let mut id = Sha256::of(text.join(" ").as_bytes()).to_string();
@@ -227,7 +227,8 @@ fn entries(secret: &Secret) -> Result<BTreeMap<String, String>, String> {
     .collect()
 }
 
-/// User and password of a proxy, under the names by which nodes find them.
+/// Reads a proxy's user name and password from its Secret, and renames the two entries to the names
+/// that nodes expect.
 fn proxy_login(secret: &Secret) -> Result<BTreeMap<String, String>, String> {
     let mut entries = entries(secret)?;
     let names = [
@@ -246,8 +247,8 @@ fn proxy_login(secret: &Secret) -> Result<BTreeMap<String, String>, String> {
     renamed.collect()
 }
 
-/// The keys of a Secret, each as Base64 of 32 bytes. Invalid entries are skipped; fails
-/// if the wanted key is missing or invalid.
+/// The encryption keys in a Secret, each as Base64 of 32 bytes. Skips invalid entries. Fails if the
+/// `wanted` key is missing or invalid.
 fn encryption_keys(secret: &Secret, wanted: &str) -> Result<BTreeMap<String, String>, String> {
     let mut keys = BTreeMap::new();
     for (id, value) in secret.data.iter().flatten() {
@@ -264,7 +265,7 @@ fn encryption_keys(secret: &Secret, wanted: &str) -> Result<BTreeMap<String, Str
     ))
 }
 
-/// 32 bytes, as they are or as Base64.
+/// Decodes an encryption key, which is either 32 raw bytes or their Base64.
 fn encryption_key(value: &[u8]) -> Option<Vec<u8>> {
     if value.len() == KEY_BYTES {
         return Some(value.to_vec());

@@ -1,5 +1,5 @@
-//! Writes to backups and restores: status, annotations and finalizer. Each write applies only to
-//! the observed version, and fails with [`ApplyError::Outdated`] if the object has changed.
+//! Writes the status, annotations and finalizer of backup and restore resources. Each write applies
+//! only to the observed version, and fails with [`ApplyError::Outdated`] if the object has changed.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,8 @@ use crate::status::set_status;
 use crate::watch::Watches;
 use crate::watch::cache::Index;
 
-/// A watched resource that refers to a cluster and carries our finalizer.
+/// A backup or restore resource. It is watched, refers to a cluster, and carries the operator's
+/// finalizer.
 pub trait Dependent: Namespaced + Serialize + Send + Sync + 'static {
     const FINALIZER: &'static str;
 
@@ -33,15 +34,16 @@ pub trait Dependent: Namespaced + Serialize + Send + Sync + 'static {
 
     fn is_new(&self) -> bool;
 
-    /// A warning about the stored data that stays behind if this resource is deleted when its
-    /// cluster is already gone.
+    /// A warning that backup data will stay in the backup store, because this resource's cluster is
+    /// already gone.
     fn leaves(&self) -> Option<String>;
 
     /// The resource's next state while its cluster does not exist.
     fn orphaned(&self, now: Timestamp) -> Orphaned<impl Serialize + Send + Sync>;
 }
 
-/// Caches the result of a patch. A resource that is gone or has changed is outdated.
+/// Caches the result of a patch. Fails with [`ApplyError::Outdated`] if the resource is gone or has
+/// changed.
 fn patched<K: Dependent>(ctx: &Context, result: Result<K, kube::Error>) -> Result<(), ApplyError> {
     match result {
         Ok(written) => K::index(&ctx.watches).absorb(written),
@@ -118,8 +120,8 @@ pub async fn annotate<K: Dependent>(
     patched(ctx, api.patch(name, &PatchParams::default(), &patch).await)
 }
 
-/// Sets or removes the finalizer of the resource with this UID. An annotation goes in the same
-/// write, so that a crash cannot separate the two.
+/// Sets or removes the finalizer of the resource with this UID. An optional annotation is set in
+/// the same write, so that a crash cannot separate the two.
 pub async fn set_finalizer<K: Dependent>(
     ctx: &Context,
     namespace: &str,
@@ -152,8 +154,8 @@ pub(crate) async fn finalize<K: Namespaced>(
     if present {
         finalizers.push(finalizer.to_owned());
     }
-    // The patch replaces the whole list. The version check protects other controllers'
-    // finalizers.
+    // Send the resource version, because the patch replaces the whole list and could otherwise drop
+    // a finalizer that another controller has just added.
     let mut change = json!({"metadata": {
         "resourceVersion": seen.resource_version(),
         "finalizers": finalizers,

@@ -1,4 +1,5 @@
-//! The IO of backups and restores: their objects, their credentials, and tasks in buckets.
+//! Does the IO for backups and restores: it writes their resources, reads their credentials, and
+//! runs tasks in backup buckets.
 
 pub mod credentials;
 pub mod dependents;

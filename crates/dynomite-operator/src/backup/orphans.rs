@@ -52,8 +52,8 @@ async fn warn<K: Dependent>(ctx: &Context, about: &K, reason: &str, message: &st
     write_event(ctx, &about, EventType::Warning, reason, message).await;
 }
 
-/// Fails the unfinished objects of a cluster that does not exist. Returns the delay after which to
-/// requeue.
+/// Marks the unfinished backups or restores of a cluster that does not exist as failed. Returns the
+/// delay after which to requeue.
 pub async fn fail_orphaned<K: Dependent>(ctx: &Context, cluster: &ClusterKey) -> Option<Duration> {
     if ctx.leadership.check().is_err() || !ctx.watches.lacks(cluster) {
         return None;

@@ -1,9 +1,9 @@
-//! Runs tasks in buckets, through the nodes. They run in the background, because a slow bucket must
-//! not delay the reconcile.
+//! Runs tasks that read or change a backup bucket, by sending their requests through a node. The
+//! tasks run in the background, because a slow bucket must not delay the reconcile.
 //!
-//! A task stops when the lease is lost or the latest plan does not contain it. Before each
-//! deletion, the task waits for a fresh reconcile to confirm that it is still planned. So no
-//! deletion rests on a stale view.
+//! A task stops when the operator loses its leader lease, or when the latest plan does not contain
+//! the task. Before each deletion, the task waits for a fresh reconcile to confirm that it is still
+//! planned. So nothing is deleted because of a stale plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,21 +22,21 @@ use crate::nodes::client::{BUCKET_TIMEOUT, NodeClient, Target};
 
 /// How many tasks of one cluster run at once. The others queue.
 pub(crate) const RUNNING_MAX: usize = 32;
-/// How long one attempt may take.
+/// How long one attempt of a task may take.
 const TASK_TIMEOUT: Duration = Duration::from_hours(1);
-/// How long a node may take for a read or a small write. Its machine may be gone without having
-/// closed the connection.
+/// How long a node may take for a read or a small write in the bucket. The limit is needed because
+/// the node's machine may be gone without having closed the connection.
 const SMALL_REQUEST_TIMEOUT: Duration = Duration::from_mins(5);
 /// How long a deletion waits for a reconcile to confirm it. After that the task reads the bucket
 /// again.
 const CONFIRM_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// The tasks of one cluster. Dropping them stops them.
+/// The bucket tasks of one cluster. Dropping this stops them all.
 pub struct BucketTasks {
     by_id: BTreeMap<String, (TaskState, Option<Attempt>)>,
     slots: Arc<Semaphore>,
-    /// The cached listings of archive segments, by the name of the backup store, each with the
-    /// bucket that it describes.
+    /// For each backup store, its bucket and the cached listings of the archive segments (files of
+    /// archived writes) in that bucket.
     indexes: BTreeMap<String, (Provider, SegmentIndexes)>,
 }
 
@@ -86,7 +86,8 @@ impl BucketTasks {
         }
     }
 
-    /// The archive segments that earlier tasks have listed in this backup store.
+    /// The cached listings of archive segments (files of archived writes) that earlier tasks have
+    /// read from this backup store.
     pub fn indexes(&mut self, place: &BackupPlace) -> SegmentIndexes {
         self.indexes
             .retain(|store, (provider, _)| *store != place.store || *provider == place.provider);
@@ -142,8 +143,8 @@ impl BucketTasks {
     }
 }
 
-/// A bucket that checks the lease before each request, and checks before each deletion that the
-/// task is still planned.
+/// A wrapper around a bucket. Before each request, it checks that this operator still leads. Before
+/// each deletion, it also checks that the task is still planned.
 struct Guarded<B, W> {
     bucket: B,
     leadership: Leadership,
@@ -208,7 +209,8 @@ mod tests {
 
     use super::*;
 
-    /// The calls of a task. The channel closes when the task has ended.
+    /// What a task has done, as the test sees it. The channel that carries these values closes when
+    /// the task has ended.
     #[derive(Debug, PartialEq)]
     enum Trace {
         Woke,
@@ -276,7 +278,7 @@ mod tests {
             let mut trace = start(&mut bucket_tasks, "a", &leadership, false);
             assert_eq!(trace.recv().await, Some(Trace::Woke));
             if !leads {
-                // The lease expires without a notification.
+                // Let the leader lease expire without notifying the task.
                 leadership.extend(Instant::now(), Duration::ZERO);
             }
             bucket_tasks.confirm(&[ordered.to_owned()].into(), earlier);

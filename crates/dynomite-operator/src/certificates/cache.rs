@@ -1,5 +1,5 @@
-//! The Secrets with a ring's certificates. They are read by name and cached, and their deletion is
-//! noticed without permission to list or watch Secrets.
+//! Reads the Secrets with a ring's certificates by name, and caches them. It notices their deletion
+//! without permission to list or watch Secrets.
 //!
 //! ```text
 //! Secret <ring>-ca -------+
@@ -35,14 +35,15 @@ use crate::nodes::client::NodeClient;
 const GUARDED_POLL_INTERVAL: Duration = Duration::from_hours(1);
 /// How often the Secrets are read while no `ConfigMap` signals their deletion, or the CA is damaged.
 const UNGUARDED_POLL_INTERVAL: Duration = Duration::from_mins(1);
-/// The retry delay after a failed read, or after a read that disagrees with the `ConfigMap`'s
-/// owners.
+/// The retry delay after a failed read of the Secrets. It also applies if a Secret is missing from
+/// the owners of the `ConfigMap` that signals deletions.
 const READ_BACKOFF: Duration = Duration::from_secs(2);
-/// The retry delay after the API server has refused the write of the `ConfigMap`.
+/// The retry delay after the API server has refused to write the `ConfigMap` that signals deleted
+/// Secrets.
 const GUARD_REFUSED_BACKOFF: Duration = Duration::from_mins(10);
 
-/// A Secret with its facts, cached because parsing certificates takes longer than a
-/// whole plan.
+/// A Secret with the parsed details of its certificates. They are cached because parsing takes
+/// longer than computing a whole plan.
 #[derive(Clone, Debug)]
 pub struct CachedSecret {
     pub secret: Secret,
@@ -55,10 +56,10 @@ impl CachedSecret {
         Self::new(secret, facts)
     }
 
-    /// The node or admin Secret.
+    /// Caches the nodes' or the administrators' Secret.
     pub fn leaf(mut secret: Secret) -> Self {
         let facts = inspection::secret_facts(&secret);
-        // The operator never uses the key or the certificate again.
+        // Keep only the CA entry, because the operator never uses the key or the certificate again.
         if let Some(data) = &mut secret.data {
             data.retain(|key, _| key == authority::KEY_CA);
         }
@@ -83,7 +84,8 @@ pub struct CertificateCache {
     pub(super) secrets: Option<Secrets>,
     /// When the write of the `ConfigMap` that signals deleted Secrets was last refused.
     guard_refused: Option<Instant>,
-    /// A digest of the CA's Secret, and the node client made from it.
+    /// A digest of the CA's Secret, and the client for calls to sidecars that was built from that
+    /// Secret.
     nodes: Option<(String, Arc<NodeClient>)>,
 }
 
@@ -117,8 +119,8 @@ impl Secrets {
         matches!(&self.ca, Ok(Some(ca)) if ca.facts.ca_renewal.is_none())
     }
 
-    /// Replaces a damaged `ca.crt` by the copy in another Secret, if that copy fits `ca.key`. The
-    /// Secret counts as incomplete until it is written again.
+    /// Replaces a damaged `ca.crt` in the cached CA Secret by the copy in another Secret, if that
+    /// copy matches `ca.key`. The CA's Secret counts as incomplete until it is written again.
     fn with_ca_from_copy(mut self) -> Self {
         let (true, Ok(Some(ca))) = (self.has_damaged_ca(), &self.ca) else {
             return self;
@@ -146,7 +148,8 @@ impl Secrets {
     }
 }
 
-/// Whether the `ConfigMap`'s owners match the cached Secrets.
+/// The state of the guard `ConfigMap`. The Secrets are its owners, so its list of owners shows when
+/// a Secret is deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Guard {
     /// All Secrets are owners.
@@ -250,7 +253,7 @@ pub async fn guard(
     cache.guard_refused = match write(ctx, resource, map).await {
         Err(ApplyError::Api(error)) if is_final(&error) => Some(now),
         Err(ApplyError::Taken(_)) => Some(now),
-        // The next reconcile retries.
+        // The write succeeded, or the next reconcile should retry it without a backoff.
         Ok(()) | Err(_) => None,
     };
 }
@@ -281,7 +284,7 @@ fn guard_map(resource: &DynomiteCluster, name: String, secrets: &Secrets) -> Con
     }
 }
 
-/// Writes the `ConfigMap` unless somebody else has one of its name.
+/// Writes the `ConfigMap`, unless somebody else has created a `ConfigMap` of the same name.
 async fn write(
     ctx: &Context,
     resource: &DynomiteCluster,
@@ -307,7 +310,7 @@ async fn write(
     }
 }
 
-/// The facts of a Secret, without its content.
+/// The parsed details of one cached Secret, without its key material.
 pub fn seen(cache: &CertificateCache, which: fn(&Secrets) -> &Read) -> Seen<Option<SecretFacts>> {
     match cache.secrets.as_ref().map(which) {
         Some(Ok(held)) => Seen::Known(held.as_ref().map(|held| held.facts.clone())),
@@ -350,9 +353,9 @@ impl CertificateCache {
             Some(Err(why)) => return Err(format!("the operator's certificate is unknown: {why}")),
             Some(Ok(None)) | None => return Err("there are no certificates yet".to_owned()),
         };
-        // Compare the Secret's data, not its version. A rebuilt client keeps only its direct
-        // predecessor's CA as a fallback, so a rebuild for a mere change of owners would lose the
-        // old CA.
+        // Rebuild the client only if the Secret's data has changed, not just its version. A rebuilt
+        // client keeps only the previous client's CA as a fallback, so a needless rebuild would
+        // lose the old CA.
         let content = digest(&secret.data);
         if let Some((made_from, client)) = &self.nodes
             && *made_from == content

@@ -1,5 +1,5 @@
-//! Writes the Secrets with a cluster's certificates. A Secret is overwritten only in the
-//! version that was read.
+//! Writes the Secrets with a cluster's certificates. A Secret is overwritten only if it has not
+//! changed since it was read.
 //!
 //! Annotates all pods of a ring when the nodes' certificate is renewed.
 
@@ -134,7 +134,7 @@ pub async fn set_owners(
     owners: &[OwnerReference],
 ) -> Result<(), ApplyError> {
     ctx.leadership.check()?;
-    // After a write, and after a conflict, the cached version is outdated.
+    // Expire the cache, because it is outdated whether the write succeeds or conflicts.
     if let Some(secrets) = &mut cache.secrets {
         secrets.expire();
     }
@@ -145,7 +145,7 @@ pub async fn set_owners(
     written.map(drop).map_err(ApplyError::of_write)
 }
 
-/// The labels of the Secrets, and of the `ConfigMap` that they own.
+/// The labels of the certificate Secrets, and of the `ConfigMap` that signals their deletion.
 pub(crate) fn own_labels(resource: &DynomiteCluster) -> BTreeMap<String, String> {
     let labels = [
         (LABEL_NAME, APP_NAME.to_owned()),

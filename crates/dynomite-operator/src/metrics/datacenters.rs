@@ -1,5 +1,6 @@
-//! Metrics of the home datacenter, the lag of other datacenters, and local writes. Values that the
-//! status rounds are taken from the nodes' reports instead.
+//! Exports metrics about linked datacenters: which one is the home, how far the others lag, and the
+//! writes that they have accepted locally. Values that the status rounds are taken from the nodes'
+//! reports instead.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +53,7 @@ const OF_LOCAL_WRITES: &[Figure<LocalWritesStatus>] = &[
         |it| scaled(it.refused, 1)),
 ];
 
-/// The exact values from the nodes' reports.
+/// The unrounded values of these metrics, taken from the nodes' reports.
 #[derive(Default)]
 pub(super) struct Reported {
     /// The lag of each linked datacenter, by its name.
@@ -106,7 +107,7 @@ pub(super) mod tests {
     use crate::cluster_key::ClusterKey;
     use crate::metrics::{Metrics, order};
 
-    /// Exports the metrics of a home datacenter whose follower is unreachable.
+    /// Exports the metrics of a home datacenter that cannot reach the other datacenter.
     pub(in crate::metrics) fn show(metrics: &Metrics, key: &ClusterKey) {
         let status = serde_json::json!({
             "home": {"datacenter": "dc1", "epoch": 1, "role": "Home"},

@@ -6,8 +6,9 @@ use std::fmt::{self, Write as _};
 
 use crate::cluster_key::ClusterKey;
 
-/// The name and the help text of a metric, and how to read it. A metric without a value has no sample.
-/// It is a counter if its name ends in `_total`.
+/// The definition of a metric: its name, its help text, and a function that reads its value. If the
+/// function returns `None`, no sample is exported. The metric is a counter if its name ends in
+/// `_total`.
 pub(super) type Figure<T> = (&'static str, &'static str, fn(&T) -> Option<Value>);
 
 #[derive(Clone, Copy)]
@@ -56,8 +57,8 @@ pub(super) fn samples<T>(
     figures.iter().filter_map(sample).collect()
 }
 
-/// The lines of each metric. The text format requires the samples of one metric to be adjacent,
-/// across all clusters.
+/// The text of the metrics page, grouped by metric. Prometheus requires the samples of one metric
+/// to be adjacent, across all clusters.
 #[derive(Default)]
 pub(super) struct Page(BTreeMap<&'static str, String>);
 

@@ -1,4 +1,4 @@
-//! The metrics at `/metrics`: the operator's work and each cluster's state.
+//! Exports the metrics at `/metrics`, which describe the operator's work and each cluster's state.
 //!
 //! The operator's own metrics are in a registry. A cluster's samples are replaced as a whole after
 //! each reconcile, so a series disappears when its metric has no value any more.
@@ -39,17 +39,20 @@ pub struct Metrics {
     writes: Family<Labels<1>, Counter>,
     leader: Gauge,
     waiting: Gauge,
-    /// `None` while another operator leads, because this operator's values would go stale.
+    /// The metrics of each cluster. `None` while another operator leads, because this operator's
+    /// values would go stale.
     clusters: Mutex<Option<BTreeMap<ClusterKey, ClusterMetrics>>>,
 }
 
 #[derive(Default)]
 struct ClusterMetrics {
     of_status: Vec<Sample>,
-    /// Metrics that change too often for the status.
+    /// Samples that come from the nodes' reports, because their values change too often to be in
+    /// the status.
     of_reports: Vec<Sample>,
     elections: Elections,
-    /// The time spent in its reconciles: waiting for nodes, and everything else.
+    /// The total time spent in the cluster's reconciles, split into waiting for nodes and
+    /// everything else.
     spent: BTreeMap<&'static str, Duration>,
 }
 
@@ -288,7 +291,8 @@ mod tests {
         metrics.leads(false);
         let text = metrics.text().expect("text");
         assert!(!text.contains("ring"), "{text}");
-        // A reconcile that was still running finishes a moment later.
+        // A reconcile that finishes after the loss of leadership must not bring the ring's metrics
+        // back.
         assert!(!show().contains("ring"));
         metrics.leads(true);
         assert!(show().contains("ring-a-0"));

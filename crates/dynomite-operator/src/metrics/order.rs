@@ -1,6 +1,6 @@
-//! Metrics of elections and replication lag. Prometheus scrapes the nodes at different times, so it
-//! cannot compute the lag from their log positions. The operator can, because it polls all nodes at
-//! once.
+//! Exports metrics of elections and replication lag. Prometheus scrapes the nodes at different
+//! times, so it cannot compute the lag from their log positions. The operator can, because it polls
+//! all nodes at once.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ pub(super) struct Replica {
     last_entry: u64,
 }
 
-/// The nodes that have reported a position.
+/// The nodes that have reported a log position.
 pub(super) fn replicas(status: &DynomiteClusterStatus, observed: &Observed) -> Vec<Replica> {
     let replica = |node: &NodeStatus| {
         let report = observed.reports.get(&node.name)?.known()?;
@@ -61,7 +61,8 @@ pub(super) struct Elections {
 impl Elections {
     /// Counts each new term as an election, and returns the samples for elections and lag.
     pub(super) fn samples(&mut self, replicas: &[Replica]) -> Vec<Sample> {
-        // A deposed leader may not know it yet, so the highest term wins.
+        // For each token, take the leader with the highest term, because a deposed leader may still
+        // claim to lead.
         let mut leaders: Vec<&Replica> = replicas.iter().filter(|it| it.leads).collect();
         leaders.sort_by_key(|it| it.term);
         let leaders: BTreeMap<_, _> = leaders.into_iter().map(|it| (it.token, it)).collect();

@@ -1,4 +1,4 @@
-//! The metrics that follow from a cluster's status.
+//! Derives a cluster's metrics from its status.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::figure::{Figure, Sample, float, samples, scaled, whole};
 
-/// The most `reason` label values per cluster. Sidecars choose the reasons of findings, so the
-/// cardinality needs a limit.
+/// The limit on distinct `reason` labels per cluster, in the metric that counts node problems. The
+/// sidecars choose these reasons, so the cardinality needs a limit.
 const FINDINGS_MAX: usize = 32;
 
 /// Whether a condition is true; `None` if the status does not have it.
@@ -23,7 +23,7 @@ fn is(status: &Status, of: ConditionType) -> Option<bool> {
 }
 
 /// Whether a condition is true or unknown. An unknown state must not raise an alert here, because
-/// the finding `NodeUnknown` reports it.
+/// the status reports it separately as the node problem `NodeUnknown`.
 pub(super) fn may_be(status: &Status, of: ConditionType) -> Option<bool> {
     Some(condition(&status.conditions, of)?.status != "False")
 }
@@ -40,8 +40,9 @@ fn seconds(time: Option<&Time>) -> i64 {
     time.map_or(0, |it| it.0.as_second())
 }
 
-/// The lowest headroom among the tokens that own keys. During a rescale, a new or emptied replica
-/// group serves no keys, so its missing replicas must not page anybody.
+/// How many more replicas the weakest token can lose before requests fail. Only tokens that own
+/// keys count. During a rescale, a new or emptied token serves no keys, so its missing replicas
+/// must not page anybody.
 fn headroom(status: &Status) -> Option<i32> {
     let owns = |token| status.ranges.is_empty() || status.ranges.iter().any(|it| it.token == token);
     let owners = status.tokens.iter().filter(|it| owns(it.token));

@@ -1,4 +1,4 @@
-//! Adaptive timeouts: the extra time that slow nodes get for their answers.
+//! Gives slow nodes extra time to answer the operator's requests.
 //!
 //! A reconcile waits for all nodes, so the timeout must be short when a node is dead. But a node
 //! that is starved of CPU and always times out would never get its configuration. So a node gets a
@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The limit on the extra time. While a reconcile waits for one node, the reports of the other
-/// nodes grow stale.
+/// The most extra time that a slow node gets. It is limited because the other nodes' reports grow
+/// stale while a reconcile waits for one node.
 pub(super) const MAX_EXTRA_TIMEOUT: Duration = Duration::from_secs(7);
 /// A node gets extra time only if an answer took at least this long.
 const SLOW_ANSWER_THRESHOLD: Duration = Duration::from_millis(500);
 /// How long a node keeps its extra time after a slow answer.
 const SLOW_ANSWER_RETENTION: Duration = Duration::from_mins(2);
 
-/// The extra time and when it was earned, by pod UID.
+/// For each pod UID, the extra time that the node gets, and when it last answered slowly.
 #[derive(Default)]
 pub(super) struct AdaptiveTimeouts(HashMap<String, (Duration, Instant)>);
 
@@ -39,8 +39,8 @@ impl AdaptiveTimeouts {
         }
     }
 
-    /// Records a timeout. The node loses its extra time, unless it has answered an earlier request
-    /// since `asked`.
+    /// Records the timeout of a request that was sent at `asked`. The node loses its extra time,
+    /// unless a slow answer to an earlier request has arrived since then.
     pub(super) fn note_timeout(&mut self, pod_uid: &str, asked: Instant) {
         self.0.retain(|uid, (_, at)| uid != pod_uid || *at > asked);
     }

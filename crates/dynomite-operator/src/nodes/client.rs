@@ -1,4 +1,4 @@
-//! The client for one cluster's sidecars, over mutual TLS.
+//! Calls the sidecars of one cluster over mutual TLS.
 
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
@@ -32,10 +32,10 @@ use crate::locks::lock;
 
 /// The timeout for a node's report, including the time to connect.
 pub const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a node may take to put a desired document onto its disk.
+/// How long a node may take to accept a new configuration and save it to disk.
 pub const ASSIGN_TIMEOUT: Duration = Duration::from_secs(3);
-/// The timeout for a request to a backup store through a node, which may have to read a
-/// whole file.
+/// The timeout for a request that a node makes to a backup bucket for the operator. It is long
+/// because the node may have to read a whole file.
 pub const BUCKET_TIMEOUT: Duration = Duration::from_mins(30);
 /// How long after a renewal the previous certificates are still tried. The kubelet delivers a new
 /// CA to the nodes within two minutes.
@@ -76,12 +76,12 @@ fn seconds(duration: &Duration) -> String {
     format!("{} s", duration.as_secs())
 }
 
-/// A node's answer to a desired document.
+/// A node's answer when the operator sends it a new configuration.
 #[derive(Debug)]
 pub enum Assigned {
     Accepted,
-    /// The node rejected the document, usually because it holds a different document than the
-    /// operator expected.
+    /// The node rejected the configuration, usually because its current configuration is not the
+    /// one that the operator expected.
     Conflict(String),
 }
 
@@ -89,7 +89,7 @@ pub enum Assigned {
 pub struct Target {
     pub pod_uid: String,
     pub address: IpAddr,
-    /// The host name its certificate is checked against.
+    /// The host name against which the node's certificate is checked.
     pub host: String,
 }
 
@@ -131,8 +131,8 @@ impl NodeClient {
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, key)
             .map_err(|error| NodeError::Certificate(error.to_string()))?;
-        // Each TLS session ticket holds a certificate chain, which takes too much memory with many
-        // rings.
+        // Disable TLS session resumption, because each session ticket holds a certificate chain.
+        // With many rings, that takes too much memory.
         config.resumption = Resumption::disabled();
         Ok(Self {
             tls: TlsConnector::from(Arc::new(config)),
@@ -150,7 +150,8 @@ impl NodeClient {
         self
     }
 
-    /// The node's report; an answer of another pod at the same address is an error.
+    /// Fetches the node's status report. It is an error if another pod answers at the node's
+    /// address.
     ///
     /// The request keeps running after its timeout, to find out whether the node is only slow. A
     /// late report is dropped, because the operator may have acted since.
@@ -222,7 +223,7 @@ impl NodeClient {
             .await?
         {
             (status, _) if status.is_success() => Ok(()),
-            // The body may echo the credentials.
+            // Leave the response body out of the error, because it may echo the credentials.
             (status, _) => Err(NodeError::Status(status, "the credentials".to_owned())),
         }
     }
@@ -238,7 +239,7 @@ impl NodeClient {
         }
     }
 
-    /// Sends a request to a backup store through the node.
+    /// Has the node send a request to a backup bucket, and returns the answer.
     pub async fn ask_bucket(
         &self,
         target: &Target,
@@ -286,7 +287,8 @@ impl NodeClient {
         let earlier = self.earlier.as_ref();
         let earlier = earlier.filter(|(_, since)| since.elapsed() < OLD_CERTIFICATE_GRACE_PERIOD);
         match (&answer, earlier) {
-            // Either side may lack the other's new CA.
+            // Retry with the previous certificates, because the node may not have received the new
+            // CA yet.
             (Err(NodeError::Handshake(_) | NodeError::Broken), Some((tls, _))) => {
                 self.begin(tls, target, request()?).await
             }

@@ -1,4 +1,4 @@
-//! The operator's calls to the sidecars of a ring.
+//! Makes the operator's calls to the sidecars of a ring.
 
 mod adaptive_timeouts;
 pub mod client;

@@ -1,5 +1,5 @@
-//! When nodes are polled. A node that answers or refuses is polled in every reconcile; a node
-//! that times out is polled with backoff.
+//! Decides when the operator polls a node for its report. A node that answers or refuses is polled
+//! in every reconcile. A node that times out is polled with backoff.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -79,7 +79,7 @@ impl PollBackoffs {
         Seen::Unknown(why)
     }
 
-    /// Forgets all pods but these.
+    /// Forgets the backoff of each pod for which `is_there` returns false.
     pub fn keep_only(&mut self, is_there: impl Fn(&str) -> bool) {
         self.silent.retain(|uid, _| is_there(uid));
     }

@@ -1,10 +1,11 @@
-//! Decides when a node's rejections of its desired document are reported in the status.
+//! Decides when the status reports that a node keeps rejecting the configuration that the operator
+//! sends.
 
-/// After this many rejections of a desired document in a row, the status reports them. One or two
-/// only mean that another write came first.
+/// After a node has rejected its configuration this many times in a row, the status reports that.
+/// One or two rejections only mean that another update came first.
 const REFUSED_MAX: u32 = 3;
 
-/// Consecutive rejections of a desired document by one pod.
+/// Counts how often in a row one pod has rejected the configuration that the operator sent.
 #[derive(Default)]
 pub struct Refusals {
     pod_uid: String,

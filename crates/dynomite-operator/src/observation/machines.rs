@@ -13,8 +13,9 @@ use crate::memory::Memory;
 
 /// How often a volume is read again.
 pub(crate) const VOLUME_POLL_INTERVAL: Duration = Duration::from_secs(30);
-/// The volumes of unschedulable pods, by claim name. Empty if the operator may not read
-/// Kubernetes nodes, because the facts would be useless.
+/// For each unschedulable pod, the Kubernetes nodes that its volume is pinned to, by claim name.
+/// Empty if the operator may not read Kubernetes nodes, because it then could not tell whether
+/// those nodes still exist.
 pub async fn look_at_volumes(
     ctx: &Context,
     memory: &mut Memory,
@@ -49,7 +50,8 @@ pub async fn look_at_volumes(
 async fn read(ctx: &Context, api: &Api<PersistentVolume>, volume: &str) -> Seen<VolumeFacts> {
     match api.get_opt(volume).await {
         Ok(Some(volume)) => Seen::Known(facts(&volume)),
-        // The claim's phase shows this once Kubernetes has noticed.
+        // Report a missing volume as unknown, because the claim's phase will show the loss once
+        // Kubernetes has noticed it.
         Ok(None) => Seen::Unknown("the volume does not exist".to_owned()),
         Err(error) => Seen::Unknown(ctx.failed("observe", &error).message),
     }

@@ -1,8 +1,8 @@
 //! Gathers a cluster's observed state from the watches, its Secrets and its nodes'
 //! reports.
 //!
-//! This cannot fail: an unreadable fact is `Unknown`, and the planner decides what that
-//! means.
+//! Observing never fails. Whatever cannot be read is marked `Unknown`, and the planner decides what
+//! that means.
 
 pub mod machines;
 pub mod name_owners;
@@ -132,7 +132,8 @@ where
         .collect()
 }
 
-/// Fetches the reports of all pods with an address, the scratch pod included.
+/// Fetches the status reports of all pods that have an address. That includes the scratch pod, a
+/// temporary pod that verifies a backup.
 async fn ask_nodes(
     memory: &mut Memory,
     cluster: &Cluster,

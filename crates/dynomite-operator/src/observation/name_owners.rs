@@ -1,5 +1,5 @@
-//! Finds the owner of each name that a ring needs, so that no foreign object is
-//! overwritten.
+//! Finds out who owns each object name that a ring needs, so that the operator never overwrites
+//! somebody else's object.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use tokio::time::Instant;
 use crate::context::Context;
 use crate::memory::Memory;
 
-/// How often an unlabelled object with one of our names is read again.
+/// How often the operator rereads an object that has a name which the ring needs, but lacks the
+/// operator's label.
 const FOREIGN_OBJECT_POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The kinds of objects that are named after the ring or its racks.
 const NAMED: [ObjectKind; 4] = [
@@ -21,9 +22,9 @@ const NAMED: [ObjectKind; 4] = [
 
 pub enum Holder {
     Nobody,
-    /// This cluster, with the object of this UID.
+    /// This cluster owns the name. The value is the UID of the existing object.
     Us(Option<String>),
-    /// Somebody else: it must not be touched.
+    /// Somebody else owns this object, so the operator must not change it.
     Stranger(Box<Object>),
 }
 
@@ -39,8 +40,8 @@ pub async fn holder(
     let (kind, name) = (object.kind(), object.name());
     let namespace = cluster.id.namespace.as_str();
     if kind == ObjectKind::PersistentVolumeClaim {
-        // The operator only patches claims, and never creates them. The planner supplies the UID
-        // that it saw.
+        // Count a volume claim as ours, with the UID that the planner saw. The operator only
+        // patches existing claims, and never creates them.
         return Ok(Holder::Us(object.metadata().uid.clone()));
     }
     let there = match watched(ctx, namespace, kind, name) {
@@ -114,8 +115,8 @@ async fn look_up(
     })
 }
 
-/// Adds foreign objects that occupy the cluster's names: other rings' objects from the
-/// watches, unlabelled objects from the last lookup.
+/// Adds to `observed` the objects that have one of this cluster's names but belong to somebody
+/// else. Other rings' objects come from the watches, and unlabelled objects from the last lookup.
 pub async fn add_strangers(
     ctx: &Context,
     memory: &mut Memory,
@@ -144,7 +145,7 @@ pub async fn add_strangers(
     }
 }
 
-/// Adds the claims that other rings have left under names that this ring's nodes would use.
+/// Adds the volume claims that other rings have left under names which this ring's nodes would use.
 fn add_foreign_claims(ctx: &Context, cluster: &Cluster, observed: &mut Observed) {
     if !cluster.has_volumes() {
         return;
@@ -203,7 +204,7 @@ fn show(observed: &mut Observed, object: Object) {
         Object::PodDisruptionBudget(o) => {
             observed.pod_disruption_budgets.entry(name).or_insert(o);
         }
-        // Other rings' claims go into `foreign_claims`.
+        // Skip volume claims, because those of other rings go into `foreign_claims`.
         Object::PersistentVolumeClaim(_) => {}
     }
 }

@@ -1,4 +1,5 @@
-//! Reads why a `StatefulSet`, a pod or a volume claim is stuck, which only its Events say.
+//! Reads the Events of a stuck `StatefulSet`, pod or volume claim, because only they say why it is
+//! stuck.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,18 +18,19 @@ use crate::memory::Memory;
 /// The shortest interval between two reads of the Events.
 const MIN_EVENT_POLL_INTERVAL: Duration = Duration::from_secs(10);
 const MAX_EVENT_POLL_INTERVAL: Duration = Duration::from_mins(5);
-/// The age from which a pod without volumes or a network counts as stuck.
+/// A pod that still waits for its volumes or its network counts as stuck from this age on.
 const POD_SETUP_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(15);
-/// The most stuck pods and claims of a ring whose Events are read at a time. Any further ones have
-/// the same cause.
+/// The limit on stuck pods and volume claims of one ring whose Events are read. Any further ones
+/// are assumed to have the same cause.
 const STUCK_MAX: usize = 16;
 const EVENTS_MAX: u32 = 100;
 /// How many characters of a warning reach the status. A failed mount quotes its whole output.
 const MESSAGE_MAX: usize = 700;
-/// The Events that show that the earlier warnings of a pod are over.
+/// The Event reasons which show that a pod has made progress, so that its earlier warnings no
+/// longer apply.
 const PROGRESS: [&str; 4] = ["SuccessfulAttachVolume", "Pulling", "Pulled", "Started"];
 
-/// The warnings, as [`Observed::warnings`] holds them.
+/// The newest warning of each stuck object, for [`Observed::warnings`].
 pub async fn look(
     ctx: &Context,
     memory: &mut Memory,
@@ -51,7 +53,8 @@ pub async fn look(
     let pause = (unchanged / 4).clamp(MIN_EVENT_POLL_INTERVAL, MAX_EVENT_POLL_INTERVAL);
     match &memory.warnings {
         Some((at, held)) if now.duration_since(*at) < pause => return held.clone(),
-        // A new StatefulSet lacks pods for a moment, which is normal.
+        // Do not read Events yet, because it is normal for a new StatefulSet to lack pods for a
+        // moment.
         None if stuck.is_empty() && unchanged < MIN_EVENT_POLL_INTERVAL / 2 => {
             return BTreeMap::new();
         }
@@ -94,7 +97,8 @@ fn lacks_pods(set: &StatefulSet) -> bool {
     set.status.as_ref().map_or(0, |status| status.replicas) < wanted.unwrap_or(1)
 }
 
-/// The UIDs of the pods that do not start, or of their claims while these have no volume.
+/// The UIDs of the pods that do not start. If a pod waits for its volume claim to be bound, the
+/// claim's UID is returned instead.
 fn stuck(observed: &Observed, now: Timestamp) -> Vec<String> {
     let is_late = |pod: &&Pod| {
         pod.creation_timestamp()
@@ -137,7 +141,7 @@ fn current_warning(events: &[Event]) -> Option<String> {
     let (event, message) = events
         .iter()
         .filter(|event| event.type_.as_deref() == Some("Warning") && time(event) > since)
-        // Scheduling failures are outdated, because the pod has been scheduled since.
+        // Ignore scheduling failures, because the pod has been scheduled since.
         .filter(|event| reason(event) != "FailedScheduling")
         .filter_map(|event| Some((event, event.message.as_deref()?)))
         // Prefer other warnings to the kubelet's summary of unmounted volumes, which gives no

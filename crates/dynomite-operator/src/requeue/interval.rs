@@ -1,5 +1,5 @@
-//! The resync intervals: how often a cluster is reconciled without a watch event. Also decides how
-//! many rings keep their connections.
+//! Decides how often a cluster is reconciled without a watch event (its resync interval). Also
+//! decides for how many rings the operator keeps its connections to the sidecars open.
 
 use std::time::Duration;
 
@@ -24,15 +24,16 @@ const NO_NODES_RESYNC_INTERVAL: Duration = Duration::from_secs(20);
 /// cost stays constant.
 pub(crate) const RESYNCS_PER_SECOND: u32 = 10;
 
-/// How many rings keep their connections open. A connection takes more memory than everything else
-/// that the operator keeps for a node. The limit applies to unhealthy rings too, because after an
-/// outage all rings are unhealthy at once.
+/// For how many rings the operator keeps its connections to the sidecars open. A connection takes
+/// more memory than everything else that the operator keeps for a node. The limit applies to
+/// unhealthy rings too, because after an outage all rings are unhealthy at once.
 const CONNECTED_RINGS_MAX: usize = 50;
 
-/// After this long without a change, an unsettled cluster is reconciled less often.
+/// A cluster that does not match its spec is reconciled less often once its status has not changed
+/// for this long.
 const STUCK_THRESHOLD: Duration = Duration::from_mins(1);
 
-/// The operator's load, which stretches a cluster's intervals.
+/// How many clusters the operator manages. With many clusters, each is reconciled less often.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OperatorLoad {
     pub rings: usize,

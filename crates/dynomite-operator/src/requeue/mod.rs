@@ -28,12 +28,12 @@ const MAX_ACTION_BACKOFF: Duration = Duration::from_secs(5);
 pub enum ReconcileOutcome {
     /// Actions ran, and their effect must be observed.
     ActionsApplied,
-    /// The only action was to start a comparison of replicas.
+    /// The only action was to start a comparison of the replicas' keys.
     ComparisonStarted,
     Failed,
     /// No actions, but the plan waits for something.
     Waiting,
-    /// No actions and no waits.
+    /// The plan has nothing to do and nothing to wait for.
     Settled,
 }
 

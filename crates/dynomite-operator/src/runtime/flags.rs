@@ -1,4 +1,4 @@
-//! The operator's flags. Each is also an environment variable.
+//! Defines the operator's flags. Each can also be set by an environment variable.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! `/metrics`, `/livez` and `/readyz`.
+//! Serves the operator's `/metrics`, `/livez` and `/readyz`.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Leader election with a Lease: acquired when it is free or expired, renewed every few seconds,
-//! and released at shutdown.
+//! Elects the leader among operators with a Kubernetes Lease. An operator acquires the Lease when
+//! it is free or expired, renews it every few seconds, and releases it at shutdown.
 //!
 //! ```text
 //!              free, or not renewed for LEASE
@@ -43,7 +43,8 @@ pub struct Election {
     me: String,
     leadership: Leadership,
     seen: Option<SeenLease>,
-    /// Whether the last round failed, so that an outage is logged only once.
+    /// Whether the last attempt to acquire or renew the lease failed. It ensures that an outage is
+    /// logged only once.
     failing: bool,
 }
 
@@ -55,10 +56,10 @@ struct SeenLease {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LeaseAction {
     Create,
-    /// It is free or has expired.
+    /// Take the lease over, because it is free or has expired.
     Take,
     Renew,
-    /// Another operator holds the lease.
+    /// Do nothing, because another operator holds the lease.
     Leave,
 }
 
@@ -105,12 +106,14 @@ impl Election {
             Ok(Err(error)) => Some(describe(&error).message),
             Err(_) => Some("the request timed out".to_owned()),
         };
-        // After a conflict or a failure, the cached lease may be stale.
+        // Read the lease again at the next attempt, because the cached copy may be stale after a
+        // conflict or a failure.
         if let Some(seen) = &mut self.seen {
             seen.lease.metadata.resource_version = None;
         }
         if self.leadership.check().is_err() {
-            // Another operator may lead by now, with a newer view of the clusters.
+            // Give up leadership once it has lapsed, because another operator may lead by now, with
+            // a newer view of the clusters.
             self.leadership.end();
         }
         if let Some(why) = why
@@ -274,9 +277,10 @@ mod tests {
 
     #[test]
     fn the_holder_stops_writing_before_another_may_take_over() {
-        // A write that was checked at the last moment has this long to arrive.
+        // A write that passes the leadership check at the last moment must arrive before the lease
+        // expires.
         assert!(RENEW_TIMEOUT + CALL_TIMEOUT < LEASE_DURATION);
-        // One renewal may hang and the next still comes in time.
+        // If one renewal times out, the next renewal must still come before leadership lapses.
         assert!(RENEW_INTERVAL + CALL_TIMEOUT + RETRY_INTERVAL < RENEW_TIMEOUT);
     }
 }

@@ -1,4 +1,4 @@
-//! Logging to standard error, as text or JSON.
+//! Sets up logging to standard error, as text or JSON.
 
 use std::io::IsTerminal;
 
@@ -8,9 +8,9 @@ use super::flags::LogFormat;
 
 /// Starts logging. An invalid filter is an error, so that a typo does not silence the operator.
 pub fn start(format: LogFormat, filter: &str) -> Result<(), String> {
-    // kube's `Controller` opens a span around every reconcile, which would repeat on each line what
-    // the line itself says. kube's client logs each error that it also returns, which would log the
-    // error twice.
+    // Quieten two of kube's log targets. Its `Controller` opens a span around every reconcile,
+    // which would only repeat what each line says. Its client logs each error that it also returns,
+    // so the error would appear twice.
     let directives =
         format!("{filter},kube_runtime::controller=warn,kube_client::client::builder=off");
     let filter = EnvFilter::try_new(directives)

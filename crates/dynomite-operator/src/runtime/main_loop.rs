@@ -1,4 +1,5 @@
-//! Wires everything together and runs it until it is told to stop.
+//! Starts the operator's watches, leader election and HTTP server, and runs reconciles until a
+//! signal arrives.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -125,7 +126,7 @@ pub async fn run(options: Options) -> Result<(), RunError> {
     watching.abort();
     election_stop.cancel();
     if let Some(election) = election {
-        // The election task logs its own failures.
+        // Ignore the result, because the election task logs its own failures.
         let _ = election.await;
     }
     http_stop.cancel();
@@ -168,7 +169,8 @@ pub async fn reconcile_all(reconciler: &Reconciler, stop: CancellationToken) {
     while begun.next().await.is_some() {}
 }
 
-/// The scopes to watch, and whether Kubernetes nodes are read: never for a list of namespaces.
+/// The namespaces to watch (`None` for all), and whether to watch Kubernetes nodes. An operator
+/// that is limited to a list of namespaces never watches Kubernetes nodes.
 fn what_to_watch(options: &Options) -> (Vec<Scope>, bool) {
     let scopes = match options.namespaces.as_slice() {
         [] => vec![None],

@@ -1,4 +1,4 @@
-//! The process around the reconciles: flags, leader election, the main loop and the HTTP port.
+//! Runs the operator's process: its flags, leader election, main loop and HTTP port.
 
 pub mod flags;
 pub mod http;

@@ -1,4 +1,4 @@
-//! The version of the API server, which decides the traffic distribution that Services may use.
+//! Reads the API server's version, which decides the `trafficDistribution` that Services may use.
 
 use std::time::Duration;
 
@@ -35,7 +35,8 @@ mod tests {
 
     use super::*;
 
-    /// A server of 1.34 that answers with these codes in turn, and not at all for `None`.
+    /// A mock API server of Kubernetes 1.34. It answers with these HTTP codes in turn, and does not
+    /// answer for `None`.
     fn server(codes: &'static [Option<u16>]) -> Client {
         let version = Info {
             major: "1".to_owned(),

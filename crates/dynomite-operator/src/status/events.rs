@@ -129,7 +129,8 @@ impl StatusEvent {
     }
 }
 
-/// Whether a ring is detached from its home on purpose, or has not copied that home yet.
+/// Whether a ring is detached from its home datacenter on purpose, or has not yet copied the home's
+/// data.
 fn is_joining(status: &DynomiteClusterStatus) -> bool {
     let level = condition(&status.conditions, ConditionType::DatacentersLevel);
     let copies = || status.all_nodes().any(|it| is_planned_copy(&it.message));
@@ -187,7 +188,7 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
     }
     let change = |of| (is(old, of), is(new, of), words(of));
     match change(ConditionType::RemotesKnown) {
-        // Linked rings have Events of their own.
+        // Skip these Events for linked datacenters, which get their own Events below.
         _ if condition(&new.conditions, ConditionType::DatacentersLevel).is_some() => {}
         (None | Some(true), Some(false), words) => tell(EventReason::RemoteUnanswered, words),
         (Some(false), Some(true), words) => tell(EventReason::RemoteAnswers, words),
@@ -222,7 +223,8 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
     if let Some(message) = ended_window(old, new) {
         tell(EventReason::RestoreWindowEnded, message);
     }
-    // A ring that has never served cannot lose availability, and a hibernation is no outage.
+    // Report lost availability only for a ring that has served, and that is not stopped on purpose
+    // (hibernated).
     if new.served_since.is_some() && !new.hibernates() && has_been(old, ConditionType::Available) {
         // `Unknown` raises no Event, but a change from `Unknown` to `False` does.
         let is_out = |status: &DynomiteClusterStatus| {
@@ -277,12 +279,13 @@ fn unsafe_settings(
     open.into_iter().chain(risk)
 }
 
-/// The message if the open window for point-in-time restores has stopped growing.
+/// The Event message if the period to which a point-in-time restore is possible (the *window*) has
+/// stopped growing.
 fn ended_window(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Option<String> {
     condition(&new.conditions, ConditionType::LogArchived)?;
     let was = old.backup.as_ref()?.windows.iter().find(|it| it.open)?;
-    // Retention moves the start of a window, so find the same window by its overlap with the old
-    // one.
+    // Find the same window by its overlap with the old one, because retention moves a window's
+    // start.
     let mut windows = new.backup.as_ref()?.windows.iter();
     let what = match windows.rfind(|it| it.from <= was.until && it.until >= was.from) {
         Some(is) if is.open => return None,
@@ -295,7 +298,8 @@ fn ended_window(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Opt
     ))
 }
 
-/// The Events of a ring with a home.
+/// The Events about linked datacenters: a new home, undelivered writes, and whether the datacenters
+/// are in sync.
 fn datacenters(
     old: &DynomiteClusterStatus,
     new: &DynomiteClusterStatus,
@@ -338,8 +342,8 @@ fn datacenters(
     events
 }
 
-/// Whether a condition has been true at least once since the ring began to serve. That is not so at
-/// first, because the nodes become ready one by one just afterwards.
+/// Whether a condition has been true at least once since the ring began to serve. At first it has
+/// not, because the nodes become ready one by one after that moment.
 fn has_been(status: &DynomiteClusterStatus, of: ConditionType) -> bool {
     let Some(since) = &status.served_since else {
         return false;
@@ -363,7 +367,7 @@ fn nodes<'a>(
         })
 }
 
-/// The warm-up that a node has finished since the last status.
+/// The Event for a warm-up that the node has finished since the last status.
 fn warm_up(was: &NodeStatus, is: &NodeStatus) -> Option<(EventReason, String)> {
     let last = is.last_warm_up.as_ref()?;
     // Compare whole seconds, because the API server drops fractions.
@@ -376,7 +380,7 @@ fn warm_up(was: &NodeStatus, is: &NodeStatus) -> Option<(EventReason, String)> {
     (second(was) != second(is)).then(|| (reason, format!("node {} {}", is.name, last.message)))
 }
 
-/// The automatic repairs that a node has made since the last status.
+/// The Events for the automatic fixes that a node has applied to itself since the last status.
 fn remedies<'a>(
     was: &'a NodeStatus,
     is: &'a NodeStatus,
@@ -391,8 +395,8 @@ fn remedies<'a>(
     })
 }
 
-/// The findings of a node that began or ended. `NodeFailed` is left out, because it has
-/// its own Event.
+/// The Events for a node's problems (findings) that began or ended. `NodeFailed` is left out,
+/// because it has its own Event.
 fn findings(was: &NodeStatus, is: &NodeStatus) -> Vec<(EventReason, String)> {
     let name = &is.name;
     let lacks = |node: &NodeStatus, reason: &str| {
@@ -760,7 +764,7 @@ mod tests {
         again.racks[0].nodes[0].remedies.push(remedy(61));
         assert_eq!(reasons(&new, &again), [EventReason::NodeRemedy]);
         assert!(reasons(&again, &again).is_empty());
-        // A replacement pod has made no repairs yet.
+        // A replacement pod reports no automatic fixes yet, and that causes no Event.
         assert!(reasons(&again, &old).is_empty());
     }
 
@@ -772,7 +776,8 @@ mod tests {
         assert!(reasons(&old, &new).is_empty());
         new.served_since = Some(Time(Timestamp::UNIX_EPOCH));
         assert!(reasons(&old, &new).is_empty());
-        // The nodes become ready one by one after the ring has begun to serve.
+        // No Event is due just after the ring has begun to serve, because its nodes still become
+        // ready one by one.
         old.served_since.clone_from(&new.served_since);
         old = with(old, ConditionType::Available, false);
         let opened = Timestamp::UNIX_EPOCH + SignedDuration::from_hours(1);

@@ -36,8 +36,8 @@ pub enum PublishError {
     Json(#[from] serde_json::Error),
 }
 
-/// The least time between minor status updates. While a ring starts, every reconcile
-/// changes something, and each write costs the API server and the reconcile.
+/// The shortest time between status writes that are not urgent. While a ring starts, every
+/// reconcile changes something, and each write loads the API server and slows the reconcile.
 const MINOR_STATUS_UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Writes `status` if it differs from the resource's; returns whether it wrote.
@@ -73,7 +73,7 @@ pub async fn publish(
         Ok(written) => {
             ctx.watches.clusters.absorb(written);
         }
-        // The resource was deleted or replaced.
+        // This is no error, because the resource was deleted or replaced.
         Err(error) if is_not_found(&error) || is_conflict(&error) => return Ok(false),
         Err(error) => {
             if is_final(&error) {
@@ -103,8 +103,9 @@ fn refusal(error: &kube::Error) -> StatusEvent {
 /// Sets `status` as the entire status of the object in `metadata`, which was observed at resource
 /// version `version`.
 ///
-/// An apply cannot remove a field that another manager owns, as after `kubectl edit`. Such a field
-/// stays, or makes every apply invalid. The status is then replaced as a whole.
+/// Server-side apply cannot remove a field that another manager owns, as after `kubectl edit`. Such
+/// a field stays, or makes every apply invalid. In both cases this function replaces the whole
+/// status with a JSON patch.
 pub(crate) async fn set_status<K: Namespaced + Serialize>(
     api: &Api<K>,
     metadata: Value,

@@ -1,5 +1,5 @@
-//! The cache of a watch, indexed by cluster. It is never older than the operator's own
-//! writes.
+//! Caches the objects of a watch, indexed by cluster. The cache is never older than the operator's
+//! own writes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -46,7 +46,7 @@ pub struct Index<K> {
 struct Inner {
     objects: BTreeMap<Arc<ObjectKey>, CachedObject>,
     by_cluster: HashMap<Arc<ClusterKey>, BTreeSet<Arc<ObjectKey>>>,
-    /// Keys seen since the list of a scope began.
+    /// For each watch that is listing its objects, the objects that it has listed so far.
     listing: HashMap<Scope, HashSet<ObjectKey>>,
     /// Objects that exist but cannot be decoded.
     unread: BTreeMap<ObjectKey, Undecodable>,
@@ -171,8 +171,8 @@ impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
         }
     }
 
-    /// Applies an event of an undecodable object. The last decoded version stays in the
-    /// cache, because the object still exists.
+    /// Applies a watch event for an object that cannot be decoded. The last decoded version stays
+    /// in the cache, because the object still exists.
     pub fn handle_unread(&self, scope: &Scope, event: Event<Box<Undecodable>>) -> Vec<Change<K>> {
         let mut inner = self.write();
         match event {
@@ -181,7 +181,8 @@ impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
                 if let Some(seen) = inner.listing.get_mut(scope) {
                     seen.insert(key.clone());
                 }
-                // A different UID means that the cached object was deleted.
+                // Remove the cached object if its UID differs, because it was then deleted and
+                // created again.
                 let held = inner.objects.get(&key);
                 let other = held.is_some_and(|held| held.uid != object.metadata.uid);
                 let gone = other.then(|| inner.remove(&key, None)).flatten();
@@ -211,7 +212,7 @@ impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
     /// Stores the result of a write, so that the next reconcile sees at least this
     /// version.
     pub fn absorb(&self, mut object: K) {
-        // Managed fields are unused here, and large.
+        // Drop the managed fields, because they are large and the operator does not use them.
         object.meta_mut().managed_fields = None;
         let mut inner = self.write();
         let uid = object.meta().uid.as_ref();
@@ -243,8 +244,8 @@ impl<K: Resource<DynamicType = ()> + Clone> Index<K> {
         let text = match (self.pack)(&object) {
             Ok(text) => text,
             Err(error) => {
-                // A decoded object can always be encoded. Otherwise the cached version
-                // stays.
+                // This should not happen, because a decoded object can always be encoded. If it
+                // does, keep the previously cached version.
                 tracing::error!(kind = %K::kind(&()), name = key.1, %error, "cannot cache an object");
                 return Vec::new();
             }
@@ -479,7 +480,7 @@ mod tests {
         };
         index.handle(&None, Event::Apply(object("a", "x", "1", 1)));
         index.handle_unread(&None, Event::Apply(unread("1", 3)));
-        // The late response to a write that came before the undecodable version.
+        // A late response to an earlier write must not clear the undecodable version.
         index.absorb(object("a", "x", "1", 2));
         assert!(index.hides(&ring));
         index.handle(&None, Event::Init);

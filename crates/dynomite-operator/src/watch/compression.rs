@@ -10,9 +10,9 @@ use zstd::bulk::{Compressor, Decompressor};
 
 use crate::locks::lock;
 
-/// The fastest level of Zstandard; every level finds the repeated text.
+/// The fastest Zstandard level, which is enough because every level finds the repeated text.
 pub(crate) const LEVEL: i32 = 1;
-/// How many objects stay uncompressed and form the dictionary.
+/// The first this many objects stay uncompressed, and form the compression dictionary.
 const SAMPLES: usize = 6;
 /// The largest dictionary, in bytes.
 const DICTIONARY_MAX: usize = 32 << 10;
@@ -82,7 +82,7 @@ impl Packer {
         }
     }
 
-    /// Adds one of the first texts to the dictionary.
+    /// Adds the text of one of the first objects to the compression dictionary.
     fn learn(&mut self, text: &[u8]) {
         self.samples += 1;
         let room = DICTIONARY_MAX - self.text.len();

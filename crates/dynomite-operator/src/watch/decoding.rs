@@ -36,7 +36,8 @@ pub struct Undecodable {
 }
 
 impl Undecodable {
-    /// Whether the cluster's plan depends on this object, so that no reconcile runs.
+    /// Whether this undecodable object blocks the cluster's reconciles, because the cluster's plan
+    /// depends on it.
     pub(crate) fn freezes(&self, cluster: &ClusterKey) -> bool {
         !self.has_not_begun && self.cluster.as_ref() == Some(cluster)
     }
@@ -87,7 +88,7 @@ where
         let mut object = Value::deserialize(deserializer)?;
         let metadata = object.get_mut("metadata").and_then(Value::as_object_mut);
         if let Some(metadata) = metadata {
-            // Managed fields are unused here, and large.
+            // Drop the managed fields, because they are large and the operator does not use them.
             metadata.remove("managedFields");
         }
         let decoded = K::deserialize(&object);

@@ -1,5 +1,5 @@
-//! The watches: one for each kind, shared by all clusters. Each change enqueues the cluster that
-//! the object belongs to.
+//! Runs one watch for each kind of object, shared by all clusters. Each change enqueues the cluster
+//! that the object belongs to.
 
 pub mod cache;
 pub mod compression;
@@ -51,11 +51,13 @@ pub struct Watches {
     pub clusters: Index<DynomiteCluster>,
     pub stateful_sets: Index<StatefulSet>,
     pub services: Index<Service>,
-    /// Token records, and the `ConfigMap` that changes when a certificate's Secret is deleted.
+    /// Each ConfigMap that records the nodes' tokens, or that signals the deletion of a
+    /// certificate's Secret.
     pub config_maps: Index<ConfigMap>,
     pub budgets: Index<PodDisruptionBudget>,
     pub claims: Index<PersistentVolumeClaim>,
-    /// The pods of nodes, and scratch pods.
+    /// The pods of the rings' nodes, and the temporary (scratch) pods that verify backups or check
+    /// images.
     pub pods: Index<Pod>,
     pub backups: Index<DynomiteBackup>,
     pub restores: Index<DynomiteRestore>,
@@ -64,8 +66,8 @@ pub struct Watches {
     pub queue: Queue,
     /// The clusters that do not match their spec, according to their last status.
     in_need: Mutex<HashMap<ClusterKey, Priority>>,
-    /// The facts of the Kubernetes nodes. Cached, because every plan needs them and
-    /// heartbeats change the nodes constantly.
+    /// The zone, taints and host labels of each Kubernetes node. They are cached, because every
+    /// plan needs them and heartbeats change the Node objects constantly.
     hosts: Mutex<BTreeMap<String, KubernetesNode>>,
     /// The cached result of [`being_restored`].
     restored: Mutex<Restored>,
@@ -74,14 +76,14 @@ pub struct Watches {
     metrics: Arc<Metrics>,
 }
 
-/// The directories of backups that are being restored.
+/// A cache of the bucket directories of the backups that are being restored.
 #[derive(Default)]
 struct Restored {
     of: Option<(u64, u64)>,
     directories: BTreeSet<String>,
 }
 
-/// The progress of the initial lists of a scope.
+/// How far the watches of one namespace, or of all namespaces, are with their initial lists.
 #[derive(Clone, Copy, Debug, Default)]
 struct ListProgress {
     /// How many watches have not finished their initial list.
@@ -119,7 +121,8 @@ impl Watches {
         }
     }
 
-    /// The watches over the given scopes; they never end.
+    /// Returns the futures that run the watches, for each namespace in `scopes` (`None` for all).
+    /// They never complete.
     ///
     /// Volume claims and pods are selected by `app.kubernetes.io/name`, one of the selector labels
     /// that never change. The ring's other objects are selected by `app.kubernetes.io/managed-by`.
@@ -157,7 +160,7 @@ impl Watches {
     /// Waits until all permitted watches have finished their initial list.
     pub async fn synced(&self) {
         let mut scopes = self.scopes.subscribe();
-        // The sender lives as long as `self`.
+        // Ignore the result: the wait cannot fail, because the sender lives as long as `self`.
         let _ = scopes.wait_for(may_begin).await;
     }
 
@@ -165,7 +168,8 @@ impl Watches {
         may_begin(&self.scopes.borrow())
     }
 
-    /// Whether a namespace is completely listed. Nothing is planned from a partial list.
+    /// Whether the watches have finished their initial lists for this namespace. The operator never
+    /// plans from a partial list.
     pub fn has_listed(&self, namespace: &str) -> bool {
         let scopes = self.scopes.borrow();
         let own = scopes.get(&Some(namespace.to_owned()));
@@ -274,14 +278,14 @@ impl Watches {
         .boxed()
     }
 
-    /// The facts of the Kubernetes nodes. `None` unless all nodes can be read, because a
-    /// missing node would count as gone.
+    /// The zone, taints and host labels of each Kubernetes node. `None` unless all nodes can be
+    /// read, because the planner would take a missing node for gone.
     pub fn kubernetes_nodes(&self) -> Option<BTreeMap<String, KubernetesNode>> {
         let is_whole = self.nodes.as_ref()?.unread().is_empty();
         is_whole.then(|| lock(&self.hosts).clone())
     }
 
-    /// Records changes of Kubernetes nodes; returns whether a fact changed.
+    /// Records changes of Kubernetes nodes. Returns whether anything changed that the planner uses.
     fn note_hosts(&self, changes: &[Change<Node>]) -> bool {
         let mut hosts = lock(&self.hosts);
         let mut matters = false;
@@ -303,8 +307,8 @@ impl Watches {
         matters
     }
 
-    /// The directories of the backups that are being restored, into any ring. Cached,
-    /// because every ring with retention asks in every reconcile.
+    /// The bucket directories of the backups that are being restored into any ring. The result is
+    /// cached, because every ring with a backup retention policy needs it in every reconcile.
     pub fn being_restored(&self) -> Seen<BTreeSet<String>> {
         if let Some(why) = unreadable_restore(self) {
             return Seen::Unknown(why);
@@ -362,7 +366,7 @@ impl Watches {
             Event::Init | Event::InitDone => None,
         };
         let changes = index.handle_unread(scope, event);
-        // The cluster's reconciles may have been blocked by this undecodable object.
+        // Enqueue the cluster, because this undecodable object may have blocked its reconciles.
         self.wake(cluster);
         changes
     }
@@ -385,8 +389,8 @@ impl Watches {
         }
     }
 
-    /// Updates the list progress of a scope. Returns how many of its watches have not finished
-    /// their initial list.
+    /// Updates how far the watches of a namespace are with their initial lists. Returns how many of
+    /// them have not finished.
     fn progress(&self, scope: &Scope, note: impl FnOnce(&mut ListProgress)) -> usize {
         let mut pending = 0;
         self.scopes.send_modify(|scopes| {
@@ -471,7 +475,7 @@ impl Watches {
 }
 
 /// Whether reconciles may begin. A namespace that the operator may not list does not block the
-/// other namespaces, but at least one scope must be completely listed.
+/// other namespaces, but at least one namespace must be completely listed.
 fn may_begin(scopes: &BTreeMap<Scope, ListProgress>) -> bool {
     let awaited = |scope: &ListProgress| scope.pending > 0 && !scope.refused;
     let listed = |scope: &ListProgress| scope.pending == 0;

@@ -1,12 +1,13 @@
-//! A watch that can be restarted on request.
+//! Makes a watch restartable on request.
 //!
-//! After a partition, an open connection may deliver nothing for minutes, because TCP
-//! retransmissions back off.
+//! A restart helps after a network partition. An open connection may then deliver nothing for
+//! minutes, because TCP retransmissions back off.
 
 use futures::{Stream, StreamExt as _, stream};
 use tokio::sync::Notify;
 
-/// The items of a stream, which is replaced whenever `signal` notifies its waiters.
+/// Yields the items of the stream that `begin` creates. Whenever `signal` notifies its waiters, the
+/// stream is replaced by a new one.
 pub(super) fn restarted<S: Stream>(
     signal: &Notify,
     begin: impl Fn() -> S,

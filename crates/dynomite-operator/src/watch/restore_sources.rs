@@ -1,5 +1,5 @@
-//! The backups that retention must not delete, because unfinished restores or point-in-time replays
-//! read them.
+//! Finds the backups that the retention policy must not delete, because unfinished restores or
+//! point-in-time replays read them.
 
 use std::collections::BTreeSet;
 
@@ -21,8 +21,8 @@ pub fn being_restored(watches: &Watches) -> BTreeSet<String> {
     let chosen = open
         .iter()
         .filter_map(|restore| Some(restore.status.as_ref()?.directory.clone()));
-    // A waiting restore has no directory in its status yet, but its spec may name a
-    // backup.
+    // Also protect the backups that a restore's spec refers to, because a waiting restore has no
+    // directory in its status yet.
     let backups = watches.backups.all();
     let named = backups.iter().filter_map(|backup| {
         let directory = &backup.status.as_ref()?.directory;
@@ -37,8 +37,8 @@ pub fn being_restored(watches: &Watches) -> BTreeSet<String> {
     read.filter(|directory| !directory.is_empty()).collect()
 }
 
-/// An error message if a restore has begun and cannot be decoded. Its nodes may then be reading any
-/// backup.
+/// An error message if a restore has begun but its resource cannot be decoded. The nodes may then
+/// be reading any backup.
 pub(crate) fn unreadable_restore(watches: &Watches) -> Option<String> {
     let restore = watches
         .restores

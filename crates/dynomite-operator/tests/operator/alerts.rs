@@ -1,4 +1,4 @@
-//! The chart's alerts, their tests and their runbooks.
+//! Checks the Helm chart's Prometheus alerts, their unit tests and their runbooks.
 
 use std::process::Command;
 

@@ -1,5 +1,5 @@
-//! Secrets with certificates: their deletion is noticed without permission to list them, and a
-//! repair replaces only what is broken.
+//! Tests that the operator notices a deleted certificate Secret without permission to list Secrets,
+//! and that it replaces only what is broken.
 
 use dynomite_operator::authority::new_ca;
 use jiff::{SignedDuration, Timestamp};
@@ -12,8 +12,8 @@ fn guard(server: &Server) -> Value {
     server.objects()[&key].clone()
 }
 
-/// Deletes a Secret, and removes it from the owners of the `ConfigMap`, as the garbage collector
-/// would.
+/// Deletes a Secret. As the garbage collector would, also removes it from the owners of the
+/// `ConfigMap` that signals such deletions to the operator.
 fn delete(server: &Server, name: &str) {
     let key = ("secrets".into(), "db".into(), name.into());
     let uid = server.objects()[&key]["metadata"]["uid"].clone();
@@ -84,7 +84,7 @@ async fn a_secret_for_backups_that_does_not_exist_is_told_at_once() {
     sleep(Duration::from_mins(1)).await;
     settle(&server, &ctx).await;
     assert_eq!(healthy().reason, "NoBackupYet");
-    // An existing Secret is not read again.
+    // Once the Secret exists, the operator must not keep reading it.
     server.fail(Some(Box::new(|call| {
         assert_ne!(call.plural, "secrets");
         None
@@ -108,13 +108,13 @@ fn set_data(server: &Server, name: &str, data: &Value) {
     server.put("secrets", edited);
 }
 
-/// The entries of [`SECRETS`] after a new operator has done its work.
+/// Starts a new operator, lets it finish its work, and returns the entries of [`SECRETS`].
 async fn after_restart(server: &Server) -> [Value; 3] {
     settle(server, &operator(server, Leadership::unlimited())).await;
     SECRETS.map(|name| secret(server, name)["data"].take())
 }
 
-/// The entries of a CA's Secret that was made some days ago.
+/// The entries of a CA's Secret that was created `days` days ago.
 fn ca_of_age(days: i64) -> Value {
     let then = Timestamp::now() - SignedDuration::from_hours(24 * days);
     json!(new_ca("ring", None, then).expect("a CA"))

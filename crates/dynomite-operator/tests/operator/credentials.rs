@@ -1,4 +1,4 @@
-//! The generated password and CA live as long as the volumes.
+//! Tests that the generated password and CA are kept for as long as the ring's volumes exist.
 
 use super::*;
 
@@ -53,8 +53,8 @@ fn credentials(server: &Server) -> [String; 2] {
     ["password", "ca.crt"].map(|entry| secret["data"][entry].as_str().expect(entry).to_owned())
 }
 
-/// A ring with a volume claim. The claim is created last, so the ring is at first the Secrets' only
-/// owner, as after an upgrade.
+/// A ring with a volume claim. The claim is created last, so at first only the ring owns the
+/// Secrets, as after an operator upgrade.
 async fn ring_with_volume() -> (Server, Operator) {
     let server = server_with(closed_ring());
     let ctx = operator(&server, Leadership::unlimited());
@@ -64,7 +64,7 @@ async fn ring_with_volume() -> (Server, Operator) {
     (server, ctx)
 }
 
-/// Creates the ring. The operator sees it before Kubernetes has collected the latest garbage.
+/// Creates the ring again. The operator sees it before Kubernetes' garbage collector has run.
 async fn apply_again(server: &Server, ctx: &Operator) {
     server.put("dynomiteclusters", closed_ring());
     settle(server, ctx).await;

@@ -1,5 +1,5 @@
-//! Backups and restores: writes apply only to the observed version, and created
-//! resources belong to this cluster.
+//! Tests that the operator writes only to the observed version of a backup or restore, and never
+//! takes over one that belongs to another cluster.
 
 use dynomite_api::crd::{DynomiteBackup, DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use dynomite_operator::apply_error::ApplyError;
@@ -50,7 +50,8 @@ async fn a_status_that_was_decided_from_an_older_one_is_not_written() {
     write(late.clone(), RestorePhase::Leveling)
         .await
         .expect("it is written");
-    // An operator that was deposed meanwhile writes from a stale read.
+    // A write that is based on a stale read must be refused, such as one from an operator that has
+    // lost its leadership.
     let refused = write(late, RestorePhase::Loading).await;
     assert!(matches!(refused, Err(ApplyError::Outdated)), "{refused:?}");
     let status = &held(&server, "dynomiterestores")["status"];
@@ -60,8 +61,9 @@ async fn a_status_that_was_decided_from_an_older_one_is_not_written() {
         .expect("it has looked again");
 }
 
-/// The finalizer and the annotation change in one write. So a copy that a backup tool saves either
-/// has both, or is from before the restore began.
+/// Tests that a restore's finalizer and its annotation change in one write. So a copy of the
+/// resource that a Kubernetes backup tool saves either has both, or is from before the restore
+/// began.
 #[tokio::test(start_paused = true)]
 async fn a_restore_is_marked_in_the_write_that_holds_it_and_in_the_one_that_lets_it_go() {
     let server = Server::default();
@@ -163,8 +165,8 @@ async fn a_mark_is_written_beside_others_and_on_no_successor() {
     assert!(matches!(refused, Err(ApplyError::Outdated)), "{refused:?}");
 }
 
-/// Backups and restores may be deleted after the operator is uninstalled, and then nothing would
-/// remove their finalizers.
+/// Tests that the backups and restores of a deleted cluster lose their finalizers. They may be
+/// deleted after the operator is uninstalled, and then nothing would remove those finalizers.
 #[tokio::test(start_paused = true)]
 async fn dependents_of_a_deleted_cluster_lose_their_finalizers() {
     let server = Server::default();
@@ -250,7 +252,8 @@ async fn dependents_without_a_cluster_fail_unless_it_may_still_come() {
     }
 }
 
-/// A node gets credentials only when it lacks their id.
+/// Tests that backup stores which share a Secret get different credential IDs. A node is sent
+/// credentials only if it does not report their ID.
 #[tokio::test(start_paused = true)]
 async fn stores_that_share_a_secret_have_different_ids() {
     let store = |name| json!({"name": name, "s3": {"bucket": name}, "credentialsSecret": "keys"});

@@ -1,4 +1,4 @@
-//! Events report actions that succeeded, never refused ones.
+//! Tests that Events report only actions that succeeded, never refused ones.
 
 use dynomite_operator::actions::apply;
 use dynomite_operator::memory::Memory;
@@ -50,7 +50,8 @@ async fn an_event_tells_only_of_what_was_done() {
     let actions = [
         planned(StepName::WarmUp, record),
         event(StepName::WarmUp, "RingServes"),
-        // This Event belongs to another step, so the refusal does not affect it.
+        // This Event belongs to another step of the planner, so the refused write must not suppress
+        // it.
         event(StepName::Answer, "BackupRequested"),
     ];
     server.fail(Some(Box::new(|call| {

@@ -41,7 +41,7 @@ use server::{Key, Server};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-/// More rounds than any of the tests needs to settle.
+/// More reconciles than any test needs until nothing changes any more.
 const ROUNDS_MAX: usize = 60;
 
 fn cluster() -> Value {
@@ -128,7 +128,7 @@ async fn look_at(ctx: &Operator, name: &str) -> Result<(), ReconcileError> {
 /// Reconciles until nothing changes; returns the number of reconciles.
 async fn settle(server: &Server, ctx: &Operator) -> usize {
     for round in 1..=ROUNDS_MAX {
-        // Minor status updates are rate-limited.
+        // Wait before each reconcile, because minor status updates are rate-limited.
         sleep(Duration::from_millis(1500)).await;
         let before = server.writes();
         let result = look(server, ctx).await;
@@ -203,7 +203,8 @@ async fn a_crash_after_any_write_ends_in_the_same_place() {
             if server.writes() == last {
                 break;
             }
-            // This test does not care whether the operator notices.
+            // Ignore the result, because it does not matter whether this operator notices its
+            // failing calls.
             let _ = look(&server, &doomed).await;
         }
         assert_eq!(server.writes(), last);
@@ -219,7 +220,7 @@ async fn errors_of_every_kind_delay_and_change_nothing() {
     settle(&reference, &operator(&reference, Leadership::unlimited())).await;
     for seed in 0..8_u64 {
         let server = server_with(cluster());
-        // A small generator with a seed, so that a failure can be repeated.
+        // Use a small seeded random number generator, so that a failure can be reproduced.
         let mut random = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
         server.fail(Some(Box::new(move |_| {
             random ^= random << 13;
@@ -238,14 +239,16 @@ async fn errors_of_every_kind_delay_and_change_nothing() {
             let _ = look(&server, &ctx).await;
         }
         server.fail(None);
-        // A Secret that could not be read is read again only after a retry delay.
+        // Wait for the retry delay, after which the operator rereads a Secret that it could not
+        // read.
         sleep(Duration::from_secs(2)).await;
         settle(&server, &ctx).await;
         assert_eq!(shape(&server), shape(&reference), "seed {seed}");
     }
 }
 
-/// A bug affects only one cluster. The test makes one call panic.
+/// Tests that a panic in one cluster's reconcile is reported in that cluster's status, and delays
+/// no other cluster.
 #[tokio::test(start_paused = true)]
 async fn a_panic_over_one_cluster_is_told_there_and_keeps_no_other_waiting() {
     let server = server_with(cluster());
@@ -397,7 +400,8 @@ fn stalled(server: &Server, name: &str) -> Option<(String, String)> {
     (stalled.status == "True").then(|| (stalled.reason.clone(), stalled.message.clone()))
 }
 
-/// Each pair wants one Service, or a Service and a StatefulSet, of the same name.
+/// Tests that of two rings which need the same object name, one gets the name and the other reports
+/// the conflict. Each pair collides on a Service, or on a Service and a StatefulSet.
 #[tokio::test(start_paused = true)]
 async fn of_two_rings_that_want_one_name_one_gets_it_and_the_other_says_so() {
     for (first, second, contested) in [
@@ -468,8 +472,8 @@ async fn of_two_rings_that_want_one_name_one_gets_it_and_the_other_says_so() {
     }
 }
 
-/// A foreign Secret is protected like any other foreign object, and the status does not flap while
-/// it exists.
+/// Tests that the operator never overwrites somebody else's Secret, and that the status does not
+/// flap while that Secret exists.
 #[tokio::test(start_paused = true)]
 async fn a_secret_of_somebody_else_is_not_written_over() {
     let server = server_with(cluster());
@@ -496,8 +500,8 @@ async fn a_secret_of_somebody_else_is_not_written_over() {
 
 #[tokio::test(start_paused = true)]
 async fn a_deposed_leader_writes_nothing() {
-    // The lease is lost after this many writes. Writes in flight may still arrive: one
-    // Secret, or eight objects.
+    // In each case, the leader lease is lost after `written` writes. `under_way` writes may be in
+    // flight and still arrive: one Secret, or eight other objects.
     for (written, under_way) in [(0, 1), (1, 1), (2, 8)] {
         let server = server_with(cluster());
         let leadership = Leadership::unlimited();
@@ -523,7 +527,7 @@ async fn a_deposed_leader_writes_nothing() {
     }
 }
 
-/// Two operators: the second leads only when the first may no longer write.
+/// Tests that a second operator leads only once the first may no longer write.
 #[tokio::test(start_paused = true)]
 async fn two_operators_never_lead_at_once() {
     let server = Server::default();
@@ -663,7 +667,8 @@ async fn a_resource_that_cannot_be_carried_out_can_be_deleted() {
     }
 }
 
-/// A StatefulSet that cannot create its pods says why in Events only.
+/// Tests that an exhausted quota is shown in the ring's status. A StatefulSet that cannot create
+/// its pods says why only in its Events.
 #[tokio::test(start_paused = true)]
 async fn a_quota_that_is_exhausted_reaches_the_status_and_stays_there() {
     let server = server_with(cluster());

@@ -1,5 +1,5 @@
-//! Checks the chart and the plain manifests against the permissions and settings that the
-//! operator's code declares.
+//! Checks the Helm chart and the plain Kubernetes manifests against the permissions and settings
+//! that the operator's code declares.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -30,7 +30,7 @@ fn object<T: DeserializeOwned>(kind: &str, name: &str) -> T {
     serde_yaml::from_value(found).expect("the kind's fields")
 }
 
-/// Individual permissions: group, resource, verb.
+/// A set of RBAC permissions, each as API group, resource and verb.
 type Rights = BTreeSet<(String, String, String)>;
 
 fn granted(rules: Option<Vec<PolicyRule>>) -> Rights {
@@ -138,7 +138,8 @@ fn the_charts_page_names_every_value_and_no_other() {
     assert_eq!(named, wanted);
 }
 
-/// A webhook that is down would block all writes to the resources.
+/// Tests that no admission webhook is installed, because a webhook that is down would block all
+/// writes to the resources.
 #[test]
 fn resources_are_validated_without_a_webhook() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..");

@@ -1,4 +1,4 @@
-//! Many rings at once: the API calls, CPU time and memory of a starting operator.
+//! Tests the API calls, CPU time and memory that an operator needs when it starts with many rings.
 
 use std::time::Duration;
 
@@ -12,11 +12,13 @@ use super::{ROUNDS_MAX, look_at, named, operator, show};
 /// The number of rings. With `DYNOMITE_TEST_LONG`, it is as many as one operator is designed for.
 const RINGS: usize = 60;
 const RINGS_LONG: usize = 1000;
-/// The API calls for one ring at the start: its five Secrets, and whether it has a network policy.
+/// How many API calls a starting operator makes for one ring. It reads five Secrets and the network
+/// policy.
 const CALLS: usize = 6;
-/// CPU time for the first reconcile of one ring, in an unoptimised build.
+/// The most CPU time that the first reconcile of one ring may take, in an unoptimised build.
 const MAX_RECONCILE_CPU_DURATION: Duration = Duration::from_millis(100);
-/// Memory for one ring, and for what other tests of this process do meanwhile, bytes.
+/// The memory allowed for each ring, in bytes. `OTHERS` allows for the other tests that run in this
+/// process meanwhile.
 const HELD: usize = 256 << 10;
 const OTHERS: usize = 64 << 20;
 

@@ -1,4 +1,5 @@
-//! The node client against real TLS: trusted peers, broken connections, timeouts.
+//! Tests the operator's client for sidecars over real TLS: whom it trusts, broken connections, and
+//! timeouts.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -31,7 +32,7 @@ use tokio_rustls::TlsAcceptor;
 
 const HOST: &str = "ring-a-0.ring-nodes.db.svc.cluster.local";
 
-/// The two Secrets of a cluster.
+/// The CA's Secret and the nodes' Secret of one cluster.
 struct Secrets {
     ca: Secret,
     node: Secret,
@@ -52,7 +53,7 @@ fn secret(data: BTreeMap<String, ByteString>) -> Secret {
     }
 }
 
-/// How a node of the test behaves.
+/// How a mock node responds to requests.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Manner {
     Answer,
@@ -235,7 +236,8 @@ async fn a_connection_is_reused_and_reopened_when_closed() {
 #[tokio::test]
 async fn only_a_node_of_this_cluster_is_believed() {
     let (ours, others) = (secrets(), secrets());
-    // Another cluster's node, and somebody who stole the operator's own certificate.
+    // The client must reject another cluster's node, and a server that presents the operator's own
+    // stolen certificate.
     for shown in [&others.node, &ours.ca] {
         let impostor = node(shown, &ours.ca, Manner::Answer).await;
         let result = client(&ours.ca, &impostor).report(&target("pod-1")).await;

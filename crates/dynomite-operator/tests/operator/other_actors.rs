@@ -1,4 +1,5 @@
-//! Other actors: admission policies, manual edits, quotas and disruption budgets.
+//! Tests how the operator copes with admission policies, manual edits, quotas and
+//! a pod's PodDisruptionBudget.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use tokio::time::sleep;
 use super::server::Server;
 use super::{cluster, look, operator, server_with, settle, show, status};
 
-/// The messages of the Events with a reason.
+/// The messages of all Events that have this reason.
 pub(super) fn events(server: &Server, reason: &str) -> Vec<String> {
     let objects = server.objects();
     let events = objects.iter().filter(|(key, _)| key.0 == "events");
@@ -179,7 +180,7 @@ async fn a_disruption_budget_is_asked_and_remembered() {
     );
     server.refuse(Box::new(|_, _, _| None));
     for (of, gone) in [("another", false), (uid.as_str(), true)] {
-        // The remaining objects show whether the eviction was refused.
+        // Ignore the result, because the remaining objects show whether the eviction was refused.
         let _ = pods::evict(&ctx, &mut memory, "db", ("ring-dc1-a-0", of), None).await;
         let key = ("pods".into(), "db".into(), "ring-dc1-a-0".into());
         assert_eq!(!server.objects().contains_key(&key), gone, "{of}");
@@ -187,7 +188,8 @@ async fn a_disruption_budget_is_asked_and_remembered() {
     assert!(replies(&mut memory, &ctx).evictions.is_empty());
 }
 
-/// An operator that was upgraded without its Role falls back to deleting pods.
+/// Tests that the operator deletes pods if it may not evict them, as after an upgrade that left its
+/// Role unchanged.
 #[tokio::test(start_paused = true)]
 async fn without_the_right_to_evict_pods_are_deleted() {
     let server = server_with(cluster());
@@ -204,8 +206,9 @@ async fn without_the_right_to_evict_pods_are_deleted() {
     assert!(!server.objects().contains_key(&key));
 }
 
-/// This server keeps every field that an apply leaves out, as a real server does for the fields of
-/// another manager.
+/// Tests that the operator removes a status field that somebody else has set. The mock API server
+/// keeps every field that an apply leaves out, as a real server does for the fields of another
+/// manager.
 #[tokio::test(start_paused = true)]
 async fn a_status_field_of_another_manager_is_taken_back() {
     for is_invalid in [false, true] {

@@ -1,4 +1,5 @@
-//! An in-memory API server. It implements enough for a reconcile, and lets tests inject faults.
+//! Simulates a Kubernetes API server in memory. It implements enough for a reconcile, and lets
+//! tests inject faults.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,13 +25,14 @@ pub struct Call {
     pub writes_before: usize,
 }
 
-/// Refuses a write with an HTTP status and a message, by kind, subresource and body.
+/// Decides from the kind, the subresource and the body whether to refuse a write. Returns the HTTP
+/// status and the message of the refusal.
 pub type Refusal = Box<dyn FnMut(&str, &str, &Value) -> Option<(u16, String)> + Send>;
 
 /// Mutates every written object of a kind, as an admission policy does.
 pub type Policy = Box<dyn FnMut(&str, &mut Value) + Send>;
 
-/// `(plural, namespace, name)`.
+/// The key of a stored object: `(plural, namespace, name)`.
 pub type Key = (String, String, String);
 
 #[derive(Default)]
@@ -77,7 +79,7 @@ impl Server {
         self.lock().fault = fault;
     }
 
-    /// From now on these writes are refused.
+    /// Makes the server refuse the later writes that `refusal` selects.
     pub fn refuse(&self, refusal: Refusal) {
         self.lock().refusal = Some(refusal);
     }
@@ -149,7 +151,8 @@ impl Server {
         }
         let answer = match fault {
             Some(status) => Err((status, "Injected")),
-            // Watches are not supported: a watcher sees only lists.
+            // Refuse watches, because this server does not support them. A watcher then sees only
+            // lists.
             None if query.contains("watch=true") => {
                 Err((StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable"))
             }

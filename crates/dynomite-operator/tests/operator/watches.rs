@@ -1,4 +1,4 @@
-//! An operator with real watches, when some objects cannot be decoded or may not be listed.
+//! Tests an operator with real watches when some objects cannot be decoded, or may not be listed.
 
 use dynomite_operator::runtime::main_loop::reconcile_all;
 use dynomite_operator::watch::cache::Scope;
@@ -6,7 +6,8 @@ use futures::future::join_all;
 
 use super::*;
 
-/// Longer than an operator needs to create a ring, and longer than the backoff of its watches.
+/// How long a test waits for the operator. It is longer than the creation of a ring, and longer
+/// than the backoff of the watches.
 const SETTLE_DELAY: Duration = Duration::from_mins(2);
 
 /// Runs a freshly started operator for these namespaces during a test.
@@ -77,8 +78,9 @@ async fn an_object_that_cannot_be_read_stops_no_other_ring_and_loses_nothing() {
     assert_eq!(counts, [one("DynomiteCluster"), one("DynomiteRestore")]);
 }
 
-/// If the operator ignored the restore, it would treat the ring as not being restored, and let half
-/// of the nodes serve the new data and half the old.
+/// Tests that the operator leaves a ring alone while its running restore cannot be decoded. If the
+/// operator ignored that restore, it could let half of the nodes serve the new data and half the
+/// old.
 #[tokio::test(start_paused = true)]
 async fn a_ring_with_an_unreadable_running_restore_stays_unchanged() {
     let server = server_with(cluster());
@@ -91,7 +93,8 @@ async fn a_ring_with_an_unreadable_running_restore_stays_unchanged() {
     assert_eq!(named_like(&server, "db", "ring"), before);
 }
 
-/// Deleting a namespace also deletes the operator's Role in it.
+/// Tests that a namespace which the operator may not read does not block other namespaces. That
+/// happens when a namespace is deleted together with the operator's Role in it.
 #[tokio::test(start_paused = true)]
 async fn a_namespace_that_may_not_be_read_keeps_no_other_waiting() {
     let server = server_with(cluster());
@@ -99,7 +102,8 @@ async fn a_namespace_that_may_not_be_read_keeps_no_other_waiting() {
     elsewhere["metadata"]["namespace"] = json!("forbidden");
     server.put("dynomiteclusters", elsewhere);
     let before = named_like(&server, "forbidden", "");
-    // All kinds but one can be listed, so a plan would be wrong.
+    // Forbid only the list of pods. The operator must still not act in that namespace, because a
+    // plan without the pods would be wrong.
     server.fail(Some(Box::new(|call| {
         let refused = call.namespace == "forbidden" && call.plural == "pods";
         refused.then_some(StatusCode::FORBIDDEN)

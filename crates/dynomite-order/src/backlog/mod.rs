@@ -1,9 +1,10 @@
-//! The *backlog*: the latest committed entries on the volume, in segment files of which the oldest
-//! is deleted first.
+//! Keeps the *backlog*: the latest committed log entries on the volume, from which lagging replicas
+//! catch up. It is split into *segment* files, and the oldest file is deleted first.
 //!
-//! The backlog is never synced, and may have gaps. After a gap, a lagging replica needs a full copy
-//! of a store, and the archive needs a new backup. Each record identifies the entry that precedes
-//! it, so a reader gets only records that continue from its own last entry.
+//! The backlog is never synced to disk, and may have gaps. After a gap, a lagging replica needs a
+//! full copy of a store, and the archive for point-in-time restores needs a new backup. Each record
+//! in a file identifies the entry that precedes it, so a reader gets only records that continue
+//! from its own last entry.
 
 mod reader;
 
@@ -23,13 +24,15 @@ use crate::record;
 const SEGMENT_BYTES: u64 = 4 << 20;
 /// A full backlog has at least this many files, so that deleting a file keeps most entries.
 const SEGMENTS: u64 = 8;
-/// How many files a read tries. Several files may cover the same entries after a replica has
-/// restarted and resumed.
+/// How many backlog files a read tries. Several files may cover the same entries after a replica
+/// has restarted.
 const TRIES: usize = 4;
-/// The file for the entries that had not committed when the replica stopped. No reader gets them.
+/// The name of the file for the log entries that had not committed when the replica stopped. They
+/// are never served to a reader from that file.
 const UNCOMMITTED: &str = "uncommitted";
 
-/// The directory of a backlog. Its methods may block; the host logs their errors.
+/// Access to the directory with the backlog's files. The methods may block, and their
+/// implementation logs its own errors.
 pub trait Files {
     /// The name and the length of each file.
     fn list(&self) -> Vec<(String, u64)>;
@@ -43,7 +46,8 @@ pub trait Files {
     fn remove(&mut self, name: &str);
 }
 
-/// Work for [`Backlog::carry_out`]. The host must run the jobs in the order in which it gets them.
+/// A piece of file IO for [`Backlog::carry_out`]. The engine must run the jobs in the order in
+/// which it gets them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BacklogJob(Job);
 
@@ -55,12 +59,14 @@ pub(crate) enum Job {
     /// entries that follow them.
     Hold(Run),
     Read(Recipient, Cursor),
-    /// Finds the last record that has a tally, which is the running count of writes for reports.
+    /// Finds the last stored entries that carry a *tally*, the running count of writes that is used
+    /// in reports.
     Recall,
     Extension(Opaque<dyn FileJob>),
 }
 
-/// Work of the [extension](crate::extension) on its own files, which share the backlog's directory.
+/// File IO for the layer on top of the consensus (the [extension](crate::extension)). That layer
+/// keeps its own files in the backlog's directory.
 pub(crate) trait FileJob: Debug + Send + Sync {
     fn carry_out(&self, files: &mut dyn Files) -> Option<Arc<AnyValue>>;
 }
@@ -70,8 +76,8 @@ impl BacklogJob {
         Self(job)
     }
 
-    /// The memory that the job occupies. If the volume is too slow, the host may drop any job for
-    /// which this is above 0.
+    /// The memory that the job occupies, in bytes. If the volume is too slow, the engine may drop
+    /// any job for which this is above 0.
     pub fn bytes(&self) -> usize {
         match &self.0 {
             Job::Append(run) | Job::Hold(run) => run
@@ -104,7 +110,7 @@ pub(crate) enum Finding {
 struct Segment {
     serial: u64,
     history: u64,
-    /// The index of the entry that precedes the segment's first entry.
+    /// The index of the log entry that precedes this file's first entry.
     first: LogIndex,
     bytes: u64,
 }
@@ -119,7 +125,7 @@ impl Segment {
         }
     }
 
-    /// The segments in a directory listing, oldest first.
+    /// The backlog files in a directory listing, oldest first.
     fn all_in(listing: Vec<(String, u64)>) -> Vec<Self> {
         let mut segments: Vec<_> = listing.into_iter().filter_map(Self::parse).collect();
         segments.sort_unstable();
@@ -153,18 +159,19 @@ fn candidates<'a>(
     segments.into_iter().rev().take(TRIES)
 }
 
-/// The records of a file, up to the first that is torn or damaged.
+/// Decodes the records of a backlog file, each with consecutive log entries. Stops at the first
+/// record that is torn or damaged.
 pub(crate) fn runs_in(mut content: Bytes) -> impl Iterator<Item = Run> {
     std::iter::from_fn(move || record::unseal(&mut content))
 }
 
-/// The index of a backlog's files. The host keeps it separate from the replica, in a place that may
-/// block on disk IO.
+/// The index of the files that hold a replica's latest committed entries. The engine keeps it apart
+/// from the replica, in a place where it may block on disk IO.
 #[derive(Debug, Clone)]
 pub struct Backlog {
     segments: VecDeque<Segment>,
-    /// Where the last segment ends. A segment from before a restart may be torn, so nothing is
-    /// appended to it.
+    /// The last entry in the newest file. It is `None` after a restart, because a file from before
+    /// the restart may be torn, and nothing must be appended to it.
     end: Option<Cursor>,
     limit: u64,
     /// Whether the file of uncommitted entries exists.
@@ -210,8 +217,8 @@ impl Backlog {
         Some(BacklogPiece(finding))
     }
 
-    /// Deletes old files as the volume fills up. The host calls this every second in which there is
-    /// no job.
+    /// Deletes old backlog files as the volume fills up. The engine calls this every second in
+    /// which there is no other job.
     pub fn trim(&mut self, files: &mut impl Files) {
         self.make_room(0, files);
     }
@@ -230,9 +237,9 @@ impl Backlog {
         bytes <= room
     }
 
-    /// Appends the uncommitted entries that were saved at shutdown, if a committed entry follows
-    /// them: that proves that they have committed too. They are in the store's files but in no log,
-    /// so a replica that misses them would otherwise need a full copy.
+    /// Appends the entries that were saved as uncommitted at shutdown, if a committed entry follows
+    /// them. That entry proves that they have committed too. They are in the store's files but in
+    /// no log, so without this a replica that has missed them would need a full copy.
     fn release_held(&mut self, committed: Cursor, files: &mut impl Files) {
         if !std::mem::take(&mut self.holds) {
             return;

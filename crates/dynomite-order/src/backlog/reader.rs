@@ -1,4 +1,5 @@
-//! Reads a backlog for the archive, while another process appends and removes its files.
+//! Reads the backlog (a replica's latest committed entries on disk) in order to archive it. Another
+//! process appends to its files and removes them meanwhile.
 
 use bytes::Bytes;
 use dynomite_protocol::archive::{ArchivedEntry, Stamp};
@@ -7,7 +8,8 @@ use super::{Segment, TRIES, candidates, runs_in};
 use crate::log::{Cursor, Entry, Run};
 use crate::record;
 
-/// What a backlog has after a cursor.
+/// What the backlog files contain after a cursor, which is the last entry that the reader already
+/// has.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Continuation {
     /// The next entries, all from one file. The list is never empty.
@@ -16,12 +18,13 @@ pub enum Continuation {
     End,
     /// The backlog is empty or ends before the cursor, and may still reach the cursor later.
     Behind,
-    /// The backlog has moved past the cursor, but has no entry that follows it. Another replica's
-    /// backlog may have that entry.
+    /// The backlog has a gap: it has moved past the cursor, but lacks the entry that directly
+    /// follows it. Another replica's backlog may have that entry.
     Broken,
 }
 
-/// Reads the files of one directory listing. Create a new reader to see later files.
+/// Reads log entries from the backlog files in one directory listing. Create a new reader to see
+/// later files.
 #[derive(Debug)]
 pub struct BacklogReader<F> {
     segments: Vec<Segment>,
@@ -37,8 +40,8 @@ impl<E, F: Fn(&str) -> Result<Bytes, E>> BacklogReader<F> {
         Self { segments, read }
     }
 
-    /// The records of a segment. The newest file still grows, so it is cut at its listed length,
-    /// and all reads see the same end.
+    /// The records of one backlog file. The newest file still grows, so it is read only up to its
+    /// listed length. All reads then see the same end.
     fn runs(&self, segment: &Segment) -> Result<impl Iterator<Item = Run> + use<E, F>, E> {
         let mut content = (self.read)(&segment.name())?;
         if self.segments.last() == Some(segment) {
@@ -80,8 +83,8 @@ impl<E, F: Fn(&str) -> Result<Bytes, E>> BacklogReader<F> {
         Ok(None)
     }
 
-    /// The last entry with a timestamp for the archive. `None` if a gap, or effects without a
-    /// timestamp, follow that entry.
+    /// The last entry that has a timestamp for point-in-time restores. `None` if that entry is
+    /// followed by a gap, or by a write without a timestamp.
     pub fn newest_stamp(&self) -> Result<Option<(Cursor, Stamp)>, E> {
         let mut expected = None;
         for segment in self.segments.iter().rev().take(TRIES) {
@@ -103,8 +106,9 @@ impl<E, F: Fn(&str) -> Result<Bytes, E>> BacklogReader<F> {
     }
 }
 
-/// Whether a log that ends at `end` can still grow to `cursor`. Elected terms never decrease along
-/// a log, but an unelected term may appear anywhere.
+/// Whether a log that ends at `end` can still grow to `cursor`. The terms of elected leaders never
+/// decrease along a log. But the term of a leader that served without a majority may appear
+/// anywhere.
 fn may_lead_to(end: Cursor, cursor: Cursor) -> bool {
     end.history == cursor.history
         && end.entry.number < cursor.entry.number

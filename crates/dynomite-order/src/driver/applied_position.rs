@@ -9,12 +9,13 @@ use crate::interface::{Protection, Protections};
 use crate::log::{Log, Span};
 use crate::store::Marking;
 
-/// The parts of an applied position that do not change with each entry.
+/// The fields of the store's log position marker that do not change with each entry.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Label {
     pub data_id: u64,
     pub claim: Option<Claim>,
-    /// The term in which this replica leads, if the bound is [`Bound::Term`].
+    /// The term in which this replica leads. It is set only if the marker claims that the store's
+    /// files have all entries of that term ([`Bound::Term`]).
     pub led: Option<Term>,
     pub protections: Protections,
 }
@@ -22,7 +23,8 @@ pub(crate) struct Label {
 impl Label {
     fn text(self, log: &Log, entry: LogIndex) -> Bytes {
         let position = log.position_at(entry);
-        // A new leader's store may still execute the entries of earlier terms.
+        // Claim only a lower bound, because a new leader's store may still be executing entries of
+        // earlier terms.
         if self.led.is_some_and(|term| term != position.term) {
             return self.floor().text(log, entry);
         }
@@ -43,40 +45,41 @@ impl Label {
         }
     }
 
-    /// The position to store while the files have the entries up to `entry` and possibly further
-    /// writes. `None` if the position must be removed instead.
+    /// The marker text which says that the store's files have at least the entries up to `entry`,
+    /// and possibly further writes. `None` if the marker must be removed instead.
     fn floor_text(self, log: &Log, entry: LogIndex) -> Option<Bytes> {
         (self.claim.is_some() && self.protections.has(Protection::Floor))
             .then(|| self.floor().text(log, entry))
     }
 }
 
-/// The last applied position that was sent to the store.
+/// The last log position marker that was sent to the store.
 #[derive(Debug, Clone, Copy)]
 struct Sent {
     label: Label,
     entry: LogIndex,
     term: Term,
-    /// Present until the store is known to have saved this label: when it is idle, or has applied
-    /// an entry after this index.
+    /// Set until the store is known to have saved a marker with this `label`. That is known once
+    /// the store is idle, or has applied an entry after this index.
     awaited: Option<LogIndex>,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct PositionWriter {
     sent: Option<Sent>,
-    /// Whether the position must be written even if the next entries have no effects.
+    /// Whether the marker must be written even if the next entries change no data.
     is_due: bool,
 }
 
 impl PositionWriter {
-    /// Records that the store has no valid applied position.
+    /// Records that the store's data has no valid log position marker.
     pub(super) fn forget(&mut self) {
         self.sent = None;
     }
 
-    /// Records that the store was attached at the position found in its data. In a durable ring,
-    /// the position's [`Claim`] is then written again, which also syncs the files.
+    /// Records that the store continues from the log position marker that was found in its data. In
+    /// a durable ring, the marker's [`Claim`] about the files is then written again, which also
+    /// syncs the files.
     pub(super) fn note_found(&mut self, found: &AppliedPosition) {
         self.sent = Some(Sent {
             label: Label {
@@ -104,7 +107,7 @@ impl PositionWriter {
         self.sent.is_some_and(|it| it.entry == entry)
     }
 
-    /// Whether the store has saved an applied position with this label.
+    /// Whether the store has saved a log position marker that has the fields in `label`.
     pub(super) fn is_stored(&self, label: Label) -> bool {
         self.sent
             .is_some_and(|it| it.label == label && it.awaited.is_none())
@@ -114,13 +117,14 @@ impl PositionWriter {
         self.sent.map(|it| it.label) != wanted
     }
 
-    /// Whether a follower's store, which was sent the entries up to `fed`, needs an update of its
-    /// applied position.
+    /// Whether the log position marker in a follower's store needs an update. `fed` is the last
+    /// entry that was sent to that store.
     pub(super) fn is_owed(&self, wanted: Option<Label>, fed: LogIndex) -> bool {
         self.differs_from(wanted) || self.is_due && self.sent.is_some_and(|it| it.entry != fed)
     }
 
-    /// The update of the applied position to send together with the next entries.
+    /// Returns the update of the store's log position marker to send together with the next
+    /// entries.
     pub(super) fn advance(
         &mut self,
         wanted: Option<Label>,
@@ -132,7 +136,8 @@ impl PositionWriter {
             return self.remove();
         };
         let term = log.term_at(entry);
-        // A term's first entry has no effects, but it commits the entries of earlier terms.
+        // Update the marker for a term's first entry too. That entry changes no data, but it
+        // commits the entries of earlier terms.
         let begins_term = label.claim.is_some() && self.sent.is_some_and(|it| it.term != term);
         if !has_effects && !begins_term && !self.is_owed(wanted, entry) {
             return Marking::Keep;
@@ -145,8 +150,8 @@ impl PositionWriter {
         }
     }
 
-    /// The update of the applied position for effects after which only the entries up to `entry`
-    /// are certain to be in the store.
+    /// Lowers the store's log position marker to "at least `entry`", or removes the marker. Use it
+    /// when only the entries up to `entry` are certain to be in the store.
     pub(super) fn lower(&mut self, log: &Log, entry: LogIndex) -> Marking {
         let label = self.sent.map_or_default(|it| it.label);
         let Some(text) = label.floor_text(log, entry) else {

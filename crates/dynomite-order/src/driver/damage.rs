@@ -1,5 +1,5 @@
-//! Tracks which entries and keys are in doubt, from the moment that the store rejects an effect
-//! until the repair.
+//! Tracks which entries and keys are in doubt after a follower's store has rejected a replicated
+//! command. They stay in doubt until those keys are overwritten with correct values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,16 +13,16 @@ use crate::store::EffectFormat;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// The replica waits for a repair entry from the leader, and repeats its request after this
-    /// many ticks.
+    /// The replica waits for a *repair entry*: a log entry with the leader's values of the keys in
+    /// doubt. It repeats its request after this many ticks.
     Asking(u32),
-    /// The leader is gone. The store again executes the values with which that leader has repaired
-    /// an uncommitted suffix.
+    /// The leader is gone. It had earlier sent values that undo this store's uncommitted entries,
+    /// and the store executes those values again.
     Undoing,
-    /// The leader is gone, and the store reads its own values of the keys in doubt. The number
-    /// identifies that read.
+    /// The leader is gone, so the replica *salvages* the keys in doubt: its store reads its own
+    /// values of them. The number identifies that read.
     Salvaging(u64),
-    /// The store executes the repair entry, or the salvaged values.
+    /// The store writes the values from the leader's repair entry, or its own salvaged values.
     Repairing,
 }
 
@@ -35,7 +35,8 @@ pub(crate) struct Damage {
 }
 
 impl Damage {
-    /// `None` if the damaged keys are unknown.
+    /// Begins to track the entries in `span` as being in doubt. Returns `None` if the keys that
+    /// they write are unknown.
     pub(super) fn new(format: &dyn EffectFormat, log: &Log, span: Span) -> Option<Self> {
         Some(Self {
             span,
@@ -44,7 +45,8 @@ impl Damage {
         })
     }
 
-    /// The names of the commands in doubt. The rarest come first, because common commands work.
+    /// The names of the commands in the entries in doubt. The rarest come first, because a common
+    /// command is unlikely to be the one that the store rejected.
     pub(super) fn commands(format: &dyn EffectFormat, log: &Log, span: Span) -> Vec<String> {
         let mut counts = BTreeMap::<_, u64>::new();
         let units = log.within(span).flat_map(|it| format.units(&it.effects));
@@ -75,8 +77,8 @@ impl Damage {
         self.stage = stage;
     }
 
-    /// Whether to send the repair request now. The request is repeated, because a leader forgets it
-    /// when its term ends.
+    /// Whether to ask the leader now for its values of the keys in doubt. The request is repeated,
+    /// because a leader forgets it when its term ends.
     pub(super) fn take_due_request(&mut self) -> bool {
         let is_due = self.stage == Stage::Asking(0);
         if is_due {

@@ -38,28 +38,28 @@ pub(crate) struct Driver<S> {
     confirmed_on_receipt: u64,
 
     applied_position: PositionWriter,
-    /// For each coordinator, the last request id that was sent to the store and is not yet in the
-    /// log.
+    /// For each coordinator (an engine that submits clients' requests), the last request id that
+    /// was sent to the store and is not yet in the log.
     taken: BTreeMap<u64, u64>,
-    /// Requests for a cut (the start of a snapshot): those that wait for the store to be idle, and
-    /// those that wait for its reply.
+    /// Requests for a *cut*, the log position at which a snapshot for another node's warm-up is
+    /// taken. `waiting_cuts` wait for the store to be idle, and `asked_cuts` wait for its reply.
     waiting_cuts: Vec<CutId>,
     asked_cuts: Vec<CutId>,
-    /// Merged batches that the store is executing: `DC_ONE` writes from the other side of a
-    /// partition.
+    /// The batches of `DC_ONE` writes from the other side of a healed partition that the store is
+    /// replaying.
     repetitions: VecDeque<Repetition>,
-    /// How many of the first `repetitions` may be incomplete, because the store has refused an
-    /// effect.
+    /// How many of the first `repetitions` may be incomplete, because the store has refused one of
+    /// the replayed commands.
     doubted_repetitions: usize,
-    /// How many keys have lost a write in a merge, and how many lost writes are not yet recorded as
-    /// a loss.
+    /// Losses from replaying the other side's writes after a partition. `conflicts` counts the keys
+    /// that have lost a write. `unmerged_writes` counts the lost writes that are not yet reported.
     conflicts: u64,
     unmerged_writes: u64,
     /// Whether the store's data may differ from that of other stores with the same entries.
     deviates: bool,
     recovery: Recovery,
-    /// The keys of the writes that the store is executing, by coordinator and request id. Only for
-    /// writes whose effects may omit a key.
+    /// The keys of the writes that the store is executing, by sending engine and request id. Only
+    /// writes whose replicated commands may not mention every key are listed.
     request_keys: BTreeMap<(u64, u64), Vec<Bytes>>,
     /// The key hashes of the `DC_ONE` writes that the store is executing, in request order.
     named_keys: VecDeque<(RequestId, KeyHash)>,
@@ -107,8 +107,8 @@ impl<S: Store> Driver<S> {
         self.receipts.confirmed().unwrap_or(self.applied)
     }
 
-    /// Confirms the entries of `term` that cannot fail, before the store executes them. Call this
-    /// before each [`steer`](Self::steer).
+    /// Confirms to the leader the entries of `term` that cannot fail, even before the store has
+    /// executed them. Call this before each [`steer`](Self::steer).
     pub(crate) fn take_receipts(&mut self, now: Now, log: &Log, term: Option<Term>) {
         let Some(term) = term else {
             return self.interrupt_receipts(log.last());
@@ -163,7 +163,7 @@ impl<S: Store> Driver<S> {
         self.store.attach(applied);
     }
 
-    /// Records that the store was attached at the applied position found in its data.
+    /// Records that the store continues from the log position marker that was found in its data.
     pub(crate) fn note_position(&mut self, found: &AppliedPosition) {
         self.applied_position.note_found(found);
     }
@@ -172,8 +172,8 @@ impl<S: Store> Driver<S> {
         self.applied_position.forget();
     }
 
-    /// Lets the applied position advance over entries without effects. That happens only on this
-    /// call, so that reads cause few writes to the store.
+    /// Lets the store's log position marker advance over entries that change no data. That happens
+    /// only on this call, so that reads cause few writes to the store.
     pub(crate) fn refresh_position(&mut self) {
         self.applied_position.refresh();
     }
@@ -186,8 +186,8 @@ impl<S: Store> Driver<S> {
         self.applied_position.is_stored(label)
     }
 
-    /// Sends a follower's store its next entries, with an applied position that has this `label`.
-    /// Without a label, the position is removed.
+    /// Sends a follower's store its next entries, together with a log position marker that has the
+    /// fields in `label`. If `label` is `None`, the marker is removed.
     fn feed(&mut self, log: &Log, label: Option<Label>) {
         let (effects, last) = self.next_effects(log);
         let after = std::mem::replace(&mut self.fed, last);
@@ -198,9 +198,9 @@ impl<S: Store> Driver<S> {
         self.store.feed(effects, last, marking);
     }
 
-    /// The next effects to apply, and the index of their last entry. The store skips entries that a
-    /// later repair entry replaces: another store has rejected them, so this store would probably
-    /// reject them too.
+    /// The next commands for the store to apply, and the index of their last entry. Entries that
+    /// another store has rejected are skipped if a later *repair entry* has the leader's values of
+    /// their keys. This store would probably reject them too.
     fn next_effects(&self, log: &Log) -> (Vec<Bytes>, LogIndex) {
         let here = Span {
             after: self.fed,
@@ -240,7 +240,8 @@ impl<S: Store> Driver<S> {
     }
 
     /// Promotes or demotes the store as needed, and sends a follower's store its entries. Returns
-    /// true when the log has ended and the store was sent all of it.
+    /// true once the log has its final entry, because leader-based replication is being switched
+    /// off, and the store was sent the whole log.
     pub(crate) fn steer(&mut self, now: Now, log: &Log, leads: bool, label: Option<Label>) -> bool {
         let owes =
             |own: &Self| own.fed < log.last() || own.applied_position.is_owed(label, own.fed);
@@ -256,8 +257,8 @@ impl<S: Store> Driver<S> {
             }
             StorePhase::Following | StorePhase::Leading if log.has_ended() => return true,
             StorePhase::Following if leads && self.store.is_idle() => self.store.promote(),
-            // The store is also demoted to change its applied position: a leading store would
-            // replicate that write as an effect.
+            // Also demote the store to change its log position marker, because a leading store
+            // would replicate that write to the followers.
             StorePhase::Leading if !leads || self.applied_position.differs_from(label) => {
                 self.store.demote();
             }
@@ -267,8 +268,8 @@ impl<S: Store> Driver<S> {
         false
     }
 
-    /// Executes an operation, unless it is a duplicate. The id of a duplicate is already in the
-    /// log, or was already sent to the store.
+    /// Executes an operation, unless it is a duplicate. It is a duplicate if its id is already in
+    /// the log, or was already sent to the store.
     pub(crate) fn execute_once(
         &mut self,
         operation: &Operation,
@@ -310,8 +311,8 @@ impl<S: Store> Driver<S> {
             it.retries_at_one()
                 .map(|retries| ((it.origin, it.id), retries))
         });
-        // Batches finish in order, and a store may leave requests unanswered. So all keys up to the
-        // last answered write are taken.
+        // Take all keys up to the last answered write. Batches finish in order, so any earlier keys
+        // belong to requests that the store has left unanswered.
         let (last, _) = writes.clone().next_back()?;
         let named = &mut self.named_keys;
         let first = named.iter().position(|it| it.0 == last)?;
@@ -320,7 +321,8 @@ impl<S: Store> Driver<S> {
         Writes::new(named.drain(..first + count), retries)
     }
 
-    /// See [`Entry::request_keys`](crate::log::Entry::request_keys).
+    /// The keys of the answered writes whose replicated commands may not mention every key. See
+    /// [`Entry::request_keys`](crate::log::Entry::request_keys).
     pub(crate) fn take_request_keys(&mut self, answers: &[(Requester, Bytes)]) -> Vec<Bytes> {
         let take = |(it, _): &(Requester, _)| self.request_keys.remove(&(it.origin, it.id));
         let mut keys: Vec<_> = answers.iter().filter_map(take).flatten().collect();
@@ -347,8 +349,8 @@ impl<S: Store> Driver<S> {
         }
     }
 
-    /// Repairs a follower's store that has an uncommitted suffix after `common`, and brings it to
-    /// the end of the log.
+    /// Undoes the uncommitted entries after `common` that a follower's store has executed, by
+    /// giving their keys the leader's values. This also brings the store to the end of the log.
     pub(crate) fn repair(&mut self, log: &Log, common: LogIndex, commands: Bytes, values: Bytes) {
         let last = log.last();
         self.store.rewind_to(common);
@@ -380,8 +382,8 @@ impl<S: Store> Driver<S> {
         }
     }
 
-    /// Present if the batch that has just finished replayed writes from the other side of a
-    /// partition.
+    /// If the batch that has just finished replayed writes from the other side of a partition,
+    /// returns the details of that replay.
     pub(crate) fn take_repetition(&mut self) -> Option<Repetition> {
         let mut repetition = self.repetitions.pop_front()?;
         if self.doubted_repetitions > 0 {
@@ -424,8 +426,8 @@ impl<S: Store> Driver<S> {
         self.waiting_cuts.len()
     }
 
-    /// Passes the waiting snapshot requests (cuts) to the store, if the store is idle at
-    /// `position`.
+    /// Passes the waiting requests for a snapshot point to the store, if the store is idle.
+    /// `position` is the log position that its data then has.
     pub(crate) fn ask_for_cuts(&mut self, position: OrderPosition) {
         let is_settled = matches!(
             self.store.phase(),

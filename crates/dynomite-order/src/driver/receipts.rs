@@ -1,4 +1,6 @@
-//! The entries that a follower confirms on receipt, before its store has executed them.
+//! Tracks the entries that a follower confirms to the leader as soon as it receives them, before
+//! its store has executed them. It does so only for *infallible* entries, which succeed whatever
+//! their keys hold.
 //!
 //! ```text
 //!   log   ... 40 41 42 43 44 45 46       41 to 45 are infallible, and 46 is not
@@ -21,7 +23,8 @@ use crate::store::EffectFormat;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Receipts {
-    /// The last entry that was confirmed on receipt, until the store has executed it.
+    /// The last entry that was confirmed to the leader before the store executed it. `None` once
+    /// the store has caught up.
     confirmed: Option<LogIndex>,
     /// The entries after `run_after`, up to `examined`, are infallible: they succeed whatever their
     /// keys hold.
@@ -35,7 +38,7 @@ pub(super) struct Receipts {
 }
 
 impl Receipts {
-    /// The state for a log that was replaced, and now ends at `last`.
+    /// The initial state for a log that was replaced, and now ends at `last`.
     pub(super) fn after(last: LogIndex) -> Self {
         let mut new = Self::default();
         new.interrupt(last);
@@ -51,14 +54,14 @@ impl Receipts {
         self.deadline.take_if(|(it, _)| *it <= applied);
     }
 
-    /// Stops confirming on receipt, until the store has executed a new sequence of infallible
-    /// entries.
+    /// Stops confirming entries ahead of the store. That resumes once the store has executed a new
+    /// sequence of entries that cannot fail.
     pub(super) fn interrupt(&mut self, last: LogIndex) {
         (self.run_after, self.examined, self.is_collecting) = (last, last, false);
     }
 
-    /// Checks which of the new entries are infallible. Only entries of `term` qualify, because only
-    /// that term's leader is known to run the same store version as this replica.
+    /// Checks which of the new entries cannot fail in the store. Only entries of `term` qualify,
+    /// because only that term's leader is known to run the same store version as this replica.
     pub(super) fn examine(&mut self, format: &dyn EffectFormat, log: &Log, term: Term) {
         let is_infallible = |it: &Entry| {
             it.id.term == term
@@ -72,8 +75,8 @@ impl Receipts {
         self.examined = log.last();
     }
 
-    /// Confirms all examined entries, if the store keeps up and all entries that it has not
-    /// executed are infallible.
+    /// Confirms the whole log ahead of the store, if the store keeps up and none of the entries
+    /// that it has yet to execute can fail.
     pub(super) fn confirm(&mut self, now: Duration, log: &Log, applied: LogIndex, fed: LogIndex) {
         self.is_collecting = false;
         if self.deadline.is_some_and(|(_, at)| now > at) {
@@ -98,8 +101,9 @@ impl Receipts {
         self.is_collecting.then_some(self.next_feed)
     }
 
-    /// The last entry that may be sent to the store now. Present if the store could reject a later
-    /// entry, which would put confirmed entries in doubt.
+    /// The last entry that may be sent to the store now, or `None` for no limit. There is a limit
+    /// while the store could reject a later entry, because that would cast doubt on entries that
+    /// are already confirmed to the leader.
     pub(super) fn barrier(&self) -> Option<LogIndex> {
         self.confirmed.filter(|it| *it < self.run_after)
     }

@@ -1,5 +1,5 @@
-//! Drives the store from a rejected effect until the repair. See [`rejection`](crate::rejection)
-//! for the design.
+//! Handles a follower's store that has rejected a replicated command, until the affected keys have
+//! correct values again. See [`rejection`](crate::rejection) for the design.
 
 use std::time::Duration;
 
@@ -16,30 +16,32 @@ use crate::store::{DumpLimit, EffectFormat, Marking, Store};
 
 const REJECTION_WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The driver's state for effects that the store has rejected.
+/// The state of the recovery after the store has rejected a replicated command.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Recovery {
-    /// Until the damage is repaired, the store gets no further entries, and the replica confirms no
-    /// further entries.
+    /// The entries and keys that are in doubt. Until those keys have correct values, the store gets
+    /// no further entries, and the replica confirms none.
     damage: Option<Damage>,
-    /// The leader's values for the keys of an uncommitted suffix, kept until the store is known to
-    /// have them. The store gets no later entry meanwhile, so it is safe to send the values again.
+    /// The leader's values that undo this store's uncommitted entries. They are kept until the
+    /// store is known to have them. The store gets no later entry meanwhile, so it is safe to send
+    /// the values again.
     suffix_values: Option<Bytes>,
     counts: Rejections,
-    /// The store has rejected an effect, and a peer runs a newer store version, whose commands this
-    /// store may not know.
+    /// Set if the store has rejected a replicated command while a peer runs a newer store version.
+    /// This store may not know that version's commands.
     cannot_repeat: bool,
     /// Until this time, further rejections are counted but not logged.
     quiet_until: Duration,
 }
 
 impl Recovery {
-    /// Begins to track the damage from the entries in `span`. Returns `None` if the damaged keys
-    /// are unknown.
+    /// Marks the entries in `span` as being in doubt, because the store has rejected one of their
+    /// commands. Returns `None` if the keys that they write are unknown.
     fn begin(&mut self, now: Now, format: &dyn EffectFormat, log: &Log, span: Span) -> Option<()> {
         self.counts.commands = Damage::commands(format, log, span);
         let damage = Damage::new(format, log, span)?;
-        // A client may send the same command thousands of times in a second.
+        // Rate-limit the warning, because a client may send the same command thousands of times in
+        // a second.
         if now.since_start >= self.quiet_until {
             self.quiet_until = now.since_start + REJECTION_WARNING_INTERVAL;
             tracing::warn!(
@@ -102,7 +104,8 @@ impl<S: Store> Driver<S> {
         self.recovery.damage.iter_mut().for_each(Damage::tick);
     }
 
-    /// See [`Damage::take_due_request`].
+    /// Whether to ask the leader now for its values of the keys in doubt. See
+    /// [`Damage::take_due_request`].
     pub(crate) fn take_due_request(&mut self) -> bool {
         let damage = self.recovery.damage.as_mut();
         damage.is_some_and(Damage::take_due_request)
@@ -112,8 +115,8 @@ impl<S: Store> Driver<S> {
         &self.recovery
     }
 
-    /// Handles the store's report that it has rejected an effect. An error says why a repair is
-    /// impossible.
+    /// Handles the store's report that it has rejected a replicated command. An error says why the
+    /// affected keys cannot be repaired with the leader's values.
     pub(crate) fn note_rejection(&mut self, now: Now, log: &Log) -> Result<(), &'static str> {
         match self.damage().map(Damage::stage) {
             Some(Stage::Undoing | Stage::Repairing) => {
@@ -127,27 +130,30 @@ impl<S: Store> Driver<S> {
         self.recovery
             .begin(now, format, log, span)
             .ok_or("the affected keys are unknown")?;
-        // The hard state also invalidates the applied position, but saving it may take long on a
-        // slow volume. So the position in the store is lowered or removed at once.
+        // Lower or remove the store's log position marker at once. Saving the replica's persistent
+        // Raft state would also invalidate the marker, but may take long on a slow volume.
         let marking = self.applied_position.lower(log, after);
         self.store.feed(Vec::new(), last, marking);
         Ok(())
     }
 
-    /// Sends the store the repair entry `number`, in place of the entries before it.
+    /// Sends the store the repair entry `number`, in place of the entries before it. That entry has
+    /// the leader's values of the keys in doubt.
     pub(crate) fn feed_repair(&mut self, log: &Log, number: LogIndex) {
         let Some(span) = self.damage().map(Damage::span) else {
             return;
         };
-        // The values for an uncommitted suffix are in no entry, and may be what the store has rejected.
+        // First resend any values that undo this store's uncommitted entries. They are in no log
+        // entry, and may be what the store has rejected.
         let earlier = self.recovery.suffix_values.take();
         let effects = shortcut(self.store.effect_format(), log, span, number);
         let effects = earlier.into_iter().chain(effects).collect();
         self.feed_values(Stage::Repairing, effects, number);
     }
 
-    /// Sends the damaged store the rest of the log, whose keys are then in doubt too. Returns
-    /// whether any entries were left, or `None` if their keys are unknown.
+    /// Sends the rest of the log to a store that has rejected a command. The keys of those entries
+    /// are then in doubt too. Returns whether any entries were left, or `None` if their keys are
+    /// unknown.
     pub(crate) fn feed_rest(&mut self, log: &Log) -> Option<bool> {
         let span = self.damage()?.span();
         if span.last == log.last() {
@@ -161,9 +167,9 @@ impl<S: Store> Driver<S> {
         Some(true)
     }
 
-    /// Resends the leader's values for an uncommitted suffix, if the store may have rejected them.
-    /// That suffix is gone from the log, so a salvage would miss its keys. Returns whether there
-    /// were values to resend.
+    /// Resends the leader's values that undo this store's uncommitted entries, if the store may
+    /// have rejected them. Those entries are gone from the log, so a recovery that works from the
+    /// log would miss their keys. Returns whether there were values to resend.
     pub(crate) fn begin_undo(&mut self) -> bool {
         let Some(values) = self.recovery.suffix_values.take() else {
             return false;
@@ -176,7 +182,8 @@ impl<S: Store> Driver<S> {
         self.recovery.enter(Stage::Asking(0));
     }
 
-    /// Asks the store for its own values of the damaged keys. Returns false if other keys may have changed too.
+    /// Asks the store for its own values of the keys in doubt, because the leader is gone. This is
+    /// called a *salvage*. Returns false if other keys may have changed too.
     pub(crate) fn begin_salvage(&mut self, log: &Log, ticket: u64) -> bool {
         let Some(damage) = &mut self.recovery.damage else {
             return false;
@@ -198,9 +205,9 @@ impl<S: Store> Driver<S> {
         true
     }
 
-    /// Sends the store the salvage entry, which follows `checked` and has the store's own `values`.
-    /// This store must execute the entry like any other store, because the values omit data that
-    /// had expired by its clock.
+    /// Sends the store the new entry after `checked`, which has the store's own `values` of the
+    /// keys in doubt. This store must execute the entry like any other store, because the values
+    /// omit data that had expired by its clock.
     pub(crate) fn feed_salvaged(&mut self, checked: LogIndex, values: Bytes) {
         self.store.rewind_to(checked);
         self.receipts = Receipts::after(checked + 1);

@@ -1,4 +1,4 @@
-//! Exponential backoff for repeated elections. On an overloaded machine every leader seems
+//! Backs off exponentially between repeated elections. On an overloaded machine every leader seems
 //! unresponsive, and each election adds load, because all pending requests are sent again.
 
 use crate::limits::{HEARTBEAT_TIMEOUT_TICKS, MAX_HEARTBEAT_TIMEOUT_TICKS, SECOND};
@@ -19,7 +19,8 @@ const STEPS: [(u32, u32); 7] = [
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct ElectionBackoff {
-    /// The term counter of the last election, and the ticks since that election.
+    /// `term` is the term number of the last election, and `calm` counts the ticks since that
+    /// election.
     term: u64,
     calm: u32,
     recent: usize,

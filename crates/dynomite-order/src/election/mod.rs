@@ -1,4 +1,5 @@
-//! Raft's current term, vote and election timers. [`rules::election`](crate::rules::election) decides when they change.
+//! Holds Raft's current term, vote and election timers. [`rules::election`](crate::rules::election)
+//! decides when they change.
 
 mod backoff;
 
@@ -8,7 +9,8 @@ use self::backoff::ElectionBackoff;
 use crate::interface::{NodeId, streak};
 use crate::limits::HEARTBEAT_TIMEOUT_TICKS;
 
-/// A replica's promised term, its candidacy, and its election timers.
+/// A replica's election state: its current term and vote, whether it is a candidate, and its
+/// timers.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Election {
     /// Raft's `currentTerm` and `votedFor` in one value, because a term includes the id of its
@@ -17,8 +19,8 @@ pub(crate) struct Election {
     /// Ticks since this replica became a candidate in the promised term; `None` if it is not a
     /// candidate.
     candidacy: Option<u32>,
-    /// Consecutive ticks for which this replica could have won an election, has had no leader, and
-    /// has had no majority.
+    /// Three counters of consecutive ticks: for how long this replica could have won an election,
+    /// has had no leader, and has had no majority.
     electable: u32,
     leaderless: u32,
     without_majority: u32,
@@ -26,7 +28,8 @@ pub(crate) struct Election {
     /// announce that target.
     successor: Option<(NodeId, u32)>,
     backoff: ElectionBackoff,
-    /// This process is shutting down, and has promised never to vote or confirm again.
+    /// Whether this process is shutting down, and has promised never again to vote or to confirm an
+    /// entry.
     clean_shutdown: bool,
 }
 
@@ -49,12 +52,12 @@ impl Election {
         self.candidacy.is_some()
     }
 
-    /// Votes for the candidate of `term`, which must be above the promised term.
+    /// Votes for the candidate of `term`, which must be above this replica's current term.
     pub(crate) fn vote(&mut self, term: Term) {
         (self.promised, self.candidacy, self.electable) = (term, None, 0);
     }
 
-    /// Becomes a candidate in `term`, which must be above the promised term.
+    /// Becomes a candidate in `term`, which must be above this replica's current term.
     pub(crate) fn campaign(&mut self, term: Term) {
         (self.promised, self.candidacy, self.electable) = (term, Some(0), 0);
     }
@@ -71,22 +74,25 @@ impl Election {
         self.candidacy = None;
     }
 
-    /// Learns of a term that has had a leader, from that leader, from an entry or from a copy.
+    /// Records that `term` has had a leader. The replica learns that from the leader itself, from a
+    /// log entry, or from a copy of a donor.
     ///
-    /// That ends a candidacy, which is valid for one term and one log position. With a later
-    /// promised term, the candidate would count the votes for that term's leader as its own. With a
-    /// later position, it could beat a replica that has meanwhile admitted a restarted voter, and
-    /// so win with a vote that this voter has forgotten.
+    /// This ends the replica's candidacy, which is valid for only one term and one log position. If
+    /// its term rose, the candidate would count the votes for that term's leader as its own. If its
+    /// position rose, it could beat a replica that has meanwhile let a restarted voter count again.
+    /// It would then win with a vote that this voter has forgotten.
     ///
-    /// For example, A is a candidate in (5, A), and gets an entry of (6, B). Its peers promise (6, B), and now
-    /// so does A. If A stayed a candidate, it would find a majority for its promise, and lead B's term.
+    /// For example, A is a candidate in term (5, A), and gets an entry of term (6, B). Its peers
+    /// have voted for (6, B), and now A adopts that term too. If A stayed a candidate, it would see
+    /// a majority for its current term, and lead B's term.
     pub(crate) fn learn(&mut self, term: Term) {
         if term.is_elected() {
             (self.promised, self.candidacy) = (self.promised.max(term), None);
         }
     }
 
-    /// Counts the promised term as a recent election for the backoff. Each term counts only once.
+    /// Counts the current term as a recent election, which lengthens the election backoff. Each
+    /// term counts only once.
     pub(crate) fn count_term(&mut self) {
         self.backoff.note_term(self.promised.counter);
     }
@@ -124,7 +130,8 @@ impl Election {
         self.leaderless = 0;
     }
 
-    /// Resets the timers, because time on standby does not count as waiting for a leader.
+    /// Resets the election timers, because time in which the node did not serve must not count as
+    /// waiting for a leader.
     pub(crate) fn restart_waits(&mut self) {
         (self.leaderless, self.without_majority) = (0, 0);
     }
@@ -135,9 +142,9 @@ impl Election {
     }
 
     pub(crate) fn tick(&mut self, outlook: Outlook) {
-        // The timer does not run during the election backoff, so the best replica keeps its head
-        // start. Otherwise all replicas would campaign when the backoff ends, and a leader that has
-        // just stepped down could win again and again.
+        // Stop the `electable` timer during the election backoff, so that the best replica keeps
+        // its head start. Otherwise all replicas would campaign when the backoff ends, and a leader
+        // that has just stepped down could win again and again.
         let is_open = self.may_campaign();
         self.backoff.tick();
         self.candidacy = self

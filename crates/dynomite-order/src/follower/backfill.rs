@@ -1,5 +1,5 @@
-//! Backfill: if the leader has compacted the entries that a replica needs, the replica fetches them
-//! from the backlogs of its peers.
+//! Fetches entries that a replica needs but the leader has compacted. They come from the peers'
+//! *backlogs*, the files with each replica's latest committed entries.
 //!
 //! Committed entries are the same everywhere, so any peer may supply any of them. The replica joins
 //! its leader as soon as it has caught up with the first entry in the leader's log.
@@ -15,7 +15,8 @@ use crate::output::Outbox;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Backfill {
-    /// The peer whose reply is outstanding, and for how many ticks.
+    /// The peer that was asked for entries and has not replied yet, and the ticks since that
+    /// request.
     asked: Option<(PeerId, u32)>,
     /// The peers that do not have the next entry.
     lacking: Vec<PeerId>,
@@ -28,8 +29,8 @@ impl Backfill {
             let status = peer
                 .heard()
                 .filter(|_| !self.lacking.contains(&peer.id()))?;
-            // A restarted peer's backlog may have more entries than its commit index shows, and the
-            // peer may have no log at all.
+            // Also consider a peer that reports no log position, and ignore the commit index. After
+            // a restart, a peer's backlog files may have more entries than it reports.
             let is_ahead = |at: OrderPosition| at.history == log.history() && at.last > log.last();
             let may_have = status.state.volume.has_backlog && status.position.is_none_or(is_ahead);
             let is_busy = status.state.leads().is_some();
@@ -63,7 +64,8 @@ impl Backfill {
         }
     }
 
-    /// The request or its answer may have been lost with a connection.
+    /// Lets the request to this peer be sent again, because the request or its answer may have been
+    /// lost with a connection.
     pub(crate) fn ask_again(&mut self, id: PeerId) {
         self.asked.take_if(|(peer, _)| *peer == id);
     }

@@ -1,5 +1,5 @@
-//! How far a replica is behind its leader. This state survives a change of leader, and is reset
-//! when the log is replaced.
+//! Tracks how far a replica is behind its leader. This state survives a change of leader, and is
+//! reset when the log is replaced.
 
 use std::time::Duration;
 
@@ -14,23 +14,25 @@ use crate::limits::LAG_THRESHOLD;
 pub(crate) enum Gap {
     #[default]
     None,
-    /// The logs have diverged and cannot be joined, and nothing decides which side wins. Both sides
-    /// continue at `DC_ONE`.
+    /// This replica's log has diverged from the leader's, and no rule decides which log wins. Both
+    /// sides keep serving at `DC_ONE`.
     Apart,
-    /// The replica must follow a leader, but first needs entries from a backlog, or a full copy.
-    /// `apart` says that it has also diverged from a second leader.
+    /// The replica must follow a leader, but first needs older entries from a peer's backlog files,
+    /// or a full copy. `apart` says that its log has also diverged from a second leader's.
     TooFar { apart: bool },
 }
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Lag {
     gap: Gap,
-    /// Ticks spent with a gap since the replica was last in sync with an elected leader.
+    /// For how many ticks the replica has been unable to follow a leader, since it was last in sync
+    /// with an elected leader.
     gap_ticks: u32,
-    /// The term of a leader that has found this replica's uncommitted suffix too large to repair.
+    /// The term of a leader that has found this replica's uncommitted entries too large to undo by
+    /// sending values.
     unrepairable: Option<Term>,
-    /// The last entry of an uncommitted suffix whose writes a leader has merged, but that only a
-    /// full copy can undo in this store.
+    /// The last of this replica's uncommitted entries whose writes a leader has replayed into its
+    /// own log. It is set if only a full copy can undo those entries in this store.
     merged: Option<EntryId>,
     /// When the store last had all entries of the leader.
     in_sync_at: Option<Duration>,
@@ -53,7 +55,8 @@ impl Lag {
             .saturating_add(self.ticks_out_of_reach().is_some().into());
     }
 
-    /// The ticks spent with a gap. Present only while this replica cannot join a leader's log.
+    /// For how many ticks this replica has been unable to follow a leader. `None` while it can
+    /// follow one.
     pub(crate) fn ticks_out_of_reach(&self) -> Option<u32> {
         (!matches!(self.gap, Gap::None)).then_some(self.gap_ticks)
     }
@@ -86,8 +89,9 @@ impl Lag {
         self.in_sync_at = Some(at);
     }
 
-    /// Resets the ticks spent with a gap. Only an elected leader does that, because a merge by an
-    /// unelected leader is not final.
+    /// Resets the count of ticks in which the replica could not follow a leader. Only catching up
+    /// with an elected leader does that, because catching up with a leader that has no majority is
+    /// not final.
     pub(crate) fn note_elected_leader(&mut self) {
         self.gap_ticks = 0;
     }

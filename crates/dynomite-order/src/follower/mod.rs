@@ -1,4 +1,5 @@
-//! The follower: joins its leader, appends the leader's entries, and confirms them.
+//! Implements the follower role: it joins its leader, appends the leader's entries, and confirms
+//! them.
 
 mod backfill;
 mod lag;
@@ -42,8 +43,8 @@ pub(crate) struct Follower {
     leader: PeerId,
     term: Term,
     stage: Stage,
-    /// The leader's last index at some time, and that time. Once the store has applied this entry,
-    /// it counts as in sync as of that time.
+    /// The leader's last index at some moment, and that moment. Once the store has applied that
+    /// entry, the follower counts as having been in sync at that moment.
     goal: Option<(LogIndex, Duration)>,
     /// The leader's last index in its first heartbeat after this replica joined.
     end_after_join: Option<LogIndex>,
@@ -115,7 +116,8 @@ impl Follower {
         out.send(self.leader, Body::Join(Box::new(join)));
     }
 
-    /// The last common entry in the pending `Join`, if that request has this attempt number.
+    /// If the follower awaits the reply to a `Join` with this attempt number, returns the last
+    /// entry that the `Join` names as common to both logs.
     pub(crate) fn awaits_welcome(&self, named: Attempt) -> Option<EntryId> {
         match self.stage {
             Stage::Joining {
@@ -132,8 +134,8 @@ impl Follower {
         };
     }
 
-    /// Handles a peer's heartbeat. Returns whether it comes from the leader and admits this
-    /// replica.
+    /// Handles a peer's heartbeat. Returns whether it comes from the leader and *admits* this
+    /// replica, so that the replica counts towards a majority.
     pub(crate) fn note_status(&mut self, now: Now, peer: &Peer, log: &mut Log) -> bool {
         let status = peer
             .status()
@@ -150,12 +152,12 @@ impl Follower {
                 return status.admits;
             }
             Stage::Joined { .. } => true,
-            // The leader has echoed a heartbeat that was sent after the `Join`, and messages arrive
-            // in order. So the `Join` or its reply was lost.
+            // Join again if the leader has echoed a heartbeat that was sent after the `Join`.
+            // Messages arrive in order, so the `Join` or its reply was lost.
             Stage::Joining {
                 attempt, sent_at, ..
             } => attempt != status.joined && peer.echo() > sent_at,
-            // The leader still has a session for an earlier attempt.
+            // Start over if the leader still has a session from an earlier `Join`.
             Stage::Preparing => status.joined != Attempt::NONE && peer.echo() > Uptime(0),
         };
         if is_out_of_step {
@@ -170,9 +172,10 @@ impl Follower {
         self.term.is_elected() && self.end_after_join.is_some_and(|end| end <= applied)
     }
 
-    /// Whether an admitted follower can commit the entry `number` by itself: the leader has the
-    /// entry too, and two replicas are a majority. As in Raft, only entries of the current term
-    /// commit by counting replicas.
+    /// Whether this follower can commit the entry `number` without waiting for the leader's commit
+    /// index. It can if it and the leader form a majority, because both have the entry. The caller
+    /// must check that this follower counts towards majorities. As in Raft, only entries of the
+    /// current term commit by counting replicas.
     pub(crate) fn completes_majority(&self, group: &Group, log: &Log, number: LogIndex) -> bool {
         let both_vote = group.votes() && self.leader_in(group).is_some_and(Peer::votes);
         self.has_joined()

@@ -1,4 +1,5 @@
-//! Clock offsets from round trips, as in Cristian's algorithm. They shift expiry times, and never decide what commits.
+//! Measures the offsets of the peers' clocks from round trips, as in Cristian's algorithm. The
+//! offsets correct the expiry times of replicated keys, and never decide what commits.
 
 use std::time::Duration;
 
@@ -22,21 +23,22 @@ impl Skew {
     /// does not replace a better measurement.
     pub(super) fn measure(known: Option<Self>, now: Now, status: &Status) -> Self {
         let round_trip = millis(status.round_trip(now));
-        // The difference includes the heartbeat's travel time, so a shifted expiry time is never
-        // too early.
+        // Do not subtract the heartbeat's travel time from the offset, so that a corrected expiry
+        // time is never too early.
         let ahead = now.unix_millis.wrapping_sub(status.wall.0).cast_signed();
         known
             .filter(|it| round_trip > it.round_trip.max(GOOD_ROUND_TRIP))
             .unwrap_or(Self { ahead, round_trip })
     }
 
-    /// Whether the clocks agree: expiry times need no shift, and our clock is at most
-    /// `LATE_CLOCK_THRESHOLD_MS` behind the peer's.
+    /// Whether the two clocks agree. That is so if the peer's expiry times need no correction, and
+    /// our clock is at most `LATE_CLOCK_THRESHOLD_MS` behind the peer's.
     pub(super) fn is_small(self) -> bool {
         self.shift() == 0 && self.ahead >= -LATE_CLOCK_THRESHOLD_MS
     }
 
-    /// By how much the peer's clock may be ahead of ours, after the shift of its expiry times.
+    /// By how much the peer's clock may still be ahead of ours after its expiry times are corrected
+    /// by the measured offset.
     pub(super) fn lead(self) -> Duration {
         let behind = self.shift().saturating_sub(self.ahead);
         let millis = self.round_trip.saturating_add_signed(behind);

@@ -1,4 +1,5 @@
-//! The Raft group, which is the replicas of one token, and what this replica knows about each peer.
+//! Tracks the Raft group, which is the replicas of one token, and what this replica knows about
+//! each peer.
 
 mod clock;
 mod peer;
@@ -19,19 +20,21 @@ use crate::interface::{CallerId, Membership, Now, PeerId, Uptime};
 use crate::message::{PeerState, Status};
 use crate::volume::PeerSerial;
 
-/// See [`Membership`] for the fields. A peer's index is valid until the membership changes.
+/// The Raft group as this replica sees it. See [`Membership`] for the fields. A peer's index is
+/// valid until the membership changes.
 #[derive(Debug, Clone)]
 pub(crate) struct Group {
     peers: Vec<Peer>,
     votes: bool,
-    /// Whether this replica has been a voter in a group with peers at any time since the process
-    /// started.
+    /// Whether this replica has been one of several members of its Raft group, and a voter, at any
+    /// time since the process started.
     has_voted: bool,
     size: usize,
     preference: u64,
     /// When a replica was last seen to lose its data or its votes, by our clock.
     last_loss: Uptime,
-    /// Saved hard state serials of racks that have not been members since this process started.
+    /// The saved version numbers of peers' persistent Raft state, for racks that have not been
+    /// members since this process started.
     absent: Vec<PeerSerial>,
 }
 
@@ -61,7 +64,8 @@ impl Group {
         self.recall(&[]);
     }
 
-    /// Adds the peers' hard state serials that this replica saved before its restart.
+    /// Restores the version numbers of the peers' persistent Raft state, which this replica saved
+    /// before its restart. They reveal a peer that restarts from a stale volume.
     pub(crate) fn recall(&mut self, saved: &[PeerSerial]) {
         self.absent.extend(saved);
         for peer in &mut self.peers {
@@ -84,7 +88,7 @@ impl Group {
         self.votes
     }
 
-    /// How many voters the group has.
+    /// How many voters the Raft group has.
     pub(crate) fn size(&self) -> usize {
         self.size
     }
@@ -134,8 +138,9 @@ impl Group {
         self.last_loss = now.uptime();
     }
 
-    /// Whether the peer's status is newer than the last loss of data in the group. An older "I have
-    /// no data" proves nothing: the peer may since have received and confirmed the lost writes.
+    /// Whether the peer's last heartbeat was sent after any replica last lost its data. An older
+    /// heartbeat that says "I have no data" proves nothing, because the peer may since have
+    /// received and confirmed the lost writes.
     pub(crate) fn has_spoken_since_last_loss(&self, peer: &Peer) -> bool {
         peer.echo() > self.last_loss
     }
@@ -179,9 +184,9 @@ impl Group {
             .unwrap_or(0)
     }
 
-    /// This replica's preference as leader; the lowest number leads. A skewed clock makes a replica
-    /// the last choice, because the leader's clock interprets the absolute expiry times that
-    /// clients send.
+    /// This replica's rank as a candidate for leader; the lowest number is preferred. A skewed
+    /// clock makes a replica the last choice, because the leader's clock interprets the absolute
+    /// expiry times that clients send.
     pub(crate) fn preference(&self) -> u64 {
         self.preference + if self.clock_ahead() == 0 { 0 } else { 1 << 16 }
     }

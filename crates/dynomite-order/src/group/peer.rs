@@ -1,4 +1,4 @@
-//! A heartbeat failure detector for one peer: whether the peer is reachable, unresponsive or down.
+//! Detects from heartbeats whether one peer is reachable, unresponsive or down.
 
 use std::time::Duration;
 
@@ -31,14 +31,14 @@ pub(crate) struct Peer {
     /// The peer's last heartbeat, and when it arrived by our clock.
     status: Option<Status>,
     status_at: Uptime,
-    /// The last heartbeat from the previous address of the peer's rack.
+    /// The last heartbeat from this rack's replica before its address changed.
     former: Option<Box<Status>>,
-    /// Ticks since the last bytes from the peer, and the heartbeat timeout in ticks, after which
-    /// the peer counts as unreachable.
+    /// `silent` counts the ticks since the last bytes from the peer. Once it reaches
+    /// `heartbeat_timeout_ticks`, the peer counts as unreachable.
     silent: u32,
     heartbeat_timeout_ticks: u32,
-    /// Consecutive ticks for which the peer has been unreachable, has been saving the same hard
-    /// state, or has had a hung store.
+    /// Consecutive ticks for which the peer has been of no use as a voter. It has been unreachable,
+    /// stuck in one save of its Raft state, or its store has hung.
     missing: u32,
     skew: Option<Skew>,
     round_trips: RoundTrips,
@@ -72,7 +72,8 @@ impl Peer {
         }
     }
 
-    /// A peer for the replica in another datacenter that is connected through this channel.
+    /// Creates a peer for a replica in another datacenter. `channel` is the replication connection
+    /// to that replica.
     pub(crate) fn behind(channel: CallerId) -> Self {
         Self {
             connected: true,
@@ -107,7 +108,7 @@ impl Peer {
         self.caller
     }
 
-    /// Returns whether the connection has changed.
+    /// Sets the peer's incoming connection. Returns whether the connection has changed.
     pub(crate) fn set_caller(&mut self, caller: Option<CallerId>) -> bool {
         std::mem::replace(&mut self.caller, caller) != caller
     }
@@ -116,7 +117,8 @@ impl Peer {
         &self.starts
     }
 
-    /// Restores the peer's serial from the list that this replica saved before its restart.
+    /// Restores the version number of the peer's persistent Raft state, from the list that this
+    /// replica saved before its restart.
     pub(super) fn recall(&mut self, saved: &mut Vec<PeerSerial>) {
         let rack = identify_bytes(self.rack.as_bytes());
         if let Some(saved) = saved.extract_if(.., |it| it.rack == rack).next() {
@@ -141,7 +143,7 @@ impl Peer {
         self.status.as_ref()
     }
 
-    /// The last heartbeat from the peer's rack, from its current or its previous address.
+    /// The last heartbeat from this rack's replica, even if its address has changed since.
     pub(crate) fn last_word(&self) -> Option<&Status> {
         self.status().or(self.former.as_deref())
     }
@@ -151,7 +153,8 @@ impl Peer {
     }
 
     pub(crate) fn tick(&mut self, heartbeat_timeout_ticks: u32, protections: Protections) {
-        // A longer timeout must not make a peer that has already timed out look reachable again.
+        // Change the timeout only while the peer has not timed out, because a longer timeout must
+        // not make it look reachable again.
         if self.silent < self.heartbeat_timeout_ticks {
             self.heartbeat_timeout_ticks = heartbeat_timeout_ticks;
         }
@@ -174,9 +177,9 @@ impl Peer {
         Some((&status.state, status.position.as_ref()?))
     }
 
-    /// Whether the peer reports that it is on standby, or both connections are down. In the second
-    /// case its process has probably exited, but it may still execute writes on the other side of a
-    /// partition.
+    /// Whether the peer reports that it does not serve (it is on standby), or both connections to
+    /// it are down. In the second case its process has probably exited, but it may still execute
+    /// writes on the other side of a partition.
     pub(crate) fn is_away(&self) -> bool {
         let is_gone = !self.connected && self.caller.is_none();
         is_gone || self.heard().is_some_and(|status| status.state.is_away())
@@ -189,16 +192,18 @@ impl Peer {
         is_missing.then_some(self.missing.max(self.silent))
     }
 
-    /// Whether the peer has been missing for `DesiredOrder::wait`, so that the group may continue
-    /// without it. Always false without that setting.
+    /// Whether the peer has been missing for longer than the configured limit
+    /// (`DesiredOrder::wait`), so that the other replicas may continue without it. Always false if
+    /// no limit is set.
     pub(crate) fn is_given_up(&self, config: &Config) -> bool {
         let wait = config.desired.and_then(|desired| desired.wait);
         let both = self.missing_ticks().zip(wait);
         both.is_some_and(|(ticks, wait)| TICK * ticks >= wait)
     }
 
-    /// Whether the peer counts towards a majority: it is an admitted voter whose log belongs to
-    /// this history.
+    /// Whether the peer counts towards a majority. It must be a voter that was *admitted* (accepted
+    /// again after its last restart), and its log must have this `history`, which is like Raft's
+    /// cluster id.
     pub(crate) fn counts(&self, history: u64) -> bool {
         let is_admitted =
             |it: &Status| it.state.admitted && it.position.is_some_and(|at| at.history == history);
@@ -220,7 +225,8 @@ impl Peer {
         self.skew.map(Skew::shift)
     }
 
-    /// See [`Skew::lead`].
+    /// By how much the peer's clock may be ahead of ours after its expiry times are corrected. See
+    /// [`Skew::lead`].
     pub(crate) fn clock_lead(&self) -> Option<Duration> {
         self.skew.map(Skew::lead)
     }
@@ -262,8 +268,9 @@ impl Peer {
             self.round_trips.note(status.round_trip(now));
             self.skew = Some(Skew::measure(self.skew, now, &status));
         }
-        // A new serial shows that a save has finished. A replica of a durable ring may be saving
-        // all the time without being stuck.
+        // Reset the count when the version of the peer's saved Raft state changes, because a save
+        // has then finished. A replica of a durable ring may be saving all the time without being
+        // stuck.
         if self.status().map(|it| it.state.volume.serial) != Some(status.state.volume.serial) {
             self.missing = 0;
         }
@@ -276,8 +283,9 @@ impl Peer {
         self.is_owed_status = true;
     }
 
-    /// Prepares a heartbeat for the peer, if the peer is owed one or there is `news`. Fills in the
-    /// timestamps, and the first index and the terms of the `log` that the peer may join.
+    /// Prepares a heartbeat for the peer, if one is due or this replica's state has changed
+    /// (`news`). Fills in the timestamps, and the first index and the terms of `log`, which the
+    /// peer needs in order to follow this replica.
     pub(crate) fn next_status(
         &mut self,
         now: Now,

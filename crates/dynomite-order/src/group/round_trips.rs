@@ -1,4 +1,4 @@
-//! The round-trip times of a peer's last heartbeats, which cover up to a second.
+//! Keeps the round-trip times of a peer's last heartbeats, which cover up to a second.
 
 use std::time::Duration;
 

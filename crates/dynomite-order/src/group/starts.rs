@@ -1,5 +1,5 @@
-//! What a replica remembers about the earlier incarnations of a peer. A *start* is one incarnation:
-//! one run of the peer's process.
+//! Remembers a peer's earlier incarnations, to detect that it has forgotten votes or restarted from
+//! a stale volume. A *start* is one incarnation: one run of the peer's process.
 
 use dynomite_protocol::order::Term;
 
@@ -24,8 +24,8 @@ impl Starts {
         starts
     }
 
-    /// The peer's serial, for this replica's hard state file. `None` until the peer has reported a
-    /// serial.
+    /// The version number (serial) of the peer's persistent Raft state, for this replica to save in
+    /// its own state file. `None` until the peer has reported one.
     pub(super) fn to_save(self, rack: u64) -> Option<PeerSerial> {
         let (start, serial) = match self.last.volume.serial {
             serial if serial > self.earlier_serial => (self.last.id, serial),
@@ -44,8 +44,8 @@ impl Starts {
         if before.id == state.id {
             return;
         }
-        // An incarnation that saved no hard state, as with an older release, has made any hard
-        // state on its volume stale.
+        // If the previous incarnation saved no Raft state, as with an older release, any Raft state
+        // on its volume is stale. Raise the expected version number in that case.
         let kept_none = before.volume == VolumeState::default();
         let has_outdated = kept_none && self.earlier_serial > 0;
         self.earlier_serial = before
@@ -60,14 +60,15 @@ impl Starts {
             before.id != NodeId::NONE && lacks_votes && !state.admitted && self.inherited.is_none();
     }
 
-    /// Whether the peer has restarted and may have forgotten votes, and has not been admitted
-    /// since.
+    /// Whether the peer has restarted and may have forgotten votes, and does not count towards
+    /// majorities again yet.
     pub(crate) fn has_forgotten(&self) -> bool {
         self.has_forgotten
     }
 
-    /// The highest hard state serial that the peer's earlier incarnations have reported, or 0. If
-    /// the current incarnation found a lower serial on its volume, that volume is stale.
+    /// The highest version number of its saved Raft state that the peer's earlier incarnations have
+    /// reported, or 0. If the current incarnation found a lower number on its volume, that volume
+    /// is stale.
     pub(crate) fn earlier_serial(&self) -> u64 {
         self.earlier_serial
     }

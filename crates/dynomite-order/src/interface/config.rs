@@ -1,4 +1,4 @@
-//! The settings and the membership that the host gives a replica.
+//! Defines the settings and the membership that the engine gives a replica.
 
 use std::time::Duration;
 
@@ -11,18 +11,18 @@ use super::id::PeerId;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Config {
-    /// The settings of the order. `None` switches the order off: the leader then appends a final
-    /// entry that ends the log.
+    /// The settings of leader-based replication. `None` switches it off, and the leader then
+    /// appends a final entry that ends the log.
     pub desired: Option<DesiredOrder>,
-    /// Whether another node reports that the order is switched off in its settings.
+    /// Whether another node reports that leader-based replication is switched off in its settings.
     pub is_opposed: bool,
-    /// The request timeout: for how long a coordinator may retry an operation.
+    /// The request timeout: for how long the engine that received a client's request may retry it.
     pub timeout: Duration,
     /// Whether clients' writes may reach the store. A leader that stops serving transfers its
     /// leadership.
     pub serves: bool,
-    /// Whether the process is shutting down, and exits as soon as the replica is [at
-    /// rest](crate::Replica::is_at_rest).
+    /// Whether the process is shutting down. It exits as soon as the replica has [no unfinished
+    /// work](crate::Replica::is_at_rest).
     pub leaves: bool,
     /// Whether reads usually go to the leader. Only then may the leader delay entries to a follower
     /// briefly, to batch them.
@@ -32,7 +32,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// See [`DesiredOrder::is_durable`].
+    /// Whether a write is confirmed only once it is on disk. See [`DesiredOrder::is_durable`].
     pub fn is_durable(&self) -> bool {
         self.desired.is_some_and(|it| it.is_durable)
     }
@@ -53,7 +53,7 @@ pub struct Membership {
     pub preference: u64,
 }
 
-/// Another replica of the group.
+/// Another replica in the same Raft group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     pub id: PeerId,
@@ -63,19 +63,20 @@ pub struct Member {
     pub votes: bool,
 }
 
-/// What is known about a store's data when the order begins.
+/// What is known about a store's data when leader-based replication starts on it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Beginning {
     /// Other replicas may have different data, even if they have the same number of keys.
     pub may_differ: bool,
-    /// Only with `may_differ`: this store has missed writes, so it leads only if no other replica
-    /// can.
+    /// This store has missed writes, so its replica leads only if no other replica can. Applies
+    /// only together with `may_differ`.
     pub has_missed_writes: bool,
-    /// An unreachable engine may have replicated writes without a leader that never arrived here,
-    /// and no gap would reveal them.
+    /// This store may be missing writes without knowing it. An engine that is now unreachable may
+    /// have sent them while the ring had no leaders, and no gap in sequence numbers would reveal
+    /// that.
     pub lacks_peer: bool,
-    /// The data was copied when the order was already switched on, so this replica may have voted
-    /// before and forgotten it.
+    /// The data was copied from a donor when leader-based replication was already on. So this
+    /// replica may have voted before, and forgotten its vote.
     pub is_late_copy: bool,
 }

@@ -1,4 +1,5 @@
-//! Latency measurements of a replica. They decide which replica should lead, never what commits.
+//! Defines a replica's latency measurements. They decide which replica should lead, never what
+//! commits.
 
 use std::time::Duration;
 
@@ -31,7 +32,7 @@ impl Bottleneck {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CpuUsage {
     pub engine: u32,
-    /// `None` if the host cannot see the store's process.
+    /// The store's usage; `None` if the engine cannot see the store's process.
     pub store: Option<u32>,
 }
 

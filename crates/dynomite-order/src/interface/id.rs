@@ -1,14 +1,14 @@
-//! Identifiers. The host chooses the ids of peers, callers and cuts, and this crate only compares
-//! them.
+//! Defines the crate's identifiers. The engine chooses the ids of peers, incoming connections and
+//! snapshot requests, and this crate only compares them.
 
 use siphasher::sip::SipHasher13;
 
-/// Another replica of the group, as the receiver of messages.
+/// Identifies another replica of the Raft group as the receiver of messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PeerId(pub u32);
 
-/// One incoming connection, which delivers messages in order and without gaps. A reconnect gets a
-/// new id.
+/// Identifies one incoming connection, which delivers messages in order and without gaps. A
+/// reconnect gets a new id.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallerId(pub u64);
 
@@ -26,9 +26,9 @@ impl NodeId {
     pub(crate) const NONE: Self = Self(0);
 }
 
-/// Identifies one session between a follower and its leader, or between a reader in another
-/// datacenter and its source. Each message carries the attempt number, so a late message from an
-/// earlier term or connection is dropped.
+/// Identifies one replication session: between a follower and its leader, or between a replica in
+/// another datacenter and the replica that sends it the log. Each message carries this number, so a
+/// late message from an earlier term or connection is dropped.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Attempt(pub u64);
 
@@ -52,8 +52,8 @@ impl Incarnation {
         NodeId(self.id)
     }
 
-    /// A number that no replica has used before. It serves as an attempt number, the id of an
-    /// unelected term, or a log's `base`.
+    /// A number that no replica has used before. It can identify a replication session, the term of
+    /// a leader without a majority, or the data from which a log starts (its `base`).
     pub(crate) fn unique(&mut self) -> u64 {
         self.serial += 1;
         identify(&[self.id, self.serial])
@@ -72,7 +72,8 @@ pub fn identify_bytes(bytes: &[u8]) -> u64 {
     SipHasher13::new().hash(bytes).max(1)
 }
 
-/// A replica of the same token: a peer, a replica in another datacenter, or this replica.
+/// The sender or receiver of a message. It is a replica of the same token: a peer, a replica in
+/// another datacenter, or this replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Recipient {
     Peer(PeerId),

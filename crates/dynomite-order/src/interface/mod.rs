@@ -1,4 +1,4 @@
-//! The plain values that all layers share.
+//! Defines the plain value types that all layers of this crate share.
 
 mod config;
 mod delays;

@@ -1,4 +1,5 @@
-//! The time, which the host reads and passes in.
+//! Defines the types for time. The caller passes the current time in, because this crate reads no
+//! clock.
 
 use std::time::Duration;
 

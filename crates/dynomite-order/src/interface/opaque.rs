@@ -1,5 +1,5 @@
-//! Type erasure, which lets the consensus carry the values of its [extension](crate::extension)
-//! without copying them.
+//! Erases the type of a value, so that the consensus can carry values for the layer above it (the
+//! [extension](crate::extension)) without copying them.
 
 use std::any::Any;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The requests of coordinators, and the replies to them.
+//! Defines the requests that a *coordinator* submits to a replica, and the replies to them. The
+//! coordinator is the engine that has received the request from a client.
 
 use bytes::Bytes;
 use dynomite_protocol::dnode::ExecutionHints;
@@ -6,7 +7,8 @@ use dynomite_protocol::dnode::ExecutionHints;
 use super::id::CallerId;
 use crate::limits::MESSAGE_BYTES;
 
-/// A client's request that goes through the order, as a coordinator submits it.
+/// A client's request that is executed through the leader's log, as the receiving engine (its
+/// coordinator) submits it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "the format of the message")]
 pub struct Operation {
@@ -14,22 +16,22 @@ pub struct Operation {
     pub origin: u64,
     /// Grows with each request of the coordinator. The leader executes an id at most once.
     pub id: u64,
-    /// Whether the answer waits until the request's entry is committed. A local write waits until a
-    /// majority has it in their journals instead.
+    /// Whether the answer waits until the request's entry is committed. A `local` write waits
+    /// instead until a majority of its own datacenter has queued it for delivery to the home.
     pub quorum: bool,
     /// Whether it may change data.
     pub write: bool,
     /// The request, in the store's own protocol.
     pub payload: Bytes,
-    /// A read that is safe to execute again, without the check for duplicates, because no write of
-    /// the same client follows it.
+    /// Whether this is a read that is safe to execute again, because no write of the same client
+    /// follows it. Such a read skips the check for duplicates.
     pub repeatable: bool,
-    /// A following datacenter answers this request without the home. Duplicates of a local write
-    /// are not detected, so the coordinator may retry it at another replica only after
+    /// Whether a datacenter other than the home answers this request itself. Duplicates of such a
+    /// local write are not detected. So the coordinator may retry it at another replica only after
     /// [`Reply::NOT_EXECUTED`].
     pub local: bool,
-    /// A repeatable quorum read that may be a follower read: answered from a follower's own store.
-    /// Only the replica to which the coordinator submits the read sees this flag.
+    /// Whether a follower may answer this repeatable quorum read from its own store. Only the
+    /// replica to which the coordinator submits the read sees this flag.
     pub allows_follower_read: bool,
     /// Grows whenever a write at `DC_ONE` is sent again. If both sides of a partition have executed the write, the
     /// higher number shows which side has answered its client.
@@ -40,14 +42,13 @@ pub struct Operation {
 }
 
 impl Operation {
-    /// Whether a replica may answer this write before its commit.
+    /// Whether this is a write at `DC_ONE`, which a replica may answer before it commits.
     pub fn is_write_at_one(&self) -> bool {
         self.write && !self.quorum
     }
 
-    /// Records that the coordinator retries this operation at another replica. The coordinator does
-    /// not know how often the previous replica has retried, so it adds a number that exceeds any
-    /// such count.
+    /// Records that this operation is retried at another replica. The retrying engine does not know
+    /// how often the previous replica has retried, so it adds a number that exceeds any such count.
     pub fn note_other_replica(&mut self) {
         self.add_retries(1 << 32);
     }
@@ -59,7 +60,7 @@ impl Operation {
     }
 }
 
-/// Where the replies to a coordinator go.
+/// Where a replica sends its replies to a coordinator, the engine that submitted the operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Waiter {
     /// To the coordinator in this replica's own process.
@@ -73,16 +74,17 @@ pub enum Waiter {
 pub enum Reply {
     /// Answers, by the id of their operation.
     Answers(Vec<(u64, Bytes)>),
-    /// This replica cannot serve: submit all unanswered operations to another.
+    /// This replica cannot serve, so the coordinator must submit all unanswered operations to
+    /// another replica.
     Refused,
-    /// The order is off, and this replica hands the operations back. No operation after this id was
-    /// executed, unless it was also sent to another replica.
+    /// Leader-based replication is off, so this replica hands the operations back. No operation
+    /// after this id was executed, unless it was also sent to another replica.
     Returned(u64),
 }
 
 impl Reply {
-    /// The answer to a local operation that this replica will never execute. It is unambiguous,
-    /// because no store gives an empty answer.
+    /// The answer which says that this replica will never execute a [`local`](Operation::local)
+    /// operation. It is unambiguous, because no store gives an empty answer.
     pub const NOT_EXECUTED: Bytes = Bytes::new();
 }
 

@@ -1,7 +1,8 @@
-//! The safety rules that a mutation test can disable, one at a time, to show that each rule is
-//! needed.
+//! Lists the safety rules that a mutation test can disable, one at a time, to show that each rule
+//! is needed.
 
-/// A rule of the protocol. `Replica::take_out` exists only with the feature `mutations`.
+/// A safety rule of the protocol. A test disables one with `Replica::take_out`, which exists only
+/// with the feature `mutations`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protection {
     /// A replica that has voted accepts no entry from the leader of an earlier term.
@@ -11,51 +12,57 @@ pub enum Protection {
     /// Raft's election restriction: a replica votes only for a candidate whose log is at least as
     /// up to date as its own.
     Replay,
-    /// The keys of an uncommitted suffix get the leader's values.
+    /// If a store has executed entries that the new leader does not have, their keys get the
+    /// leader's values.
     Repair,
-    /// A restarted replica counts towards a majority only after enough other replicas have admitted
-    /// it.
+    /// A restarted replica counts towards a majority only after enough other replicas have accepted
+    /// it again.
     Admission,
     /// The leader executes each request id at most once.
     Duplicates,
-    /// If a merge of another replica's writes needs entries from before the start of the leader's
-    /// log, the leader fetches them from a follower.
+    /// After a partition, the leader may need old entries to check the other side's writes for
+    /// conflicts. If its own log begins later, it fetches them from a follower.
     LentEntries,
-    /// A request that both sides of a partition have executed is no conflict.
+    /// A request that both sides of a partition have executed does not count as a conflict between
+    /// them.
     SharedRequests,
-    /// For a merge, a replica sends all entries of its uncommitted suffix, not only the effects
-    /// that it has acknowledged itself.
+    /// After a partition, a replica sends the leader all its uncommitted entries for replay, not
+    /// only the writes that it has acknowledged itself.
     WholeSuffix,
-    /// A replica whose log begins after the commit index, as after a copy, gets the uncommitted
-    /// entries in between.
+    /// If a replica's log begins after the commit index, as after a copy of a donor, the replica
+    /// gets the uncommitted entries in between.
     EarlierEntries,
-    /// An entry lists the keys of its requests, because an effect may omit its key.
+    /// An entry lists the keys of its requests, because the replicated commands may not mention
+    /// every key.
     RequestKeys,
-    /// The entry with a store's salvaged values has the ids of the requests that produced those
-    /// values.
+    /// If a store rejects a command and the leader is gone, the replica replaces the entries in
+    /// doubt by one entry with its store's own values (a *salvage*). That entry keeps the ids of
+    /// the original requests.
     SalvagedIds,
-    /// A salvage never drops an entry that was confirmed on receipt.
+    /// A salvage never drops an entry that the replica confirmed to the leader before its store
+    /// executed it.
     ConfirmedEntries,
-    /// A restarted replica honours the vote that is saved in its hard state.
+    /// A restarted replica honours the vote that it saved on its volume.
     SavedVote,
     /// A restarted replica counts towards a majority only when it has all entries that it may have
     /// confirmed before.
     Debt,
-    /// A replica is not admitted on the basis of a hard state whose serial is lower than a peer
-    /// remembers.
+    /// A restarted replica's saved Raft state is not trusted if a peer remembers a higher version
+    /// number (serial) of it.
     Serial,
-    /// In a durable ring, a replica that has copied a donor counts only once the copy is in the
-    /// store's files.
+    /// In a durable ring, a replica that has copied a donor counts towards a majority only once the
+    /// copy is in the store's files.
     WrittenCopy,
     /// In an election, the files of a former leader outrank the files of its followers.
     LeaderRank,
-    /// During a large write or a repair, the store's files keep a lower bound of their log
-    /// position.
+    /// During a large write, or while keys get the leader's values, the store's files keep a lower
+    /// bound of their log position.
     Floor,
-    /// A restarted replica counts at once if its files have every entry that it has confirmed.
+    /// A restarted replica counts towards a majority at once if its files have every entry that it
+    /// has confirmed.
     CompleteFiles,
-    /// The hard state includes the peers' serials, so that a stale volume is detected even after
-    /// all replicas were down.
+    /// Each replica saves the version numbers of its peers' Raft state, so that a stale volume is
+    /// detected even after all replicas were down.
     SavedSerials,
     /// A follower read is valid only if no entry up to the read index has written its keys in the
     /// meantime.
@@ -65,34 +72,36 @@ pub enum Protection {
     ReadOrder,
     /// A replica that is reachable but cannot vote or confirm counts as missing.
     UselessVoter,
-    /// In a switchover, a replica of the next home (the *heir*) campaigns only if it has the former
-    /// home's last entry.
+    /// When another datacenter becomes the home in a planned switchover, its replicas campaign only
+    /// if they have the former home's last entry.
     Seal,
-    /// Once the home has sealed its log for a switchover, each of its later leaders hands over to
-    /// the same datacenter.
+    /// Once the home has closed its log to writes for a switchover, each later leader in that home
+    /// hands over to the same datacenter.
     Heir,
-    /// A local quorum write waits for a majority of its datacenter.
+    /// A quorum write that a datacenter other than the home answers itself (a *local write*) waits
+    /// for a majority of that datacenter.
     Sharing,
-    /// Local writes are kept on the volume.
+    /// Local writes are kept on the volume, in a *journal*.
     Journal,
     /// The home executes each local write at most once.
     VersionVector,
-    /// The home drops a delivery of local writes if it has not received the preceding delivery.
+    /// The home drops a batch of local writes if it has not received the preceding batch.
     Sequence,
-    /// A delivered write stays in the journal until the home has saved it.
+    /// A local write that was sent to the home stays in the journal until the home has saved it.
     Keeping,
     /// A local write is dropped if another datacenter has overwritten its key later.
     ConcurrentWrites,
-    /// A write that is delivered late respects its key's TTL, and does not recreate an expired key
-    /// without one.
+    /// A local write that reaches the home late respects its key's TTL. It does not recreate an
+    /// expired key without a TTL.
     Ttl,
     /// If a local write has extended a key's TTL, the key's value is sent to the home, where the
     /// key may have expired.
     Rescue,
-    /// An overlay is rebuilt after a write that it does not include.
+    /// A key's *overlay* is a temporary copy with the pending local writes applied. It is rebuilt
+    /// after a write that it does not include.
     Overlays,
-    /// A request that the home must execute waits until the pending writes of its keys are
-    /// delivered.
+    /// A request that the home must execute waits until the pending local writes of its keys have
+    /// reached the home.
     Precedence,
 }
 

@@ -1,5 +1,6 @@
-//! How the leader answers a `Join`. If the follower has an uncommitted suffix, that takes a
-//! [`merge`] and a [`repair`].
+//! Answers a follower's `Join` at the leader. The follower may have uncommitted entries that the
+//! leader does not have. The leader then replays their `DC_ONE` writes (a [`merge`]), and sends its
+//! own values of their keys (a [`repair`]).
 
 use bytes::Bytes;
 use dynomite_protocol::order::LogIndex;
@@ -16,12 +17,13 @@ use crate::output::Outbox;
 use crate::repair;
 use crate::store::{Dialect as _, DumpLimit, EffectFormat, Failure, Store};
 
-/// A `Join` that waits for the leader's store to merge writes or read values.
+/// A follower's `Join` whose answer waits for the leader's store. The store must first replay the
+/// follower's uncommitted writes, or read the values that undo them.
 #[derive(Debug, Clone)]
 pub(super) struct Repair {
     join: Join,
     peer: PeerId,
-    /// The follower's uncommitted suffix, until its writes are merged.
+    /// The follower's uncommitted entries, until the leader has replayed their writes.
     suffix: Option<Suffix>,
     awaits_values: bool,
     /// The leader's last index when it asked its store for the values.
@@ -49,7 +51,8 @@ impl Leader {
             .push(Progress::new(peer.id(), join.attempt, common));
         self.unanswered
             .insert(Some(peer.id()), std::mem::take(&mut join.unanswered));
-        // A repair may write, and the log takes no writes once it is sealed for a switchover.
+        // Do not replay the follower's writes if the log is sealed for a switchover to another
+        // datacenter, because a sealed log accepts no writes.
         let is_sealed = self.term.heir().is_some();
         let unknown = S::Dialect::error(Failure::UnknownOutcome);
         let suffix = Suffix::take(store.effect_format(), &mut join, shift, &unknown);
@@ -69,7 +72,8 @@ impl Leader {
         }
     }
 
-    /// Handles the values that the leader has requested from a joining replica for a merge.
+    /// Handles the values of keys that the leader has requested from a joining replica, in order to
+    /// take over that replica's uncommitted writes.
     pub(crate) fn handle_values(
         &mut self,
         format: &dyn EffectFormat,
@@ -89,8 +93,9 @@ impl Leader {
         }
     }
 
-    /// Advances each repair by one step. Returns false while clients' requests must wait, because a
-    /// repair needs an idle store whose effects are all in the log.
+    /// Advances the work for each follower whose keys need the leader's values. Returns false while
+    /// clients' requests must wait, because that work needs an idle store whose changes are all in
+    /// the log.
     pub(crate) fn prepare_repairs<S: Store>(
         &mut self,
         (now, group): (Now, &Group),
@@ -127,15 +132,16 @@ impl Leader {
             let (attempt, common) = (repair.join.attempt, repair.join.common);
             if driver.store().is_idle()
                 && let Some(mut suffix) = repair.suffix.take()
-                // Conflicts can only be found with all entries since `common`. Without them, the
-                // replica is told to make a full copy.
+                // Replay the follower's writes only if the log has all entries since `common`,
+                // because conflicts cannot be found otherwise. Without those entries, the follower
+                // is told to make a full copy.
                 && log.reaches(common)
             {
                 match merge::next_step(format, log.after(common.number), &mut suffix, &hints) {
                     Step::Merge(merge) => driver.merge(merge),
                     Step::Ask(keys) => {
-                        // Clients' requests continue meanwhile, so the merge is computed again when
-                        // the values arrive.
+                        // Keep the follower's entries and check them again when the values arrive,
+                        // because clients' requests continue meanwhile.
                         out.send(repair.peer, Body::Wanted(attempt, keys));
                         (repair.suffix, repair.awaits_values) = (Some(suffix), true);
                         continue;
@@ -165,8 +171,8 @@ impl Leader {
         }
     }
 
-    /// Handles the values that the store has read. Returns a repair entry if they were read for a
-    /// rejected effect.
+    /// Handles the values of keys that the leader's store has read for a follower. If that
+    /// follower's store had rejected a command, returns the log entry that carries the values.
     pub(crate) fn handle_dump(
         &mut self,
         now: Now,
@@ -187,8 +193,8 @@ impl Leader {
         None
     }
 
-    /// Replies to a `Join` with the entries up to `until`, and the values that the suffix's keys
-    /// have after those entries.
+    /// Replies to a `Join` with the entries up to `until`. `values` undo the follower's uncommitted
+    /// entries: they are the leader's values of the affected keys as of `until`.
     fn welcome(
         &mut self,
         join: &Join,

@@ -1,4 +1,5 @@
-//! The leader: executes requests, sends their entries to its followers, and commits them.
+//! Implements the leader role: it executes requests, sends their entries to its followers, and
+//! commits them.
 
 mod joins;
 mod progress;
@@ -41,45 +42,48 @@ struct Queued {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Leader {
     term: Term,
-    /// Ticks since the term began, and the grace period in ticks within which its voters are
-    /// expected to join.
+    /// `age` counts the ticks since the term began. The voters are expected to join this leader
+    /// within `grace` ticks.
     age: u32,
     grace: u32,
     /// The term's first entry. Earlier entries commit only together with it.
     start: LogIndex,
-    /// See [`founders`](crate::rules::election::founders).
+    /// The replicas that count towards a majority as soon as they follow this leader. See
+    /// [`founders`](crate::rules::election::founders).
     founders: Vec<NodeId>,
     followers: Vec<Progress>,
     queue: VecDeque<Queued>,
-    /// Follower reads that wait for a read index. They need an entry, but no work from the store.
+    /// Follower reads that wait for a read index. They may need a log entry, but no work from the
+    /// store.
     index_requests: Vec<Requester>,
     repairs: VecDeque<Repair>,
-    /// The [`Join::unanswered`](crate::message::Join::unanswered) requests of each peer's last
-    /// join. The key `None` has the requests that were unanswered at this replica when it became
-    /// leader.
+    /// For each peer, the requests that it had not answered when it last joined
+    /// ([`Join::unanswered`](crate::message::Join::unanswered)). The key `None` has the requests
+    /// that were unanswered at this replica when it became leader.
     unanswered: BTreeMap<Option<PeerId>, Vec<(RequestId, u64)>>,
     repair_requests: RepairRequests,
-    /// The last entry with large effects or answers.
+    /// The index of the last entry whose commands or answers are large.
     last_large: LogIndex,
     /// The latest consecutive entries whose requests were all forwarded by followers.
     forwarded: Range<LogIndex>,
     /// Consecutive ticks in which no majority has recently acknowledged this leader's heartbeats.
     unheard: u32,
-    /// The leader's `age` when a leadership transfer, or the end of the order, began to wait for
-    /// clients with an open `WATCH`.
+    /// The leader's `age` when it began to delay stepping down for clients with an open `WATCH`. It
+    /// steps down to transfer its leadership, or because leader-based replication is switched off.
     awaits_watches_since: Option<u32>,
     /// Ticks since the leader stopped executing requests in order to transfer its leadership.
     resigning: Option<u32>,
     /// The faster follower to which a slow leader transfers its leadership.
     favourite: Option<NodeId>,
-    /// The leader's `age` when it last asked a follower for earlier entries that a merge needs.
+    /// The leader's `age` when it last asked a follower for old entries. It needs them to check the
+    /// writes from the other side of a partition for conflicts.
     borrowed_at: Option<u32>,
     /// The entry that must commit before the latest membership change is safe.
     racks_changed_at: LogIndex,
 }
 
-/// Whether this follower can commit entries by itself. With two or three voters, the leader and one
-/// admitted follower are a majority.
+/// Whether this follower can commit entries without waiting for the leader's commit index. With two
+/// or three voters, the leader and one follower that counts as a voter are a majority.
 fn commits_alone(group: &Group, peer: &Peer) -> bool {
     group.majority() <= 2
         && group.votes()
@@ -88,8 +92,8 @@ fn commits_alone(group: &Group, peer: &Peer) -> bool {
 }
 
 impl Leader {
-    /// `before` is this replica's state as an unelected leader, if it goes straight from that role
-    /// into this term.
+    /// Creates the state for a new term. `before` is this replica's previous leader state, if it
+    /// was leading without a majority just before this term.
     pub(crate) fn new(
         term: Term,
         start: LogIndex,
@@ -138,9 +142,9 @@ impl Leader {
         self.resigning = Some(0);
     }
 
-    /// Delays a planned step-down by up to a second while `has_cause`: clients have an open
-    /// `WATCH`. Returns whether the delay continues. A `WATCH` that is still open afterwards is
-    /// older than a second.
+    /// Delays a planned step-down by up to a second while clients have an open `WATCH`
+    /// (`has_cause`). Returns whether the delay continues. A `WATCH` that is still open afterwards
+    /// is older than a second.
     pub(crate) fn await_watches(&mut self, has_cause: bool) -> bool {
         let since = self.awaits_watches_since.unwrap_or(self.age);
         self.awaits_watches_since = has_cause.then_some(since);
@@ -160,8 +164,8 @@ impl Leader {
         self.favourite == Some(id)
     }
 
-    /// Whether to ask a follower for earlier entries now. Returns false while the reply to the last
-    /// such request may still arrive.
+    /// Whether to ask a follower now for entries from before the start of this log. Returns false
+    /// while the reply to the last such request may still arrive.
     pub(crate) fn begin_loan(&mut self) -> bool {
         self.borrowed_at
             .take_if(|at| self.age >= *at + FETCH_TIMEOUT_TICKS);
@@ -229,7 +233,8 @@ impl Leader {
     }
 
     /// The progress of `peer`, if the leader waits for that follower. A leader that is stepping
-    /// down starts no repair, so it does not wait for a follower that needs a repair.
+    /// down does not wait for a follower whose uncommitted entries must first be undone, because it
+    /// starts no such work.
     pub(crate) fn moving(&self, peer: &Peer) -> Option<&Progress> {
         self.progress(peer.id())
             .filter(|it| it.is_moving(peer) && !(self.is_resigning() && it.awaits_repair()))
@@ -251,7 +256,7 @@ impl Leader {
             .all(|it| it.has(number))
     }
 
-    /// The log must not compact the entries after this index.
+    /// The leader still needs the log entries after this index, so the log must not compact them.
     pub(crate) fn needed(&self, group: &Group) -> LogIndex {
         self.lowest_followed(group)
             .min(self.repair_requests.needed())
@@ -299,8 +304,8 @@ impl Leader {
             .is_some_and(|it| self.founders.contains(&it.state.id))
     }
 
-    /// The state of a follower's admission. `None` if the follower is already admitted, or has not
-    /// confirmed anything yet.
+    /// How far a restarted follower is on its way to counting towards majorities again (its
+    /// *admission*). `None` if the follower already counts, or has not confirmed anything yet.
     pub(crate) fn application_of(&self, peer: &Peer) -> Option<Application> {
         let follower = self.progress(peer.id())?;
         let applies = !peer.status()?.state.admitted && follower.confirmed().is_some();
@@ -362,9 +367,10 @@ impl Leader {
         }
     }
 
-    /// Answers the read index requests of each follower that forms a majority with this leader: the
-    /// read index is the last entry. No later leader can have been elected while both are in this
-    /// term. Returns whether requests remain, which need a new entry.
+    /// Answers each follower's requests for a read index with the last entry, if that follower
+    /// forms a majority with this leader. That is safe, because no later leader can have been
+    /// elected while both are in this term. Returns whether other requests remain, which need a new
+    /// entry.
     pub(crate) fn give_last_entry(
         &mut self,
         group: &Group,
@@ -397,8 +403,8 @@ impl Leader {
         self.index_requests.drain(..)
     }
 
-    /// Records which replicas have clients that wait for an entry. A sender is a follower's attempt
-    /// number, or `None` for this replica.
+    /// Records which replicas have clients that wait for the entry `number`. Each sender is a
+    /// follower's session, or `None` for this replica.
     pub(crate) fn note_requests(
         &mut self,
         number: LogIndex,
@@ -430,8 +436,9 @@ impl Leader {
         may_lag: bool,
         out: &mut Outbox,
     ) {
-        // If followers have forwarded the last requests and can commit by themselves, their clients
-        // wait for neither the third replica nor the leader's commit.
+        // The leader need not wait for confirmations of the last entries if followers forwarded
+        // their requests and can commit them by themselves. Those followers answer their clients
+        // without the third replica or the leader's commit.
         let is_unawaited = self.forwarded.contains(&log.last())
             && group.peers().all(|it| commits_alone(group, it));
         let awaited = if is_unawaited {
@@ -475,8 +482,8 @@ impl Leader {
         }
     }
 
-    /// Advances the commit index to the last entry of this term that a majority of admitted voters
-    /// has confirmed.
+    /// Advances the commit index to the last entry of this term that a majority of voters has
+    /// confirmed. A restarted voter counts only once it has been accepted again.
     ///
     /// As in figure 8 of the Raft paper, an entry of an earlier term may be on a majority and still
     /// be overwritten. It is safe only when the majority has this term's first entry. For example,

@@ -1,4 +1,5 @@
-//! Raft's `nextIndex` and `matchIndex` of one follower, with a sliding window for flow control.
+//! Tracks Raft's `nextIndex` and `matchIndex` of one follower, with a sliding window for flow
+//! control.
 
 use dynomite_protocol::limits::ENDLESS_SCRIPT_THRESHOLD;
 use dynomite_protocol::order::LogIndex;
@@ -10,7 +11,8 @@ use crate::log::{Entry, Log, Span};
 use crate::message::{Append, Body};
 use crate::output::Outbox;
 
-/// The leader's side of a follower's [admission](crate::rules::admission).
+/// How far a restarted follower is on its way to counting towards majorities again (its
+/// [admission](crate::rules::admission)), as the leader sees it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Application {
     #[default]
@@ -28,8 +30,8 @@ pub(super) struct Delivery {
     pub(super) tells_commits: bool,
     /// The last entry whose confirmation the leader waits for.
     pub(super) awaited: LogIndex,
-    /// Whether later entries may be delayed for batching, unless they have requests from this
-    /// follower.
+    /// Whether the entries after `awaited` may be delayed for batching. Entries with requests that
+    /// this follower has forwarded are never delayed.
     pub(super) may_lag: bool,
 }
 
@@ -39,8 +41,8 @@ pub(crate) struct Progress {
     attempt: Attempt,
     /// The last entry that the follower had in common with the leader when it joined.
     common: LogIndex,
-    /// The last entry that was sent to the follower (`nextIndex` - 1); `None` while its repair is
-    /// being prepared.
+    /// The last entry that was sent to the follower (`nextIndex` - 1). `None` while the leader
+    /// prepares the values that undo the follower's uncommitted entries.
     sent: Option<LogIndex>,
     /// The last entry that the follower has confirmed (`matchIndex`); `None` before its first
     /// confirmation.
@@ -48,8 +50,8 @@ pub(crate) struct Progress {
     announced_committed: LogIndex,
     /// The last entry with a request that this follower has forwarded.
     awaited: LogIndex,
-    /// Ticks for which the follower has lagged without confirming anything, and ticks since it
-    /// joined.
+    /// `stalled` counts the ticks for which the follower has lagged without confirming anything.
+    /// `age` counts the ticks since it joined.
     stalled: u32,
     age: u32,
     application: Application,
@@ -140,8 +142,9 @@ impl Progress {
         let (attempt, committed) = (self.attempt, log.committed());
         while let Some(sent) = self.sent {
             let lag = log.bytes_after(self.matched().min(sent)) - log.bytes_after(sent);
-            // A follower that waits for a repair entry confirms nothing before it gets that entry,
-            // so the window must not hold the entry back.
+            // Ignore the window if a *repair entry* is on its way, with the leader's values for
+            // entries that the follower's store has rejected. The follower confirms nothing before
+            // it gets that entry.
             let unconfirmed = Span {
                 after: self.matched(),
                 last: sent,

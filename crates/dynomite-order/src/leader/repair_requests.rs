@@ -1,4 +1,5 @@
-//! The leader's side of a [`rejection`]: turns followers' repair requests into repair entries.
+//! Answers a follower whose store has rejected a replicated command (a [`rejection`]). The leader
+//! appends a *repair entry*, which has its own values of the affected keys.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::output::Outbox;
 use crate::rejection;
 use crate::store::{DumpLimit, Store};
 
-/// The store's read of the values for one repair request, while that read is in progress.
+/// A running read of the leader's store, which fetches the values that one follower has requested.
 #[derive(Debug, Clone, Copy)]
 struct Dump {
     ticket: u64,
@@ -29,10 +30,11 @@ pub(super) struct RepairRequests {
     /// The queued requests, at most one from each sender.
     waiting: Vec<(Recipient, RepairRequest)>,
     dump: Option<Dump>,
-    /// Until this time, a repair starts only if a commit waits for it.
+    /// Until this time, the leader reads values for a request only if the affected entries have yet
+    /// to commit.
     backoff_until: Duration,
-    /// The values for the entries after this index were too large. Requests that reach back as far
-    /// are refused without another read.
+    /// The values of the keys that were written after this index were too large to send. A request
+    /// that reaches back as far is refused without another read.
     too_large_after: Option<LogIndex>,
 }
 
@@ -40,13 +42,14 @@ impl RepairRequests {
     pub(super) fn push(&mut self, sender: Recipient, request: RepairRequest) {
         self.waiting.retain(|(other, _)| *other != sender);
         self.waiting.push((sender, request));
-        // The request that reaches back furthest goes first, because its repair entry also covers
+        // Serve first the request that reaches back furthest, because the values for it also cover
         // the other requests.
         self.waiting.sort_by_key(|(_, it)| it.span().after);
     }
 
-    /// Asks the store for the values of the next request. Returns false while operations must wait,
-    /// so that the values are still current when they are appended to the log.
+    /// Asks the store for the values that the next follower has requested. Returns false while
+    /// clients' requests must wait, so that the values are still current when they are appended to
+    /// the log.
     pub(super) fn prepare(
         &mut self,
         now: Now,
@@ -92,7 +95,8 @@ impl RepairRequests {
         self.dump.is_none()
     }
 
-    /// The log must not compact the entries after this index.
+    /// The running read still needs the log entries after this index, so the log must not compact
+    /// them.
     pub(super) fn needed(&self) -> LogIndex {
         self.dump.map_or(LogIndex::MAX, |it| it.last)
     }
@@ -101,7 +105,8 @@ impl RepairRequests {
         self.dump.is_some_and(|it| it.ticket == ticket)
     }
 
-    /// The repair entry with the store's `values`, unless they were too large.
+    /// Builds the log entry that carries the store's `values` to the followers. If they were too
+    /// large, refuses the request and returns `None`.
     pub(super) fn finish(
         &mut self,
         now: Now,
@@ -117,8 +122,8 @@ impl RepairRequests {
             out.send_to(dump.sender, Body::RepairRefused(dump.request));
             return None;
         };
-        // A key may have expired after its value was read. Entries since the read have only such
-        // deletions, so they are repeated after the values.
+        // Repeat the entries since the read after the values, because a key may have expired after
+        // its value was read. Those entries contain only such deletions.
         let mut effects = vec![values];
         effects.extend(log.after(dump.last).map(|it| it.effects.clone()));
         let (after, effects) = (dump.request.span().after, effects.concat().into());

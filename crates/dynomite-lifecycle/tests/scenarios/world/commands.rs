@@ -94,8 +94,8 @@ order: None,
                 return failed("no answer");
             }
             Command::EngineState(EngineState::Normal)
-                // If the store has just exited, the lifecycle cannot know that yet, so this is not
-                // its mistake.
+                // Check this only while the store is running and reachable. The lifecycle cannot
+                // know yet of a store that has just exited, so that is not its mistake.
                 if self.engine.is_some()
                     && !self.foreign
                     && self.exposed_at.is_some()
@@ -209,7 +209,8 @@ order: None,
             link: (store.role == StoreRole::Replica).then(|| ReplicaLink {
                 up,
                 copying: store.copied_at.is_some() && !up,
-                // A restarted copy shows another byte count at each check.
+                // Report a different byte count at each check, as a store does that keeps
+                // restarting its copy.
                 bytes_done: if self.no_room { self.step } else { 0 },
                 bytes_total: None,
                 copies: self.copies,
@@ -220,9 +221,10 @@ order: None,
         }))
     }
 
-    /// Whether the engine has connected to the store since the store's socket was exposed.
+    /// Whether the engine has connected to the store since the store's socket was moved to the path
+    /// that the engine uses.
     pub(super) fn has_link(&self) -> bool {
-        /// The steps until the engine tries to reconnect.
+        /// The number of simulation steps until the engine tries to reconnect.
         const RECONNECT_DELAY_STEPS: u64 = 3;
         let found = |at| self.step - at >= RECONNECT_DELAY_STEPS;
         self.exposed_at.is_some_and(found)

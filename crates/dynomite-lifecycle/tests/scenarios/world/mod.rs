@@ -1,8 +1,8 @@
-//! A simulated pod around a real `Lifecycle`: store, engine, launchers, and a ring that keeps
-//! writing.
+//! Simulates a pod around a real `Lifecycle`: the store, the engine, the launchers that start them,
+//! and a ring that keeps getting writes.
 //!
-//! The world knows all writes, and which of them the node's store has. So a test can check the
-//! truth instead of the node's belief.
+//! The simulation knows all writes, and which of them the node's store has. So a test can check the
+//! true state instead of what the node reports.
 #![expect(
     clippy::struct_excessive_bools,
     reason = "each test has switches of its own"
@@ -27,11 +27,11 @@ use dynomite_lifecycle::{
 };
 use jiff::Timestamp;
 
-/// The page of the manual that explains each finding.
+/// The page of the manual that explains each problem that a node can report.
 const PAGE: &str = include_str!("../../../../../docs/runbooks/index.md");
 /// The pod's UID.
 pub const POD: &str = "pod-1";
-/// One step of the world, milliseconds.
+/// The length of one simulation step, in milliseconds.
 pub const STEP_MS: i64 = 50;
 /// The steps until the rest of the ring has applied a write. This node gets or refuses the write at
 /// once.
@@ -42,12 +42,13 @@ const REPLICA_LAG: usize = 3;
 const COPY_DURATION_STEPS: u64 = 5;
 /// Bytes of the replication stream for one write.
 const WRITE_BYTES: u64 = 100;
-/// The steps until a coordinator has sent its latest sequence number.
+/// The steps until the coordinator (the node that sends the writes) has told this node its latest
+/// sequence number.
 const POSITION_DELAY: u64 = 2;
-/// The only coordinator of the ring's writes.
+/// The name of the one node that receives all client writes and forwards them.
 pub const COORDINATOR: &str = "c";
-/// Steps until an engine without numbered writes has connected to its store. It tries once a
-/// second, and buffers no writes before that.
+/// The steps until an engine that gives writes no sequence numbers has connected to its store. Such
+/// an engine tries once a second, and buffers no writes before it is connected.
 const CONNECT_DELAY_STEPS: u64 = 20;
 /// Steps after which an engine drops its buffered writes (its `timeout`, 5 s).
 const HOLD_TIMEOUT_STEPS: u64 = 100;
@@ -73,9 +74,11 @@ pub struct Engine {
     pub state: EngineState,
     held: Vec<(u64, u64)>,
     requests: u64,
-    /// Since when the engine buffers writes, and the first write from which that buffer has no gap.
+    /// The step since which the engine buffers writes, and the first write from which that buffer
+    /// has no gap.
     capture: Option<(u64, Option<u64>)>,
-    /// The received writes; empty until the engine has adopted those of a donor.
+    /// The sequence numbers of the received writes. Empty until the engine has adopted a donor's
+    /// numbers.
     pub received: Received,
 }
 
@@ -84,12 +87,13 @@ pub struct Ring {
     pub reachable: bool,
     /// The error that the donor's store returns for writes.
     pub refuses: Option<String>,
-    /// When the donor's data was accepted without a proof.
+    /// When the operator last chose unproven data as the token's data, according to the donor.
     pub accepted: Option<Timestamp>,
     /// Donors that are no longer proven.
     pub unproven: Vec<String>,
     pub run: u64,
-    /// How far the donor's offset is ahead of its stream.
+    /// How far the replication offset that the donor reports is ahead of the stream that it has
+    /// sent.
     pub unsent: u64,
     /// The donor's position in its token's log.
     pub position: Option<OrderPosition>,
@@ -100,7 +104,7 @@ pub struct Ring {
     base: usize,
     coming: VecDeque<(u64, u64)>,
     next: u64,
-    /// How many writes were applied in the last steps, oldest first.
+    /// The total number of applied writes at each of the last steps, oldest first.
     lengths: VecDeque<usize>,
 }
 
@@ -121,7 +125,7 @@ pub struct World {
     /// persistence.
     pub files: Option<BTreeSet<u64>>,
     pub store_slow: bool,
-    /// How the store appears while it executes a slow request.
+    /// What a health check sees while the store executes a slow request.
     pub occupied: Option<StoreObservation>,
     pub script_has_written: bool,
     pub engine_slow: bool,
@@ -144,7 +148,8 @@ pub struct World {
     pub settings_time_out: bool,
     /// The store cannot load its files.
     pub files_spoilt: bool,
-    /// Keys in databases 1 to 15, which the donor's cut does not count.
+    /// The number of keys in databases 1 to 15. The key count that the donor reports at the
+    /// cut-over omits them.
     pub other_keys: u64,
     /// The store has keys in the engine's databases.
     pub has_engine_keys: bool,
@@ -154,13 +159,13 @@ pub struct World {
     pub kept: Option<BTreeSet<u64>>,
     /// The sets of files that were moved aside because the store could not load them.
     pub set_aside: Vec<BTreeSet<u64>>,
-    /// The engine is Netflix's, which does not report its incarnation.
+    /// The engine is Netflix's, which reports no ID for its current run.
     pub foreign: bool,
-    /// Whether the engines number their writes, as ours do.
+    /// Whether the engines give each write a sequence number, as ours do.
     pub numbered: bool,
-    /// Whether the donor's engine numbers its writes.
+    /// Whether the donor's engine gives each write a sequence number.
     pub donor_numbers: bool,
-    /// The coordinator has no connection to this node.
+    /// The node that sends the writes has no connection to this node.
     pub cut_off: bool,
     /// The engine has lost some of its buffered writes.
     pub capture_void: bool,
@@ -168,13 +173,13 @@ pub struct World {
     pub unaware: Vec<String>,
     /// The offset, in bytes, up to which the donor's stream is forwarded.
     limit: Option<u64>,
-    /// The content of the staged backup.
+    /// The content of the backup that is downloaded and ready to load.
     pub staged: Option<BTreeSet<u64>>,
-    /// The restore, and the node's own data saved for it.
+    /// The name of a restore, and the node's earlier data that was saved for a rollback of it.
     pub previous: Option<(String, BTreeSet<u64>)>,
-    /// The replication id and the data that the tunnel serves to the store.
+    /// The replication ID and the data that the sidecar serves to the store, acting as its primary.
     pub given: Option<(String, BTreeSet<u64>)>,
-    /// The tunnel serves only the first half of the data.
+    /// The sidecar serves only the first half of the data in `given`.
     pub given_cut: bool,
     /// The store has no space for a copy, and keeps requesting it.
     pub no_room: bool,
@@ -197,7 +202,7 @@ pub struct World {
     pub meddled: bool,
     /// Whether `meddled` was ever set.
     pub was_meddled: bool,
-    /// The effects as text, for transcripts.
+    /// The lifecycle's effects as text, so that tests can search and print them.
     pub log: Vec<String>,
     incarnations: u64,
     commands: VecDeque<(CommandId, Command)>,
@@ -212,7 +217,8 @@ fn is_bad(name: &str, value: &str) -> bool {
     name == TYPO || (numeric && value.parse::<u32>().is_err())
 }
 
-/// A node of a ring of three racks, with two donors, told to serve.
+/// The configuration of a node in a ring of three racks. The node has two donors, and is told to
+/// serve.
 pub fn desired() -> NodeDesired {
     let token = Token(7);
     let peer = |name: &str, rack: &str, token| Peer {
@@ -324,8 +330,8 @@ impl Ring {
 }
 
 impl World {
-    /// A pod with the document `desired` and idle launchers. The ring is already serving, and keeps
-    /// getting writes.
+    /// A pod that has the configuration `desired`, and whose store and engine have not started yet.
+    /// The ring is already serving, and keeps getting writes.
     pub fn new(desired: NodeDesired) -> Self {
         let mut world = Self {
             step: 0,
@@ -434,8 +440,8 @@ impl World {
         self.outline().phase
     }
 
-    /// Sends an event to the lifecycle and carries out its effects. Commands take until the next
-    /// step.
+    /// Sends an event to the lifecycle, and carries out the resulting effects. Commands complete in
+    /// the next step.
     pub fn send(&mut self, event: Event) {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
@@ -509,7 +515,8 @@ impl World {
         self.send(Event::Desired(Box::new(self.desired.clone())));
     }
 
-    /// The operator holds the node, with the whole ring or alone. A held ring accepts no writes.
+    /// The operator takes the node out of service, with the whole ring or alone. A ring that is out
+    /// of service accepts no writes.
     pub fn hold(&mut self, ring: bool, store_runs: bool) {
         self.desire(|desired| {
             desired.hold = Some(Hold {
@@ -584,7 +591,7 @@ impl World {
         panic!("never: {what}; now {:#?}", self.outline());
     }
 
-    /// The number of the write that comes next.
+    /// The sequence number of the next write.
     pub fn newest(&self) -> u64 {
         self.ring.next
     }
@@ -612,7 +619,8 @@ impl World {
             Some(used) => Event::BusyEngine(observation, used),
             None => Event::Engine(observation),
         });
-        // The node cannot react to a change that it could not observe yet.
+        // Keep suspending the invariants only while the store or the engine is slow, because the
+        // node cannot have noticed the test's change yet.
         self.meddled &= self.store_slow || self.engine_slow;
         if self.probing && self.step.is_multiple_of(10) && !self.life.is_ready() {
             self.send(Event::NotReadySeen);
@@ -650,8 +658,8 @@ impl World {
             .all(|write| store.has.contains(write) || held.contains(write))
     }
 
-    /// A serving node may be missing writes only while a donor is too, and while its engine lists
-    /// each of them as missing.
+    /// Whether the node's data is good enough to serve. The node may be missing a write only while
+    /// a donor is missing writes too, and only if its engine lists that write as missing.
     fn may_serve(&self) -> bool {
         let (Some(store), Some(engine)) = (&self.store, &self.engine) else {
             return self.is_whole();

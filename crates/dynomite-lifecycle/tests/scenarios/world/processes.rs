@@ -1,4 +1,4 @@
-//! The launchers of the simulated pod: they start and stop the store and the engine.
+//! Simulates the pod's launchers, which start and stop the store and the engine.
 
 use dynomite_api::contract::{EngineState, Received, StoreRole};
 use dynomite_lifecycle::{Event, ProcessEvent, ProcessName};
@@ -110,7 +110,7 @@ impl World {
         }
     }
 
-    /// Kills the process. Its launcher reports the exit.
+    /// Kills the process, but not the launcher that started it. The launcher reports the exit.
     pub fn kill(&mut self, name: ProcessName) {
         self.exit(name, format!("{} 9", dynomite_lifecycle::KILLED_BY));
     }
@@ -126,13 +126,13 @@ impl World {
         }
     }
 
-    /// Kills the whole container, including its launcher.
+    /// Kills the whole container, including its main process (the launcher).
     pub fn container_goes(&mut self, name: ProcessName) {
         self.drop_process(name);
         self.launcher_goes(name);
     }
 
-    /// Breaks only the connection to the launcher.
+    /// Breaks only the sidecar's connection to the launcher, the container's main process.
     pub fn launcher_goes(&mut self, name: ProcessName) {
         match name {
             ProcessName::Store => self.store_launcher = false,

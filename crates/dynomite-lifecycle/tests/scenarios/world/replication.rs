@@ -1,4 +1,4 @@
-//! The writes of the simulated ring, and their way into the store.
+//! Simulates the ring's writes, and how they reach this node's store.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -108,7 +108,7 @@ impl World {
         }
     }
 
-    /// The store copies the tunnel's data and rewrites its append-only file.
+    /// The store copies the data that the sidecar serves to it, and rewrites its append-only file.
     pub(super) fn load_given(&mut self, history: String, has: BTreeSet<u64>) {
         let (step, cut) = (self.step, self.given_cut);
         let Some(store) = &mut self.store else { return };
@@ -177,8 +177,8 @@ impl World {
         };
         match &mut engine.capture {
             _ if engine.state != EngineState::WritesOnly => engine.capture = None,
-            // A broken connection to the coordinator may have lost writes, so the capture starts
-            // over.
+            // Start buffering anew, because writes may have been lost while the connection to their
+            // sender was broken.
             Some((since, first)) if self.cut_off => (*since, *first) = (step, None),
             Some((since, first)) if step - *since >= POSITION_DELAY => {
                 first.get_or_insert(self.ring.next);
@@ -203,7 +203,8 @@ impl World {
         }
     }
 
-    /// The donor's cut point: the data of its store, and the writes that its engine had passed on.
+    /// The donor's state at the cut-over to live writes: the data of its store, and the writes that
+    /// its engine had passed to that store.
     pub(super) fn donor_cut(&self) -> CutObservation {
         if !self.donor_numbers {
             let why = "its engine does not number its writes".to_owned();
