@@ -18,11 +18,12 @@ macro_rules! include_lua {
 }
 pub(crate) use include_lua;
 
-/// Pops from the first key that is not empty. Stores before Redis 7 have no command for that.
+/// A script that pops from the first key that is not empty. Stores before Redis 7 have no command
+/// for that.
 pub(crate) const POP_SCRIPT: &str = include_lua!("feature/blocking/pop.lua");
 
-/// Puts a guard before a script's code. A `#!` line must stay the first line, so the guard goes
-/// after it.
+/// Inserts the engine's Lua code `guard` before a client's script. A `#!` line must stay the first
+/// line, so the guard goes after that line.
 pub(crate) fn with_guard(script: &[u8], guard: &str) -> Vec<u8> {
     let line_end = memchr::memchr(b'\n', script).filter(|_| script.starts_with(b"#!"));
     let (flags, code) = script.split_at(line_end.map_or(0, |at| at + 1));

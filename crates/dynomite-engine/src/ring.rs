@@ -1,4 +1,4 @@
-//! The map of the ring: which nodes own a key, and which racks count for a quorum.
+//! Knows the layout of the ring: which nodes own a key, and which racks count for a quorum.
 //!
 //! Every rack gets every write. A rack that is still copying its data, or cannot start yet, must
 //! not prevent a quorum. So the operator lists the racks that count:
@@ -8,9 +8,8 @@
 //!   racks that count      a   b   c                 a quorum is 2 of 3; d, e and f get the write too
 //! ```
 //!
-//! For a moment, two coordinators may use different lists. The operator changes the list by one
-//! rack at a time, and only when every coordinator has the current list. So any two majorities
-//! always share a rack.
+//! For a moment, two nodes may use different lists. The operator changes the list by one rack at a
+//! time, and only when every node has the current list. So any two majorities always share a rack.
 
 use std::sync::Arc;
 
@@ -30,7 +29,7 @@ use crate::interface::{LinkId, Range};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Place {
     Token(Token),
-    /// The place of all keys of databases 1 to 15, which one replica group holds.
+    /// The place of all keys of databases 1 to 15, which the replicas of a single token hold.
     FirstGroup,
 }
 
@@ -39,7 +38,8 @@ pub(crate) enum Place {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Hold {
     pub range: Range,
-    /// The hold has lasted longer than the request timeout, so requests for the range fail at once.
+    /// Whether requests have been held back for longer than the request timeout. Requests for the
+    /// range then fail at once.
     pub is_overdue: bool,
 }
 
@@ -51,13 +51,14 @@ pub(crate) struct Ring {
     changed_at: u64,
     hold: Option<Hold>,
     first_group: Option<Token>,
+    /// The index of the key range of the token `first_group`, which holds databases 1 to 15.
     /// Derived from `first_group` and `topology`.
     first_segment: Option<usize>,
     /// Whether the peers are known, from the configuration file or from a seeds provider.
     is_known: bool,
     /// The racks that count for a quorum; empty means all.
     quorum_racks: Vec<String>,
-    /// Derived from `quorum_racks` and `topology`.
+    /// The racks in the order in which they are asked. Derived from `quorum_racks` and `topology`.
     voters: Voters,
 }
 
@@ -95,7 +96,7 @@ impl Ring {
             .and_then(|it| self.topology.ensure_segment(it));
     }
 
-    /// The group that holds databases 1 to 15; `None` if clients have only database 0.
+    /// The token whose replicas hold databases 1 to 15; `None` if clients have only database 0.
     pub(crate) fn first_group(&self) -> Option<Token> {
         // Several datacenters without a home have only database 0, because the writes that are
         // copied between them do not carry a database number.
@@ -108,8 +109,8 @@ impl Ring {
         self.first_group().map_or(1, |_| Database::COUNT)
     }
 
-    /// The segment that contains a place. Fails with the error for the client if the group that
-    /// holds databases 1 to 15 is not among the seeds.
+    /// The index of the key range (segment) that contains `place`. Fails with the error for the
+    /// client if no known peer holds databases 1 to 15.
     pub(crate) fn segment_at(&self, place: Place) -> Result<usize, Bytes> {
         match place {
             Place::Token(token) => Ok(self.topology.segment_of(token)),
@@ -119,7 +120,7 @@ impl Ring {
         }
     }
 
-    /// Whether a replica group owns a key range, or holds databases 1 to 15.
+    /// Whether the replicas of the token `group` own a key range, or hold databases 1 to 15.
     pub(crate) fn has_keys(&self, group: Token) -> bool {
         self.segment_of_group(group).is_some() || self.first_group() == Some(group)
     }
@@ -158,19 +159,19 @@ impl Ring {
         self.is_known.then_some(()).ok_or_else(unknown)
     }
 
-    /// The segment for requests without keys: this node's segment, or the first segment if this
-    /// node owns no range.
+    /// The key range (segment) whose replicas get the requests without keys. It is this node's
+    /// range, or the first range if this node owns none.
     pub(crate) fn own_segment(&self) -> usize {
         self.segment_of_group(self.own.token).unwrap_or(0)
     }
 
-    /// The last segment of a group; `None` if the group has no range.
+    /// The last key range (segment) of the token `group`; `None` if that token owns no range.
     pub(crate) fn segment_of_group(&self, group: Token) -> Option<usize> {
         let token = self.owners().map_or(Some(group), |it| it.token_of(group))?;
         Some(self.topology.segment_of(token))
     }
 
-    /// The nodes of a rack that have a range, each with the id of its group.
+    /// The nodes of a rack that own a key range, each with its token.
     pub(crate) fn owners_in<'a>(
         &'a self,
         rack: &'a Rack<LinkId>,
@@ -181,23 +182,24 @@ impl Ring {
             .filter(|(group, _)| self.segment_of_group(*group).is_some())
     }
 
-    /// Which group owns each range. Returns `None` in a ring that has never been rescaled.
+    /// Which token owns each key range. Returns `None` in a ring that has never been rescaled.
     pub(crate) fn owners(&self) -> Option<&Owners> {
         self.owners.as_deref()
     }
 
-    /// The keys that a group owns. Returns `None` if the ring has never been rescaled, so that a
-    /// store has only its own keys.
+    /// The keys that the token `group` owns. Returns `None` if the ring has never been rescaled,
+    /// because each store then has only its own keys.
     pub(crate) fn range_of(&self, placement: Placement, group: Token) -> Option<Range> {
         Some(Range::owned_by(placement, self.owners.clone()?, group))
     }
 
-    /// The epoch of the ring map in which the owners last changed.
+    /// The ring map's epoch (its version number) at which keys last changed their owner.
     pub(crate) fn changed_at(&self) -> u64 {
         self.changed_at
     }
 
-    /// Applies a ring map. Returns whether any keys have changed their owner.
+    /// Applies a ring map, which assigns key ranges to tokens. Returns whether any keys have
+    /// changed their owner.
     pub(crate) fn set_map(&mut self, map: &RingMap) -> bool {
         let has_moved = std::mem::replace(&mut self.changed_at, map.changed_at) != map.changed_at;
         if has_moved || self.owners.is_none() {
@@ -236,9 +238,9 @@ pub(crate) struct Voters {
     order: Vec<usize>,
     /// Position of the local rack in `order`.
     pub own: usize,
-    /// How many racks at the front of `order` count.
+    /// How many racks at the front of `order` count for a quorum.
     pub count: usize,
-    /// How many of them must answer for a quorum.
+    /// How many of the counted racks must answer for a quorum.
     pub needed: usize,
 }
 
@@ -269,7 +271,7 @@ impl Voters {
         }
     }
 
-    /// The owners of a segment, in the order in which their racks are asked.
+    /// Sorts the replicas of a key range into the order in which their racks are asked.
     pub(crate) fn arrange(&self, owners: &[LinkId]) -> SmallVec<LinkId, 3> {
         self.order.iter().map(|&rack| owners[rack]).collect()
     }

@@ -1,4 +1,4 @@
-//! The order's protocol: the messages that engines exchange for leader-based replication. Each
+//! Defines the messages that engines exchange for leader-based replication (one order). Each
 //! message is one RESP string after a peer header, in the encoding of [`dynomite_order::wire`].
 
 use bytes::{Buf as _, BufMut as _, Bytes};
@@ -10,17 +10,18 @@ use dynomite_protocol::resp::{reply, write};
 use super::map_status::MapStatus;
 use crate::buffer::Outgoing;
 
-/// The first message to every engine of the datacenter. It is sent again whenever its content
-/// changes.
+/// The first replication message that an engine sends to every other engine of its datacenter. The
+/// engine sends it again whenever its content changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub rack: Bytes,
     pub token: u64,
-    /// The sender is configured to use one order.
+    /// The sender is configured to use leader-based replication (one order).
     pub wants: bool,
-    /// The sender has stopped sending classical writes directly to all racks.
+    /// The sender has stopped sending writes directly to all racks, as leaderless replication does.
     pub agreed: bool,
-    /// Set only if the sender has a ring map. Older releases ignore this field.
+    /// The sender's progress in a rescale. Set only if the sender has a ring map, which assigns key
+    /// ranges to tokens. Older releases ignore this field.
     pub map_status: Option<MapStatus>,
 }
 
@@ -55,8 +56,8 @@ impl Field for Hello {
 pub(crate) struct CommitProgress {
     pub executed: u64,
     pub committed: u64,
-    /// Increases when executed entries may have been discarded. The same indexes then refer to
-    /// other entries.
+    /// A counter that increases whenever the replica may have discarded executed log entries. After
+    /// that, the same indexes refer to different entries.
     pub rewinds: u64,
 }
 
@@ -86,23 +87,24 @@ impl Field for CommitProgress {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum OrderMessage {
     Hello(Hello),
-    /// Coordinator to replica.
+    /// Client requests, which the coordinator (the node that received them) sends to a replica.
     Submit(Vec<Operation>),
-    /// Replica to coordinator. Answers include the replica's `Holding`, which tells `WAIT` which
-    /// writes the replica has. Older releases omit it.
+    /// A replica's reply to a `Submit`. Answers come with the replica's log position (`Holding`),
+    /// from which `WAIT` learns which writes the replica has. Older releases omit the position.
     Reply(Reply, Option<Holding>),
-    /// Coordinator to replica, with the epoch of the coordinator's ring map: send `Holding` now,
-    /// and for a while after each change.
+    /// A coordinator asks a replica to send its log position (`Holding`) now, and to keep sending
+    /// changes for a while. The number is the epoch (version number) of the coordinator's ring map.
     AskHolding(u64),
     Holding(u64, Option<Holding>),
-    /// Replica to coordinator. It is sent before answers whose entries may not be committed yet,
-    /// and again until those entries are committed.
+    /// A replica tells a coordinator how far its log is committed. It sends this before answers
+    /// whose log entries may not be committed yet, and again until those entries are committed.
     Progress(CommitProgress),
-    /// Any node to coordinators: a store is busy with a slow request, so do not time out.
+    /// A node tells the coordinators that a store is busy with a slow request, so that they do not
+    /// time out their requests.
     Working,
-    /// Between the replicas of a token.
+    /// A consensus message between the replicas of a token.
     Replica(Message),
-    /// Between any two engines: a [`Notice`](super::Notice).
+    /// A [`Notice`](super::Notice), which any engine may send to any other.
     Notice(u64, Vec<Bytes>),
 }
 

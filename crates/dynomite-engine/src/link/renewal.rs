@@ -1,5 +1,5 @@
-//! Moves a link to a new connection without losing a request, for example when its peer begins to
-//! speak TLS.
+//! Switches the link to a peer over to a new connection without losing a request, for example when
+//! the peer begins to use TLS.
 //!
 //! ```text
 //!             dialling         draining                  moved
@@ -7,9 +7,9 @@
 //!   new ── connects ── up ┘   later requests are held   └─ held requests ──┴─ first answer ── in use
 //! ```
 //!
-//! The link stays up throughout. Messages of the order's protocol are dropped during the switch, as
-//! when a connection breaks, and that protocol resends them. If the new connection fails, the link
-//! keeps the old connection.
+//! The link stays up throughout. Messages of leader-based replication are dropped during the
+//! switch, as when a connection breaks, and the replication protocol resends them. If the new
+//! connection fails, the link keeps the old connection.
 
 use dynomite_protocol::dnode::{ExecutionHints, Kind};
 
@@ -19,7 +19,7 @@ use super::message::InFlight;
 use super::{LinkEvent, Links};
 use crate::interface::{Attempt, Conn, Counters, LinkId, Now, Output, Settings};
 
-/// The progress of a link's move to a new connection.
+/// The progress of a link's switch from its old connection to a new one.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LinkRenewal {
     /// The connection that the link does not send on: first the new one, then the old one.
@@ -38,8 +38,8 @@ enum Stage {
 }
 
 impl Link {
-    /// Whether the link is switching connections. Messages of the order's protocol are dropped
-    /// then, because they would arrive after a gap.
+    /// Whether the link is switching connections. The link drops messages of leader-based
+    /// replication meanwhile, because the peer would receive them after a gap.
     pub(super) fn is_between_connections(&self) -> bool {
         self.renewal
             .is_some_and(|it| !matches!(it.stage, Stage::Dialling))
@@ -81,16 +81,16 @@ impl Links {
         renewal.is_some_and(|it| it.other == attempt && !matches!(it.stage, Stage::Moved))
     }
 
-    /// The new connection is up. Sends a last probe over the old connection, and holds back later
-    /// requests. A peer answers in order, so the probe's answer shows that the old connection is
-    /// drained.
+    /// Called when the new connection is up. Sends a last probe (`PING`) over the old connection,
+    /// and holds back later requests. A peer answers in order, so the probe's answer shows that the
+    /// old connection is drained.
     pub(super) fn drain_link(&mut self, now: Now, id: LinkId, counters: &mut Counters) -> bool {
         let message = self.next_message;
         self.probe(now, id, counters);
         let Some(Some(link)) = self.by_id.get_mut(id.0 as usize) else {
             return false;
         };
-        // A congested link refuses the probe.
+        // Cancel the renewal if the probe was not queued, which happens when the link is congested.
         let probe = link.in_flight.back().filter(|last| last.id == message);
         let (Some(&probe), Some(renewal)) = (probe, &mut link.renewal) else {
             link.renewal = None;
@@ -138,8 +138,8 @@ impl Links {
             other: std::mem::replace(&mut link.attempt, other),
             stage: Stage::Moved,
         });
-        // The peer is known, so nothing waits for its greeting. The probe comes first and has the
-        // lowest id, as on every new connection.
+        // Do not wait for the peer's greeting, because the peer is already known. Send a probe
+        // first and with the lowest message id, as on every new connection.
         let (mut held, highest_with_held) =
             (std::mem::take(&mut link.out), link.highest_sent.take());
         link.send(probe, Kind::Request, &PROBE, ExecutionHints::NONE);
@@ -159,7 +159,7 @@ impl Links {
         self.list(id);
     }
 
-    /// Completes a renewal when the first bytes arrive on the new connection.
+    /// Completes the switch to a new connection when the first bytes arrive on that connection.
     pub(crate) fn finish_renewal(&mut self, id: LinkId, attempt: Attempt) {
         let is_new = |it: &&mut Link| it.attempt == attempt && it.renewal.is_some();
         if let Some(link) = self.get_mut(id).filter(is_new)
@@ -170,7 +170,8 @@ impl Links {
         }
     }
 
-    /// Drops the other connection, and keeps the connection that the link currently sends on.
+    /// Ends a switch of connections. Keeps the connection that the link currently sends on, and
+    /// closes the other one.
     pub(super) fn end_renewal(&mut self, id: LinkId) {
         let Some(link) = self.get_mut(id) else {
             return;

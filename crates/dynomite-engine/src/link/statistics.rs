@@ -1,5 +1,6 @@
-//! Statistics by the kind of link. They are kept apart from the links, because a peer with a new
-//! address gets a new link, and a counter must never decrease.
+//! Collects connection statistics for three kinds of link: to the store, to peers in this
+//! datacenter, and to peers in other datacenters. The links do not own these counters, because a
+//! peer with a new address gets a new link, and a counter must never decrease.
 
 use super::connection::{Link, LinkCounters};
 use crate::interface::{Histogram, StoreTraffic};

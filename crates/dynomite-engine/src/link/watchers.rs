@@ -16,8 +16,8 @@ use crate::limits::{ALARM_DELAY, PROBE_INTERVAL};
 pub(super) struct Watchers {
     watched: Vec<LinkId>,
     next_alarm: Duration,
-    /// While the node is idle: the links that ticks check, and the time until which this selection
-    /// is valid.
+    /// Set while the node is idle: the few links that each timer tick checks, and the time until
+    /// which this selection is valid.
     attended: Option<(Vec<LinkId>, Duration)>,
 }
 
@@ -52,7 +52,8 @@ impl Links {
         self.watchers.attended = None;
     }
 
-    /// Call this in each tick of an idle node.
+    /// Selects the few links that an idle node checks, and renews the selection once per probe
+    /// interval. Call this in each timer tick of an idle node.
     pub(crate) fn stay_idle(&mut self, now: Now) {
         let (now, watchers) = (now.since_start, &self.watchers);
         if matches!(watchers.attended, Some((_, until)) if now < until) {
@@ -66,7 +67,7 @@ impl Links {
         self.watchers.attended = Some((ids, now + PROBE_INTERVAL));
     }
 
-    /// The links that a tick checks.
+    /// The links that a timer tick checks: a selection while the node is idle, otherwise all links.
     pub(super) fn attended(&self) -> impl Iterator<Item = (LinkId, &Link)> {
         let few = self.watchers.attended.iter().flat_map(|(ids, _)| ids);
         let all = (!self.is_idle()).then(|| self.iter());
@@ -74,7 +75,8 @@ impl Links {
             .chain(all.into_iter().flatten())
     }
 
-    /// Whether the store and the peers of this datacenter serve, and all peers send alarms.
+    /// Whether this node may become idle. The store and the checked peers of this datacenter must
+    /// be serving, and those peers must be able to send alarms about failed nodes.
     pub(crate) fn allow_idleness(&self, now: Now) -> bool {
         let mut local = self.attended().filter(|(_, link)| link.same_dc);
         local.all(|(id, link)| {

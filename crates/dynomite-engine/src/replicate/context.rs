@@ -1,4 +1,5 @@
-//! The lower layers of the engine that replication may use.
+//! Gives the replication code access to the lower layers of the engine, such as connections and
+//! settings.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use crate::link::{Links, PartId};
 use crate::ring::Ring;
 use crate::session::Sessions;
 
-/// The parts that the engine lends to the replication for one event.
+/// The state that the replication code borrows from the engine while it handles one event.
 pub(crate) struct Context<'a> {
     pub now: Now,
     /// The request timeout.

@@ -1,5 +1,5 @@
-//! Tracks the jobs that were planned before a given moment, and therefore routed by the ring map of
-//! that moment. A rescale waits for these jobs to finish.
+//! Tracks the jobs (requests) that were routed before a given moment. A rescale waits for these
+//! jobs to finish, because they were routed by the old assignment of keys to nodes.
 
 use super::{Context, Replication};
 use crate::error_text;
@@ -8,8 +8,8 @@ use crate::link::JobId;
 
 #[derive(Debug)]
 pub(crate) enum EarlierJobs {
-    /// Some of the jobs may still be queued in their connections' lanes. Their queue numbers are at
-    /// most this number.
+    /// Some of the jobs may still be queued behind earlier jobs of their connections. The value is
+    /// the highest queue number that they can have.
     Waiting(u64),
     Started(Vec<JobId>),
 }
@@ -30,8 +30,8 @@ impl Replication {
         open.is_empty()
     }
 
-    /// Fails every job, so that no client gets an answer from a node that has ceased to own the
-    /// keys.
+    /// Fails every unanswered request, so that no client gets an answer from a node that has ceased
+    /// to own the keys.
     pub(crate) fn fail_all_jobs(&mut self, cx: &mut Context<'_>) {
         for (id, sequence, plan) in self.lanes.take_all() {
             cx.jobs.refuse(id, sequence, plan, error_text::MOVING);

@@ -11,12 +11,12 @@
 //! and writes in its pipelines waits only once: its next reads are put into the log like writes.
 //!
 //! A search query runs on a separate connection to the store, so later requests could overtake it.
-//! It therefore runs only while its connection has no other job in flight.
+//! It therefore runs only while its client has no other job (request) in flight.
 //!
-//! With local writes, a connection waits for a round trip each time it switches between the local
-//! replica and the home datacenter. A connection that mixes both paths in its pipelines would fall
-//! behind. So while one of its requests is in flight to the home, its requests that could be local
-//! go to the home too.
+//! With local writes, the local replica answers simple requests, and the home datacenter answers
+//! the others. A connection waits for a round trip each time it switches between the two, so a
+//! pipeline that mixes both would fall behind. Therefore, while a connection has a request in
+//! flight to the home, all its requests go to the home.
 
 use std::collections::VecDeque;
 
@@ -49,7 +49,7 @@ pub(super) struct Waiting {
     pub plan: JobPlan,
 }
 
-/// The jobs of a connection.
+/// The queue of one connection: its jobs (requests) in flight, and those that wait for them.
 #[derive(Debug, Default)]
 struct Lane {
     is_client: bool,
@@ -85,8 +85,8 @@ impl Lane {
     }
 }
 
-/// Whether a job is executed exactly once, so that a new leader cannot repeat it together with an
-/// earlier read.
+/// Whether a request is executed exactly once. A new leader does not execute such a request again
+/// when it repeats an earlier read.
 fn runs_once(plan: &JobPlan) -> bool {
     plan.access == Access::Write || matches!(plan.merge, Merge::Transaction(_))
 }
@@ -108,7 +108,7 @@ impl Lanes {
         );
     }
 
-    /// Removes the lane, and returns the jobs that were still waiting in it.
+    /// Removes a connection's queue, and returns the requests that were still waiting in it.
     pub(super) fn close(&mut self, id: SessionId) -> VecDeque<Waiting> {
         self.by_session
             .remove(id)
@@ -141,7 +141,8 @@ impl Lanes {
         self.by_session.get(id).map_or(0, |lane| lane.waiting_bytes)
     }
 
-    /// Returns the job if it may start now. Otherwise queues the job, and returns `None`.
+    /// Returns the request's plan if the request may start now. Otherwise queues it behind the
+    /// connection's earlier requests, and returns `None`.
     pub(super) fn admit(
         &mut self,
         id: SessionId,
@@ -193,7 +194,7 @@ impl Lanes {
         self.by_session.get(id)?.waiting.front().map(|it| &it.plan)
     }
 
-    /// Takes the first waiting job, if it may start now on the path `way`.
+    /// Takes a connection's first waiting request, if it may start now on the path `way`.
     pub(super) fn take_first(&mut self, id: SessionId, way: Way) -> Option<(u64, JobPlan)> {
         let lane = self.by_session.get_mut(id)?;
         if !lane.may_start(&lane.waiting.front()?.plan, way) {
@@ -204,8 +205,8 @@ impl Lanes {
         Some((sequence, plan))
     }
 
-    /// Records that a job starts. Returns whether the job is a read that a new leader may execute
-    /// again.
+    /// Records that a request of a connection starts. Returns whether it is a read that a new
+    /// leader may execute again.
     pub(super) fn enter(&mut self, id: SessionId, way: Way, plan: &JobPlan) -> bool {
         let Some(lane) = self.by_session.get_mut(id) else {
             return false;
@@ -228,7 +229,8 @@ impl Lanes {
         repeatable
     }
 
-    /// Records that a job has been answered. Returns whether waiting jobs may start.
+    /// Records that a request of a connection has been answered. Returns whether the connection's
+    /// waiting requests may start.
     pub(super) fn leave(&mut self, id: SessionId) -> bool {
         let Some(lane) = self.by_session.get_mut(id) else {
             return false;

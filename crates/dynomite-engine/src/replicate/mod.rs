@@ -1,6 +1,6 @@
-//! Delivers a job to the stores that must execute it. There are four paths, called *ways*.
-//! [`Replication::way_of`] is the only place that chooses the way, and [`Replication::launch`]
-//! sends the job along it:
+//! Delivers a job (a routed request) to the stores that must execute it. There are four paths,
+//! called *ways*. [`Replication::way_of`] is the only place that chooses the way, and
+//! [`Replication::launch`] sends the job along it:
 //!
 //! | way | for | folder |
 //! |---|---|---|
@@ -12,17 +12,17 @@
 //! The module of one way never changes the state of another. [`Replication`] passes information
 //! between them.
 //!
-//! Higher layers never get [`Ordered`] itself. Features and reports read an [`OrderView`], the
-//! driver's events enter through [`ReplicaIo`], and a rescale uses [`MoveSupport`].
+//! Higher layers never get [`Ordered`] itself. Features and reports read an [`OrderView`], events
+//! from the IO loop enter through [`ReplicaIo`], and a rescale uses [`MoveSupport`].
 //!
 //! | files | contents |
 //! |---|---|
 //! | `mod` | choosing the way, and handling the events of links |
 //! | `lanes` | a connection's requests stay in order, although they take several ways |
 //! | `timeout` | request timeouts |
-//! | `earlier_jobs` | jobs that were routed by an earlier ring map |
+//! | `earlier_jobs` | jobs that were routed before a rescale reassigned their keys |
 //! | `peers` | other coordinators that have connected to this node |
-//! | `warm_up` | run states, cuts and copies |
+//! | `warm_up` | the run states, the copy and the cutover of a warm-up |
 //! | `context` | the lower layers that this folder may use |
 
 mod classical;
@@ -81,7 +81,7 @@ impl Replication {
         }
     }
 
-    /// Starts a job, or makes it wait for the earlier jobs of its connection.
+    /// Starts a job (a routed request), or makes it wait for the earlier jobs of its connection.
     pub(crate) fn start(
         &mut self,
         cx: &mut Context<'_>,
@@ -118,13 +118,14 @@ impl Replication {
         }
     }
 
-    /// The token of a part, if that token has a leader.
+    /// The token that owns the keys of this part of a request, if that token has a leader.
     fn leaders_token(&self, cx: &Context<'_>, part: &JobPart) -> Option<Token> {
         part.group
             .filter(|token| self.is_ordered(cx.ring, cx.links, *token))
     }
 
-    /// Sends each part of a job on its way.
+    /// Sends each part of a request along the path `way`: through a leader, or straight to the
+    /// stores.
     fn launch(
         &mut self,
         cx: &mut Context<'_>,
@@ -144,8 +145,8 @@ impl Replication {
             is_repeatable: self.lanes.enter(id, way, &plan),
             is_local: way == Way::Local,
             // Allow a follower read only if the client has no write in flight and no `WATCH`. A
-            // follower is unlikely to have writes that are still in flight, and a `WATCH` has seen
-            // the keys by the leader's clock.
+            // follower is unlikely to have writes that are still in flight. After `WATCH`, the
+            // leader's clock must decide whether a key has expired, as it did for the `WATCH`.
             is_in_rack: self.lanes.only_reads(id) && !cx.sessions.is_in(id, Mode::Watch),
         };
         let from_client = cx.sessions.client(id).is_some();
@@ -189,14 +190,14 @@ impl Replication {
         self.ordered.count_holders(cx, client, listens)
     }
 
-    /// Records that a client has got the error that its writes cannot be counted. Its next write
-    /// starts a new count.
+    /// Records that `WAIT` has told a client that the replicas of its writes cannot be counted. The
+    /// client's next write starts a new count.
     pub(crate) fn note_uncounted(&mut self, client: SessionId) {
         self.ordered.holders().note_told(client);
     }
 
-    /// Records that a job has been answered. Returns whether later jobs of its connection may start
-    /// now.
+    /// Records that a request has been answered. Returns whether later requests of its connection
+    /// may start now.
     pub(crate) fn note_finished(&mut self, id: SessionId) -> bool {
         self.lanes.leave(id)
     }
@@ -219,8 +220,8 @@ impl Replication {
         }
     }
 
-    /// Starts the waiting jobs of a connection that has closed. A client may disconnect right after
-    /// it sends a write, and that write must still be executed.
+    /// Starts the queued requests of a connection that has closed. A client may disconnect right
+    /// after it sends a write, and that write must still be executed.
     pub(crate) fn close_lane(&mut self, cx: &mut Context<'_>, id: SessionId) {
         self.ordered.holders().close(id);
         for Waiting { sequence, plan, .. } in self.lanes.close(id) {
@@ -232,20 +233,21 @@ impl Replication {
         }
     }
 
-    /// Bytes of a connection's jobs that wait for its earlier jobs.
+    /// The size in bytes of a connection's requests that are queued behind its earlier requests.
     pub(crate) fn waiting_bytes(&self, id: SessionId) -> usize {
         self.lanes.waiting_bytes(id)
     }
 
-    /// The time of the last event, if the order has work for [`advance`](Self::advance).
+    /// The time of the last event, if leader-based replication has work for
+    /// [`advance`](Self::advance).
     pub(crate) fn due_at(&self) -> Option<Now> {
         self.ordered
             .due_at()
             .or_else(|| self.classical.reads_due_at())
     }
 
-    /// Does all the work of the order that the latest events have made possible. Returns the keys
-    /// that the store has changed.
+    /// Does all the work of leader-based replication that the latest events have made possible.
+    /// Returns the keys that the store has changed.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) -> ChangedKeys {
         if self.classical.take_direct_read() {
             self.replica_io().note_direct_read();
@@ -276,13 +278,13 @@ impl Replication {
         }
     }
 
-    /// Whether any copies of writes for other datacenters are still waiting for the writes to
-    /// commit.
+    /// Whether any writes are still waiting to be committed before this node copies them to other
+    /// datacenters.
     pub(crate) fn holds_copies(&self) -> bool {
         !self.remote.is_empty()
     }
 
-    /// Handles a replica's reply to the requests that this coordinator sent it.
+    /// Handles a replica's reply to the client requests that this node sent it.
     fn take_reply(
         &mut self,
         cx: &mut Context<'_>,
@@ -321,16 +323,17 @@ impl Replication {
         self.ordered.note_new_racks(settings, ring, former);
     }
 
-    /// Takes the next step towards switching one order on or off. Call it after any event that can
-    /// affect the switch.
+    /// Takes the next step towards switching leader-based replication on or off. Call it after any
+    /// event that can affect the switch.
     fn review_order(&mut self, cx: &mut Context<'_>) {
         if self.ordered.review(cx, self.classical.store_use()) {
             self.classical.note_beginning_of_order();
         }
     }
 
-    /// Closes the remaining sessions of an engine that shuts down. Its replica keeps running until
-    /// the clients have their answers and another replica is the leader.
+    /// Closes the remaining connections of an engine that shuts down. Waits until the clients have
+    /// their answers and another replica is the leader, because this node's replica must run until
+    /// then.
     fn close_when_handed_over(&mut self, cx: &mut Context<'_>) {
         if !cx.is_leaving() {
             return;
@@ -344,8 +347,8 @@ impl Replication {
         }
     }
 
-    /// Closes each session once its requests are answered. The exceptions are clients in a
-    /// transaction, and the sessions that the replica needs to hand over leadership.
+    /// Closes each connection once its requests are answered. The exceptions are clients in a
+    /// transaction, and the connections that the replica needs to hand over leadership.
     pub(crate) fn drain(&mut self, cx: &mut Context<'_>) {
         self.ordered.touch(cx.now);
         for id in cx.sessions.ids() {
@@ -396,8 +399,9 @@ impl Replication {
                 ordered.note_link(cx, id);
             }
             LinkEvent::Gap(id) | LinkEvent::Down(id) => {
-                // The local replica does not send its commit reports over the link to the store, so
-                // none is lost when that link fails.
+                // If a peer's connection fails, its commit reports may be lost, so stop waiting for
+                // them. The link to the store is exempt, because the local replica's reports do not
+                // use it.
                 if id != LinkId::STORE {
                     remote.forget_replica(id);
                 }
@@ -438,7 +442,7 @@ impl Replication {
         self.ordered.moves()
     }
 
-    /// Read access to state that concerns only classical replication.
+    /// Read access to state that concerns only classical (leaderless) replication.
     pub(crate) fn classical(&self) -> &Classical {
         &self.classical
     }
@@ -467,8 +471,8 @@ impl Replication {
         self.ordered.covers(ring, links, token)
     }
 
-    /// The racks to which this node forwards the messages of its store, when no leader forwards
-    /// them. `token` is this node's token.
+    /// The racks to which this node forwards the pub/sub messages of its store, when no leader
+    /// forwards them. `token` is this node's token.
     pub(crate) fn served_racks<'a>(
         &self,
         ring: &'a Ring,
@@ -489,8 +493,8 @@ impl Replication {
                 it.takes_requests() && it.order_state() == Some(OrderState::Serving)
             }),
         };
-        // All nodes list the racks in the same order, so they agree on which replica substitutes
-        // for a replica that does not serve.
+        // The first serving replica substitutes for replicas that do not serve. All nodes choose
+        // the same one, because they list the racks in the same order.
         let substitute = owners.iter().copied().find(serves).filter(|_| has_home);
         let racks = topology.racks().iter().zip(owners);
         racks
@@ -519,11 +523,10 @@ impl Replication {
         command: &Command,
         request: &Request,
     ) -> Option<Request> {
-        // Under one order no rewrite is needed, because only the leader's store executes the
-        // request. `XADD` differs in two ways. A stream entry must have the same id in every
-        // datacenter, and each datacenter has its own leaders, so with several datacenters the
-        // engine chooses the id. With a single rack the store chooses it even without a leader, as
-        // it does in transactions and scripts.
+        // With a leader no rewrite is needed, because only the leader's store executes the request.
+        // `XADD` differs in two ways. With several datacenters the engine chooses the entry's id,
+        // because each datacenter has its own leaders and all need the same id. With a single rack
+        // the store chooses the id even without a leader, as it does in transactions and scripts.
         let is_decided = if command.name == "xadd" {
             let has_decider = self.ordered.is_agreed() || ring.topology().racks().len() == 1;
             has_decider && ring.topology().datacenters().len() == 1
@@ -570,7 +573,8 @@ fn misses_token(View { ring, links, .. }: View<'_>, is_own_serving: bool) -> boo
     segments.any(|it| !it.local.iter().any(answers))
 }
 
-/// Whether enough replicas of a segment answer for a classical quorum.
+/// Whether enough replicas of a key range (`segment`) are responsive for a quorum of leaderless
+/// replication.
 fn reaches_quorum(View { ring, links, .. }: View<'_>, segment: usize) -> bool {
     let voters = ring.voters();
     let owners = voters.arrange(&ring.topology().segment(segment).local);

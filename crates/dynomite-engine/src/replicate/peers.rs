@@ -1,5 +1,5 @@
-//! Handles other coordinators that have connected to this node: checks that each is the expected
-//! peer, and processes its control messages.
+//! Handles the other engines that have connected to this node to send it requests. Checks that each
+//! is the expected peer, and processes its control messages.
 
 use std::time::Duration;
 
@@ -80,8 +80,8 @@ impl Replication {
         }
     }
 
-    /// Handles a coordinator's introduction. If it expects another node at this address, closes the
-    /// connection: its writes belong elsewhere.
+    /// Handles the message in which a peer introduces itself. Closes the connection if the peer
+    /// expects another node at this address, because its writes belong to that node.
     fn take_introduction(&mut self, cx: &mut Context<'_>, id: SessionId, who: &Introduction) {
         let settings = cx.settings;
         if who.token != settings.token || who.incarnation == settings.incarnation {
@@ -126,7 +126,7 @@ impl Replication {
         }
     }
 
-    /// Returns the number of a peer's write, if it has a number. If the write arrives too late,
+    /// Returns the sequence number of a peer's write, if it has one. If the write arrives too late,
     /// returns the error to send to the peer. `command` is `None` for a request that is refused
     /// anyway.
     pub(crate) fn check_arrival(
@@ -153,8 +153,8 @@ impl Replication {
         Ok(Some(number))
     }
 
-    /// Attaches the write number to the plan of a peer's write. A write that could not be planned
-    /// counts as missed.
+    /// Attaches the sequence number of a peer's write to the job that executes it. If the write was
+    /// answered without a job, for example with an error, it counts as missed.
     pub(crate) fn with_number(
         &mut self,
         planned: JobOrAnswer,
@@ -162,7 +162,8 @@ impl Replication {
     ) -> JobOrAnswer {
         let Some(number) = number else { return planned };
         let mut job = planned.inspect_err(|_| self.classical.note_given(number))?;
-        // A numbered request is a write, even if this version classifies it as a read.
+        // Treat every numbered request as a write, even if this release classifies the command as a
+        // read, because the sender numbers only writes.
         job.access = Access::Write;
         for part in &mut job.parts {
             part.question.access = Access::Write;
@@ -171,7 +172,7 @@ impl Replication {
         Ok(job)
     }
 
-    /// Cleans up after a peer's session has closed.
+    /// Cleans up after a peer's connection has closed.
     pub(crate) fn end_session(&mut self, cx: &Context<'_>, id: SessionId) {
         self.ordered.end_session(cx, id);
         if let Some(PeerSpeaks::Source(source)) = cx.sessions.peer(id).map(Peer::speaks) {
@@ -180,8 +181,8 @@ impl Replication {
     }
 }
 
-/// Records when, by our clock, a coordinator sent the messages that follow. Replies with our
-/// clock, so that the coordinator can correct its estimate.
+/// Records when, by our clock, a peer sent the messages that follow. Replies with our current time,
+/// so that the peer can correct its estimate of our clock.
 fn take_time(cx: &mut Context<'_>, id: SessionId, sent: u64) {
     if let Some(peer) = cx.sessions.peer_mut(id) {
         peer.note_sent(Duration::from_millis(sent));

@@ -1,4 +1,4 @@
-//! When a request has timed out, and which error its client gets.
+//! Decides when a request has timed out, and which error its client gets.
 
 use dynomite_protocol::limits::ENDLESS_SCRIPT_THRESHOLD;
 
@@ -27,8 +27,8 @@ impl Replication {
         }
     }
 
-    /// Whether a job's timeout is extended, because its store has been busy with a slow request. A
-    /// client of a standalone Redis would keep waiting too.
+    /// Whether a request's timeout is extended, because its store has been busy with a slow
+    /// request. A client of a standalone Redis would keep waiting too.
     fn waits_for_slow_request(&self, cx: &Context<'_>, job: JobId) -> bool {
         let now = cx.now.since_start;
         let has_worked = |id: LinkId| {

@@ -1,6 +1,6 @@
-//! The engine's part in a warm-up, both on the donor and on the node that warms up. Under one
-//! order, a log position identifies which writes a copy contains. Otherwise the write numbers of
-//! the coordinators do.
+//! Implements the engine's part in a warm-up, both on the donor and on the node that warms up.
+//! Under leader-based replication, a log position identifies which writes a copy contains. Without
+//! leaders, each node numbers the writes that it sends, and those numbers identify them.
 
 use dynomite_protocol::received::Received;
 
@@ -18,7 +18,8 @@ impl Replication {
         self.review_order(cx);
     }
 
-    /// Starts a cut: asks the store for its replication offset at a point between two writes.
+    /// Starts the cut (cutover) of another node's warm-up, by asking the store for its replication
+    /// offset at a point between two writes.
     pub(crate) fn cut(&mut self, cx: &mut Context<'_>) -> Result<CutId, CutRefused> {
         // `STANDBY` is allowed too: no write reaches the store in that state, so the cut stays
         // valid. Only the sidecar asks for cuts, and it is responsible for knowing whether the data
@@ -40,8 +41,8 @@ impl Replication {
         check_counted(view)?;
         let mut received = self.classical.received(now);
         received.position = self.ordered.replica().received();
-        // Skip this under one order: no numbered write is in flight, and an idle coordinator sends
-        // nothing, so it would look unresponsive.
+        // Skip this under leader-based replication. No numbered write is in flight then, and an
+        // idle peer sends nothing, so it would look unresponsive.
         if received.position.is_none() {
             self.classical
                 .mark_silent_sources(now, view.sessions, &mut received);
@@ -49,8 +50,8 @@ impl Replication {
         Ok(received)
     }
 
-    /// Checks that the held writes follow, without a gap, a copy that has exactly the writes that
-    /// `donor` lists.
+    /// Checks that the writes held back during a warm-up continue the donor's copy without a gap.
+    /// `donor` lists exactly the writes that the copy has.
     pub(crate) fn check_capture(
         &self,
         now: Now,
@@ -59,8 +60,8 @@ impl Replication {
     ) -> Result<(), NotCaptured> {
         match self.classical.capture() {
             Capture::Off => Err(NotCaptured::State(self.state())),
-            // Under one order the held writes do not matter: the writes after the copy come from
-            // the leader's log.
+            // If the copy has a log position, ignore the held-back writes, because the writes after
+            // the copy come from the leader's log.
             _ if donor.position.is_some() => self
                 .order()
                 .store()

@@ -1,5 +1,5 @@
-//! A move of a key range as the operator has requested it, together with the values derived from
-//! that request.
+//! Describes the migration of one key range as the operator has requested it, together with the
+//! values derived from that request.
 
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::order::Term;
@@ -19,15 +19,16 @@ pub(super) struct Assignment {
     pub source_term: Term,
     pub target: Token,
     pub target_term: Term,
-    /// Whether the target group owns no range yet. Such a group has missed all changes of function
-    /// libraries, so they must be copied too.
+    /// Whether the target's token owns no key range yet. Its stores have then missed all changes of
+    /// Redis function libraries, so the libraries must be copied too.
     pub is_target_new: bool,
     pub is_source_alone: bool,
     pub owners_after: Owners,
 }
 
 impl Assignment {
-    /// Returns `None` unless the requested move has exactly one source group and one target group.
+    /// Returns `None` unless the requested migration moves keys from exactly one token to exactly
+    /// one other token.
     pub(super) fn new(placement: Placement, map: &RingMap, order: Move) -> Option<Self> {
         let (source, target) = map.owners.move_to(&order.owners)?;
         Some(Self {

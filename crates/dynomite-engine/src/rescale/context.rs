@@ -1,4 +1,5 @@
-//! The lower layers of the engine that a rescale may use.
+//! Gives the rescale code access to the lower layers of the engine, such as replication and
+//! connections.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use crate::replicate::Replication;
 pub(crate) struct Context<'a> {
     pub replication: &'a mut Replication,
     pub lower: replicate::Context<'a>,
-    /// The counter that numbers the requests of all internal clients.
+    /// The counter that numbers the requests that the engine itself sends during a rescale.
     pub last_own_request: &'a mut u64,
     pub protections: Protections,
 }

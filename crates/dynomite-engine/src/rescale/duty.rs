@@ -1,5 +1,6 @@
-//! The leader's share of the operator's rescale task. It runs at most one *sweep* (the deletion of
-//! keys that its group does not own) per epoch and term, and at most one copy of a range per epoch.
+//! Does the leader's share of a rescale, which is either a *sweep* or a *move*. A sweep deletes the
+//! keys that the leader's token does not own. A move copies a key range to another token. For each
+//! epoch (version) of the ring map, a leader runs at most one move, and at most one sweep per term.
 
 use std::time::Duration;
 
@@ -33,15 +34,17 @@ enum Activity {
 pub(super) struct Duty {
     activity: Activity,
     store: SideConnection,
-    /// The epoch and the term of the last finished sweep. A second sweep would delete the keys that
-    /// a move has since copied here.
+    /// The ring map's epoch and the leader's term in which this node last finished deleting the
+    /// keys of other tokens. It must not do so twice, because that would delete the keys that a
+    /// migration has since copied here.
     swept: Option<(u64, Term)>,
     sweep_at: Duration,
-    /// The last epoch in which this leader started a copy. A second copy in that epoch would leave
-    /// keys at the target that clients have deleted since the first.
+    /// The last epoch (version) of the ring map in which this leader started to copy a key range.
+    /// It must not start again in that epoch, because the target would keep keys that clients have
+    /// deleted since the first copy.
     copied: Option<u64>,
     failure: Option<MoveFailure>,
-    /// The key, or the store's answer, that made the last move fail.
+    /// The key, or the store's answer, that made the last key migration fail.
     obstacle: Option<Hidden<Bytes>>,
 }
 
@@ -94,8 +97,8 @@ impl Duty {
         self.stop(cx);
     }
 
-    /// Starts to copy the range, if this node leads the source group in the term that the operator
-    /// has specified.
+    /// Starts to copy a key range to its new owner, if this node is the leader of the current owner
+    /// in the term that the operator has specified.
     pub(super) fn begin_move(&mut self, cx: &mut Context<'_>, of: &Assignment) {
         let is_named =
             |term: &Term| *term == of.source_term || !cx.protections.has(Protection::SourceTerm);
@@ -155,7 +158,7 @@ impl Duty {
         self.swept == Some((epoch, term))
     }
 
-    /// The stage of the move that this node is sending; `None` if it is not sending one.
+    /// The stage of the key migration that this node is sending; `None` if it is not sending one.
     pub(super) fn stage(&self) -> Option<Stage> {
         match &self.activity {
             Activity::Move(source) => Some(source.stage()),

@@ -1,6 +1,6 @@
-//! What every engine does in a handover, the last phase of a move in which a range changes its
-//! owner. The engine holds back its requests for the range until it knows whether the move was
-//! completed or abandoned.
+//! Runs a *handover* on each engine. That is the last phase of a key migration, in which the key
+//! range passes from its old owner (the source) to its new owner. The engine holds back its
+//! requests for the range until it knows whether the migration was completed or abandoned.
 
 use std::time::Duration;
 
@@ -15,10 +15,11 @@ use crate::limits::TRANSACTION_GRACE_PERIOD;
 use crate::link::Step;
 use crate::replicate::EarlierJobs;
 
-/// How long an engine waits for the source's leader to call on all engines to hold the range. This
-/// is long because the operator sends the task to the nodes one after the other.
+/// How long an engine waits for the old owner's leader to tell all engines to hold back their
+/// requests for the range. This is long because the operator sends the task to the nodes one after
+/// the other.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long an engine holds requests before it tries to abandon the move.
+/// How long an engine holds back requests before it tries to abandon the key migration.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -45,8 +46,9 @@ impl Handover {
         }
     }
 
-    /// The handover of an engine that has restarted in the middle of it. The previous process may
-    /// already have held the range, so the move may even be complete.
+    /// The state of an engine that has restarted in the middle of a key range's handover. The
+    /// previous process may already have held back requests for the range, so the migration may
+    /// even be complete.
     pub(super) fn inherited(now: Duration, is_source: bool) -> Self {
         Self {
             step: inherited_step(is_source),
@@ -59,15 +61,15 @@ impl Handover {
         self.step
     }
 
-    /// Whether this engine is still waiting for its clients' open `WATCH`es. Until then, the source
-    /// must not call on the engines to hold the range.
+    /// Whether this engine is still waiting for its clients' open `WATCH`es. Until they end, the
+    /// leader that sends the keys must not tell the engines to hold back requests for the range.
     pub(super) fn awaits_watches(&self) -> bool {
         self.step == Step::Prepared && !self.has_awaited_watches
     }
 
-    /// Whether new `WATCH` commands are delayed. They continue once the range is held. They also
-    /// continue if the source's call does not come in time, because the move is then about to be
-    /// abandoned.
+    /// Whether new `WATCH` commands are delayed. The delay ends once this engine holds back all
+    /// requests for the migrating range. It also ends if the signal to do so does not come in time,
+    /// because the migration is then about to be abandoned.
     pub(super) fn holds_new_watches(&self, now: Duration) -> bool {
         self.step == Step::Prepared
             && (self.all_prepared_at)
@@ -82,8 +84,8 @@ impl Handover {
         self.inquiry.take_answer(number, answer);
     }
 
-    /// Takes all steps that are possible now, and returns the outcome once it is known. `others` is
-    /// the lowest step of the other engines.
+    /// Takes all steps of the key range's handover that are possible now, and returns the outcome
+    /// once it is known. `others` is the lowest step that any other engine is at.
     pub(super) fn advance(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,5 +1,5 @@
-//! Lets the engine act as its own client: it sends requests to the leader of a group, and queues
-//! their answers.
+//! Lets the engine act as its own client during a rescale. It sends requests to the leader of a
+//! token, and queues their answers.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,8 +15,8 @@ use crate::interface::SessionId;
 use crate::job::{JobPart, JobPlan, Question, Rule};
 use crate::store::{Stamp, WRITES};
 
-/// The destination of a request: a group, and the stamp (epoch and term) during which its leader
-/// may execute the request.
+/// The destination of a request. `group` is the token whose leader gets the request. That leader
+/// may execute it only while `stamp` (the ring map's epoch and the leader's term) is current.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Address {
     pub group: Token,
@@ -62,8 +62,8 @@ impl<P> InternalClient<P> {
         let payload = to
             .stamp
             .map_or_else(|| payload.clone(), |it| it.put_on(payload));
-        // The part has no targets, so it cannot be sent the classical way if one order is switched
-        // off.
+        // Give the request no target nodes, so that it cannot be sent straight to the stores if
+        // leader-based replication is switched off.
         let mut part = JobPart::new(payload, question, smallvec::SmallVec::new());
         (part.group, part.needs_decider) = (Some(to.group), true);
         *cx.last_own_request += 1;

@@ -63,20 +63,21 @@ pub(crate) struct Rescale {
     rate: Option<u64>,
     /// Whether the sidecar has sent the desired state since this engine started.
     has_heard_sidecar: bool,
-    /// The epoch of the sidecar's ring map, if the sidecar has no rescale task for this engine.
+    /// The epoch (version number) of the sidecar's ring map, if the sidecar has no rescale task for
+    /// this engine.
     wanted_pause: Option<u64>,
     duty: Duty,
-    /// The range whose requests are held back, and since when.
+    /// The migrating key range whose requests are held back, and since when.
     held: Option<(Range, Duration)>,
-    /// Sends a `PING` to the target after a completed move. The range stays held until the target's
-    /// nearest replica has answered. That replica then has all moved keys, so a client at `DC_ONE`
-    /// still reads its own writes.
+    /// Sends a `PING` to the range's new owner after a completed migration. Requests for the range
+    /// stay held back until the new owner's nearest replica has answered. That replica then has all
+    /// moved keys, so a client at `DC_ONE` still reads its own writes.
     arrival: InternalClient<()>,
     last_hold: Duration,
-    /// The range that the latest ring map has moved, if no other keys have changed their owner
-    /// since the previous map.
+    /// The key range that got a new owner in the latest ring map. `None` if other keys have also
+    /// changed their owner since this engine's previous map.
     moved: Option<Range>,
-    /// The time of the last event that occurred during a task.
+    /// The time of the last event that occurred during a rescale task.
     now: Now,
     is_due: bool,
 }
@@ -134,7 +135,8 @@ impl Rescale {
     }
 
     /// Handles the rescale status that a peer sends ahead of its requests. Closes the connection if
-    /// the peer's ring map is so old that its requests may go to the wrong group.
+    /// the peer's ring map (its assignment of keys to tokens) is so old that its requests may go to
+    /// the wrong token.
     pub(crate) fn handle_map_status(&mut self, cx: &mut Context<'_>, peer: SessionId) {
         let status = cx.replication.moves().status_of(peer).cloned();
         if let Some(status) = &status {
@@ -145,7 +147,8 @@ impl Rescale {
         }
     }
 
-    /// Adopts `map` if it is newer than the current ring map. That ends the current task.
+    /// Adopts `map` as the assignment of key ranges to tokens, if it is newer than the current one.
+    /// That ends the current rescale task.
     fn learn(&mut self, cx: &mut Context<'_>, map: &RingMap) {
         if self
             .map
@@ -223,8 +226,9 @@ impl Rescale {
         self.announce(cx);
     }
 
-    /// Holds or releases the range as the current ring map and handover step require. Sends the map
-    /// and the step to the peers if they have changed.
+    /// Starts or stops holding back the requests for the migrating key range, as the progress of
+    /// the migration requires. Sends this engine's ring map and progress to the peers if they have
+    /// changed.
     fn announce(&mut self, cx: &mut Context<'_>) {
         cx.replication
             .moves()
@@ -282,7 +286,8 @@ impl Rescale {
         }
     }
 
-    /// Takes the answer of a job with [`Merge::OwnRequest`](crate::answer::Merge::OwnRequest).
+    /// Handles the answer to a request that the rescale itself has sent. Its job has
+    /// [`Merge::OwnRequest`](crate::answer::Merge::OwnRequest).
     pub(crate) fn take_answer(&mut self, number: u64, answer: &Bytes) {
         self.duty.take_answer(number, answer);
         self.arrival.take_answer(number, answer);
@@ -301,14 +306,15 @@ impl Rescale {
         self.map.as_ref()
     }
 
-    /// The ring map's epoch, or `None` if keys may be moving. That includes the time in which the
-    /// engine has a newer map than its sidecar, because a sweep will follow.
+    /// The ring map's epoch (its version number), or `None` if keys may be moving. It is also
+    /// `None` while the engine has a newer map than its sidecar, because the old copies of moved
+    /// keys are still to be deleted.
     pub(crate) fn resting_epoch(&self) -> Option<u64> {
         self.wanted_pause
             .filter(|it| *it == self.standing().epoch && matches!(self.task, Task::None))
     }
 
-    /// The range whose requests are held back, and since when.
+    /// The migrating key range whose requests are held back, and since when.
     pub(crate) fn held(&self) -> Option<&(Range, Duration)> {
         self.held.as_ref()
     }
@@ -321,7 +327,7 @@ impl Rescale {
         self.moved.take()
     }
 
-    /// The key, or the store's answer, that made the last move fail.
+    /// The key, or the store's answer, that made the last key migration fail.
     pub(crate) fn obstacle(&self) -> Option<&Hidden<Bytes>> {
         self.duty.obstacle()
     }
@@ -376,7 +382,8 @@ fn hand_over(
     handover.advance(cx, of, others, is_called)
 }
 
-/// A peer that has sent no ring map counts as being in the first epoch.
+/// A peer's progress in the rescale. A peer that has sent no ring map counts as having the map's
+/// first version.
 fn standing_of(status: Option<&MapStatus>) -> Standing {
     status.map_or_else(Standing::default, |it| Standing {
         epoch: it.map.epoch,

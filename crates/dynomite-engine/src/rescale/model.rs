@@ -1,9 +1,9 @@
-//! A model checker for moves. It visits every state of two attempts to move one key, and checks
-//! that each request sees the last write.
+//! Checks the protocol of key migration with a model. It visits every state of two attempts to move
+//! one key, and checks that each request sees the last write.
 //!
-//! The model treats a group as a single linearizable store, which is what the consensus provides.
-//! Any message may be delayed, and any engine may time out. There is at most one restart or
-//! election, and one request in flight at a time.
+//! The model treats the replicas of a token as a single linearizable store, which is what the
+//! consensus provides. Any message may be delayed, and any engine may time out. There is at most
+//! one restart or election, and one request in flight at a time.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -12,8 +12,8 @@ use super::source::Stage;
 use crate::interface::Protection;
 use crate::link::Step;
 
-/// The nodes: the leaders of the source and the target, and a stray engine that no node has in its
-/// seeds.
+/// The indexes of the model's nodes: the leader of the key's old owner, the leader of its new
+/// owner, and a stray engine that is in no node's list of peers.
 const SOURCE: usize = 0;
 const TARGET: usize = 1;
 const STRAY: usize = 2;
@@ -33,12 +33,13 @@ enum Task {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Node {
-    /// The ring map and the task that the node's sidecar has saved.
+    /// The ring map and the rescale task that the node's sidecar has saved.
     saved: (Standing, Task),
     own: Standing,
-    /// The last handover step that the other leader has reported for this node's epoch.
+    /// The last handover step that the other leader has reported for this node's version of the
+    /// ring map.
     heard: Step,
-    /// The group to which the node's request in flight goes.
+    /// The store to which the node's request in flight goes: `SOURCE` or `TARGET`.
     request: Option<usize>,
 }
 
@@ -51,7 +52,7 @@ enum Write {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Copier {
-    /// `None` before the copy starts, and after it has failed.
+    /// The stage of the migration; `None` before it starts, and after it has failed.
     stage: Option<Stage>,
     has_begun: bool,
     is_dirty: bool,
@@ -67,10 +68,11 @@ struct World {
     writes: u8,
     faults: u8,
     copier: Copier,
-    /// A write of a failed copy that is still in flight, with its epoch.
+    /// A write of a failed migration that is still in flight, with the ring map's epoch (version
+    /// number) in which it was sent.
     late: Option<(u64, Write)>,
-    /// Whether the ticket key has been renamed, which completes the move; `None` if there is no
-    /// ticket.
+    /// Whether the marker key (ticket) in the target's store has been renamed, which completes the
+    /// migration; `None` if there is no such key.
     ticket: Option<bool>,
     is_wrong: bool,
 }
@@ -132,7 +134,8 @@ impl World {
         let Some(group) = self.nodes[at].request.take() else {
             return;
         };
-        // The sender's hello message, with its ring map, arrives before its request.
+        // Let the receiver learn the sender's ring map first, because the real engine sends the map
+        // ahead of its requests.
         self.learn(group, self.nodes[at].own, without);
         if !self.nodes[group].own.admits(self.nodes[at].own)
             && without != Some(Protection::StalePeers)
@@ -291,7 +294,7 @@ impl World {
         }
     }
 
-    /// Returns whether the target has executed the write.
+    /// Delivers a write of the migration to the target. Returns whether the target has executed it.
     fn write(&mut self, epoch: u64, write: Write, without: Without) -> bool {
         if epoch != self.nodes[TARGET].own.epoch && without != Some(Protection::MoveFence) {
             return false;

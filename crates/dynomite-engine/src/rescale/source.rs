@@ -1,5 +1,6 @@
-//! What the source group's leader does in one move, from copying the first key to completing the
-//! move. It completes the move by renaming the *ticket*, a marker key in the target's store.
+//! Runs one key migration on the leader of the range's old owner (the source), from copying the
+//! first key to the end. The leader completes the migration by renaming the *ticket*, a marker key
+//! in the store of the new owner (the target).
 
 use bytes::Bytes;
 use dynomite_protocol::hidden::Gist;
@@ -25,8 +26,9 @@ pub(super) enum Stage {
     Copied,
     /// The source has asked all engines to hold back their requests for the range.
     Calling,
-    /// The source adds key guards to its function libraries. This happens only if it has owned all
-    /// keys so far, and so has not needed guards.
+    /// The source adds checks to its Redis function libraries, so that functions cannot touch keys
+    /// of other nodes. This happens only if it has owned all keys so far, and so has not needed the
+    /// checks.
     Guarding,
     /// The last client request for the range is committed, and the last changes are being sent to
     /// the target.
@@ -70,8 +72,8 @@ impl Source {
         self.client.take_answer(number, answer);
     }
 
-    /// Advances the move. `reached` is the handover step that all engines of the ring have reached,
-    /// including this engine.
+    /// Advances the key migration. `reached` is the handover step that all engines of the ring have
+    /// reached, including this engine.
     pub(super) fn advance(
         &mut self,
         cx: &mut Context<'_>,
@@ -97,8 +99,8 @@ impl Source {
                 self.worker.work_mut().finish();
             }
         }
-        // Clients may write to the target as soon as the ticket is renamed, so no copied value may
-        // be sent after the `RENAME`.
+        // Send no more values once the final `RENAME` is on its way. That command completes the
+        // migration, and clients may then write to the target.
         let is_last = self.stage == Stage::Finishing && !self.client.is_idle();
         if is_last || self.stage == Stage::Completed {
             return Ok(());
@@ -110,9 +112,9 @@ impl Source {
         Ok(())
     }
 
-    /// Replaces the function libraries with guarded versions. Clients' changes of libraries are
-    /// held back at this stage, so this overwrites no such change. The transfer then copies the
-    /// guarded libraries to the target.
+    /// Replaces the Redis function libraries with versions that check which keys they touch. This
+    /// overwrites no change by a client, because such changes are held back at this stage. The
+    /// migration then copies the new libraries to the target.
     fn guard_libraries(&mut self, cx: &mut Context<'_>, answer: &Bytes) -> Result<(), Failure> {
         if answer.starts_with(b"-ERR unknown command") {
             return Ok(());

@@ -1,5 +1,5 @@
-//! The *sweep*: deletes the keys that a group does not own. The deletions go through the group's
-//! log, so they reach all replicas.
+//! Deletes the keys that this node's token does not own, which is called a *sweep*. The deletions
+//! go through the replicated log, so they reach all replicas.
 
 use std::time::Duration;
 

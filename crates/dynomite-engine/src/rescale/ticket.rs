@@ -1,10 +1,10 @@
-//! Decides whether a handover is completed or abandoned. The order of two writes in the target's
-//! log decides that.
+//! Decides whether a key migration is completed or abandoned. That depends on which of two writes
+//! comes first in the log of the range's new owner (the target).
 //!
-//! The source puts a key, the *ticket*, into the target's store. To complete the move, the source
-//! renames the ticket. To abandon the move, any engine deletes it. Both commands work even if the
-//! store is out of memory. The outcome is on the target's disks before any write that depends on
-//! it.
+//! The old owner (the source) puts a key, the *ticket*, into the target's store. To complete the
+//! migration, the source renames the ticket. To abandon the migration, any engine deletes it. Both
+//! commands work even if the store is out of memory. The outcome is on the target's disks before
+//! any write that depends on it.
 
 use std::time::Duration;
 
@@ -24,8 +24,9 @@ pub(super) enum Outcome {
     Abandoned,
 }
 
-/// The ticket's key name before and after the move is completed. The names include the epoch,
-/// because a store that loads old files may have the tickets of other epochs.
+/// The ticket's key name before and after the migration is completed. The names include the ring
+/// map's epoch (its version number), because a store that loads old files may have the tickets of
+/// other migrations.
 pub(super) fn names(epoch: u64) -> [Vec<u8>; 2] {
     ["ticket", "given"].map(|it| [MOVE_KEY_PREFIX, format!("{it}:{epoch}").as_bytes()].concat())
 }
@@ -36,8 +37,8 @@ enum Asked {
     Outcome,
 }
 
-/// Abandons a move by deleting its ticket, unless the move is already completed. Then checks for
-/// the renamed ticket to learn the outcome.
+/// Abandons a key migration by deleting its marker key (the ticket), unless the migration is
+/// already completed. Then learns the outcome by checking whether the ticket was renamed.
 #[derive(Debug, Default)]
 pub(super) struct Inquiry {
     client: InternalClient<Asked>,

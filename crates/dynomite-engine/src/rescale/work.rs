@@ -1,5 +1,6 @@
-//! The interface between a sweep or a transfer, which decides what to read and write, and the
-//! worker that sends those requests.
+//! Defines the interface of a rescale's two background tasks: a *sweep* deletes the keys of other
+//! tokens, and a *transfer* copies a key range. A task decides what to read and write, and a worker
+//! sends those requests.
 
 use bytes::Bytes;
 use dynomite_protocol::hidden::Hidden;
@@ -12,7 +13,7 @@ pub(super) use crate::interface::Range;
 /// [`Block`](crate::store::Block).
 #[derive(Debug)]
 pub(super) enum OwnRequest {
-    /// A command for the local store that does not go through the log.
+    /// A command for the local store that does not go through the replicated log.
     Read(Bytes),
     WriteOwn(Bytes),
     WriteTarget(Bytes),
@@ -21,7 +22,8 @@ pub(super) enum OwnRequest {
 #[derive(Debug)]
 pub(super) struct Failure {
     pub cause: FailureCause,
-    /// Shown in logs and in the status, so it must contain no user data.
+    /// Describes the failure. It is shown in logs and in the status, so it must contain no user
+    /// data.
     pub message: String,
     /// The key or the store's answer that caused the failure. Shown only to users who may read the
     /// data.
@@ -43,8 +45,9 @@ impl Failure {
     }
 }
 
-/// A sweep or a transfer. Each request is executed once, and requests of the same kind are answered
-/// in order. A failure ends the work.
+/// A background task of a rescale, which either deletes the keys of other tokens or copies a key
+/// range. Each of its requests is executed once, and requests of the same kind are answered in
+/// order. A failure ends the task.
 pub(super) trait Work {
     /// Returns the next request to send. Called repeatedly after every event and tick, until it
     /// returns `None`.

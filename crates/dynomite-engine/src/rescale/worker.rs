@@ -1,4 +1,5 @@
-//! Runs a sweep or a transfer on a leader. The work fails if the leader's term ends.
+//! Runs a rescale's background task on a leader: the deletion of other tokens' keys, or the copy of
+//! a key range. The task fails if the leader's term ends.
 
 use bytes::Bytes;
 use dynomite_protocol::order::Term;
@@ -24,7 +25,8 @@ pub(super) struct Worker<W> {
 }
 
 impl<W: Work> Worker<W> {
-    /// `target` is `None` for work that writes only to its own group, such as a sweep.
+    /// Creates a worker. `target` is `None` for a task that writes only to this node's token, such
+    /// as the deletion of other tokens' keys.
     pub(super) fn new(
         cx: &Context<'_>,
         work: W,

@@ -17,7 +17,8 @@ impl Router<'_> {
         self.database.is_zero() && self.ring.is_spread()
     }
 
-    /// The segment of all keys of the request's database; `None` for database 0.
+    /// The key range (segment) whose replicas hold all keys of the request's database; `None` for
+    /// database 0.
     pub(super) fn database_segment(&self) -> Option<usize> {
         (!self.database.is_zero()).then(|| self.ring.segment_at(Place::FirstGroup).ok())?
     }

@@ -1,5 +1,5 @@
-//! Requests that a single store must execute for all replicas: transactions, blocking commands and
-//! consumer groups. That store *decides* the request's result.
+//! Routes the requests that a single store must execute for all replicas: transactions, blocking
+//! commands and the commands of stream consumer groups. That store *decides* the request's result.
 //!
 //! The deciding store is the leader's store, or the only replica in a ring with one rack. In other
 //! rings, two stores could come to different results, so the request is refused.
@@ -17,8 +17,8 @@ use crate::job::{JobOrAnswer, JobPlan};
 use crate::replicate::View;
 
 impl Router<'_> {
-    /// Fails with the error for the client unless a single store decides the writes of this
-    /// segment.
+    /// Fails with the error for the client unless a single store decides the writes to the key
+    /// range `segment`.
     pub(crate) fn check_decider(&self, name: &str, segment: usize) -> Result<(), Bytes> {
         self.ring.check_known()?;
         let segment = self.ring.topology().segment(segment);
@@ -61,7 +61,8 @@ impl Router<'_> {
         Err(error_text::about(name, &why))
     }
 
-    /// Routes each part to the deciding store of its segment, if the command needs that.
+    /// If one store must execute the command for all replicas, routes each part of the request to
+    /// that store. It is the leader's store, or the only replica.
     #[inline]
     pub(super) fn with_deciders(
         &self,
@@ -79,7 +80,7 @@ impl Router<'_> {
     }
 
     /// Fails with the error for the client if there are several datacenters without a home, and
-    /// this kind of store does not support classical replication between them.
+    /// this kind of store does not support leaderless replication between them.
     pub(crate) fn check_datacenters(&self) -> Result<(), Bytes> {
         if self.ring.topology().datacenters().len() == 1 {
             return Ok(());
@@ -94,8 +95,8 @@ impl Router<'_> {
             })
     }
 
-    /// Plans a client's request for the deciding store of this segment: the leader's store, or the
-    /// only replica.
+    /// Plans a client's request for the one store that executes it for all replicas of the key
+    /// range `segment`. That is the leader's store, or the only replica.
     pub(crate) fn plan_decided(
         &self,
         id: SessionId,

@@ -1,4 +1,4 @@
-//! The plans for the commands of memcached.
+//! Routes the commands of memcached to the nodes that own their keys.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::consistency::Consistency;
@@ -24,8 +24,8 @@ static FLUSH: Command = row("flush_all", 1, Access::Write, Class::Flush);
 impl Router<'_> {
     pub(crate) fn plan_get(&self, id: SessionId, line: Bytes) -> JobOrAnswer {
         let mut reach = self.reach_of(id, Access::Read);
-        // If the replicas differ, the result is a miss. So `DC_SAFE_QUORUM` and `DC_QUORUM` mean
-        // the same here.
+        // Treat `DC_SAFE_QUORUM` as `DC_QUORUM`, because replicas that differ result in a cache
+        // miss at either level.
         if reach.level == Consistency::DcSafeQuorum {
             reach.level = Consistency::DcQuorum;
         }
@@ -47,7 +47,8 @@ impl Router<'_> {
         Ok(JobPlan::new(&READ, vec![part], Merge::Only))
     }
 
-    /// Splits a retrieval command by the segments of its keys, unless they all share one segment.
+    /// Splits a `get` or `gets` into one request for each key range (segment), unless all its keys
+    /// are in the same range.
     fn plan_retrieval(&self, line: Bytes, part: impl Fn(Bytes, usize) -> JobPart) -> JobOrAnswer {
         self.ring.check_known()?;
         if let Some(segment) = self.only_segment(&line) {
@@ -148,7 +149,8 @@ impl Router<'_> {
             .decided_first(decision)
     }
 
-    /// A part that has no leader, and whose payload is not RESP.
+    /// Builds the part of a memcached request for one key range. The part has no leader, and its
+    /// payload is not RESP.
     fn cache_part(
         &self,
         command: &Command,

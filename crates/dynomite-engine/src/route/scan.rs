@@ -1,4 +1,5 @@
-//! Finds the node that answers the next page of a scan. `answer/cursor` describes the cursor.
+//! Finds the node that answers the next page of a `SCAN`, `HSCAN` or similar command. The module
+//! `answer/cursor` describes the cursor.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, write};
@@ -60,16 +61,17 @@ impl Router<'_> {
             places: small(count),
             ring_digest: self.ring_digest(),
         };
-        // No other store can continue from this cursor. The client must start a new scan, which
-        // chooses a rack that is serving.
+        // Refuse the cursor if its node is down or the ring's layout has changed, because no other
+        // store can continue from it. The client must start a new scan, which chooses a rack that
+        // is serving.
         let is_away = !self.links.get(target).is_some_and(Link::takes_requests);
         if cursor != 0 && (is_away || store_cursor == 0 && cursor != node.prefix("")) {
             return Err(old_cursor());
         }
         let part =
             |payload| JobPart::new(payload, store_question(command), SmallVec::from([target]));
-        // Leave out the `INFO` for Netflix's engine, which accepts no request without a key from a
-        // peer.
+        // Also ask for `INFO server`, which identifies the store's process. Leave that out for
+        // Netflix's engine, which accepts no request without a key from a peer.
         let run = (!self.settings.netflix_peers).then(|| part(Bytes::from_static(ASK_FOR_RUN)));
         let parts = run.into_iter().chain([part(sent.raw().clone())]);
         let merge = Merge::Page(Continuation {

@@ -1,4 +1,4 @@
-//! Routes the queries and index changes of the Search module.
+//! Routes the queries and index changes of the Redis module Search.
 
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::resp::Request;
@@ -18,8 +18,8 @@ const SPREAD: &str = "ERR Dynomite: COMMAND needs all keys on one node, and each
 
 impl Router<'_> {
     /// Plans a Search command. The leader executes it at quorum, regardless of the client's
-    /// consistency level. So an acknowledged index change is on a majority, and no merge of
-    /// unreplicated writes has to repeat it.
+    /// consistency level. So an acknowledged index change is on a majority, and never has to be
+    /// repeated after a failover or a partition.
     pub(crate) fn plan_search(
         &self,
         id: SessionId,

@@ -1,5 +1,5 @@
-//! Requests with keys on several nodes. Commands such as `MGET` and `DEL` are split by segment, and
-//! other commands get `CROSSSLOT`.
+//! Routes requests whose keys are on several nodes. Commands such as `MGET` and `DEL` are split
+//! into one request for each key range (segment). Other commands get `CROSSSLOT`.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, write};
@@ -12,7 +12,8 @@ use crate::error_text::wrong_arity;
 use crate::job::{JobOrAnswer, JobPlan};
 
 impl Router<'_> {
-    /// Splits a request by the segments of its keys, unless they all share one segment.
+    /// Splits a request into one part for each key range (segment), unless all its keys are in the
+    /// same range.
     pub(crate) fn plan_split(
         &self,
         command: &'static Command,
@@ -29,7 +30,8 @@ impl Router<'_> {
         if end < 2 || !(end - 1).is_multiple_of(step) {
             return Err(wrong_arity(command.name));
         }
-        // The segments in order of their first key, and for each key the index of its segment.
+        // Collect the key ranges in the order of their first key. For each key, `places` gets the
+        // index of its range in that list.
         let mut segments: SmallVec<usize, 1> = SmallVec::new();
         let mut place_of_segment = vec![u32::MAX; self.ring.topology().segments()];
         let mut places: Vec<u32> = Vec::new();
@@ -89,7 +91,7 @@ impl Router<'_> {
         }
     }
 
-    /// The segment that holds all these keys, if one does.
+    /// The key range (segment) that contains all these keys; `None` if they are in several.
     pub(crate) fn common_segment(
         &self,
         request: &Request,
@@ -106,9 +108,9 @@ impl Router<'_> {
     }
 }
 
-/// Builds the request of each part: the command's name in lower case, as Netflix's engine writes
-/// it, and the arguments of the part's keys. Every part also gets the trailing arguments, such as
-/// the path of `JSON.MGET`.
+/// Splits a multi-key request into `parts` requests. Each has the command's name in lower case, as
+/// Netflix's engine writes it, and the arguments of its own keys. Each also gets the trailing
+/// arguments, such as the path of `JSON.MGET`.
 fn fragments(
     name: &str,
     request: &Request,
@@ -144,7 +146,8 @@ fn fragments(
     out.into_iter().map(BytesMut::freeze).collect()
 }
 
-/// For each key: the index of its part, and the index of its element in that part's answer.
+/// For each key of a split request: the index of the part that has the key, and the index of the
+/// key's element in that part's answer.
 fn elements(places: &[u32], parts: usize) -> Vec<(u32, u32)> {
     let mut next = vec![0_u32; parts];
     places

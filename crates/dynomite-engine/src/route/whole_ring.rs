@@ -1,11 +1,11 @@
-//! Requests for the whole ring.
+//! Routes the requests that concern all keys of the ring.
 //!
 //! Each node of a rack has only some keys, so a partial answer to a read such as `KEYS` or `DBSIZE`
 //! must never pass as complete.
 //!
-//! Flushes and changes of functions are executed by the leader or only replica of every token. Each
-//! token replicates its part like any other write. The parts are not atomic as a whole, so the
-//! command is refused beforehand if any part is known to fail.
+//! Flushes and changes of Redis functions are executed by the leader or only replica of every
+//! token. Each token replicates its part like any other write. The parts are not atomic as a whole,
+//! so the command is refused beforehand if any part is known to fail.
 
 use bytes::Bytes;
 use dynomite_order::identify;
@@ -88,8 +88,9 @@ impl Router<'_> {
             _ if parts.len() == 1 && self.ring.owners().is_none() => Merge::Only,
             Gather::Lists | Gather::OneNode => Merge::Lists,
             Gather::Sum => Merge::Sum,
-            // Hash the message counter. The counter itself grows by the number of parts per
-            // request, and so would always choose the same part.
+            // Choose the node whose answer is used by a hash of the message counter. The counter
+            // itself would always choose the same node, because each request increases it by the
+            // number of nodes.
             Gather::Any => Merge::Any(
                 usize::try_from(identify(&[self.links.next_message()]) >> 32).unwrap_or_default(),
             ),
@@ -102,8 +103,8 @@ impl Router<'_> {
         ))
     }
 
-    /// Fails with the error for the client if the seeds do not list every node of this rack that
-    /// owns a range.
+    /// Fails with the error for the client if the list of peers is missing a node of this rack that
+    /// owns a key range.
     pub(super) fn check_rack(&self, rack: &Rack<LinkId>) -> Result<(), Bytes> {
         let is_whole = self
             .ring
@@ -114,8 +115,8 @@ impl Router<'_> {
             .ok_or_else(|| error_text::reply(error_text::PEER_NOT_CONNECTED))
     }
 
-    /// Wraps `merge` so that it drops the keys that the answering node does not own. `groups` has
-    /// the group that answers each part.
+    /// Wraps `merge`, which combines the nodes' answers, so that it drops the keys that the
+    /// answering node does not own. `groups` has the token of each answering node.
     pub(super) fn without_foreign_keys(
         &self,
         merge: Merge,
@@ -172,9 +173,9 @@ impl Router<'_> {
             .ok();
         plan.fragments = ring.as_ref().map_or(0, |ring| ring.fragments);
         if let Some(ring) = ring.filter(|ring| self.are_served(&ring.parts)) {
-            // Without a group, these parts are routed directly to stores, like the first part.
-            // Clients send `INFO` when they connect, so it does not wait for the counts of an
-            // unresponsive node.
+            // Clear each part's token, so that the part goes straight to a store, like the first
+            // part. Do not wait for the key counts of an unresponsive node, because clients send
+            // `INFO` when they connect.
             for mut part in ring.parts {
                 part.group = None;
                 part.if_silent = (counts == KeyCounts::Ring).then_some(error_text::NO_COUNTS);
@@ -276,8 +277,8 @@ impl Router<'_> {
         parts.iter().all(is_served)
     }
 
-    /// Fails with the error for the client if a connected engine of this datacenter does not have
-    /// the ability.
+    /// Fails with the error for the client if a connected engine of this datacenter does not
+    /// support the feature `ability`.
     pub(crate) fn check_ability(&self, name: &str, ability: Ability) -> Result<(), Bytes> {
         let lacks = |link: &&Link| link.takes_requests() && !link.is_able(ability);
         let Some(link) = self.links.local_peers().find(lacks) else {

@@ -6,9 +6,9 @@
 //! close each connection more often than necessary.
 //!
 //! No client may see an error. So a connection is closed only right after an answer, and a pool
-//! notices that before it reuses the connection. Only a pool is sure to check: a program with a
-//! single quiet connection may exit when that connection closes. So only busy connections are
-//! closed, and only if their address has several of them. As a result, a rack may stay unbalanced.
+//! notices that before it reuses the connection. A program without a pool may exit when its only
+//! connection closes. So only busy connections are closed, and only if their address has several of
+//! them. As a result, a rack may stay unbalanced.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! What a session knows about its client.
+//! Keeps the state of one client connection, such as its name, database and modes.
 
 use std::time::Duration;
 
@@ -66,9 +66,10 @@ pub(crate) struct Client {
     pub(super) heard: Duration,
     /// The client pipelines: it sends requests while earlier requests are unanswered.
     pub(super) overlaps: bool,
-    /// Close the connection after its answers, so that the client moves to another node.
+    /// Whether to close the connection after its answers, so that the client reconnects to a less
+    /// loaded node.
     pub(super) leaves: bool,
-    /// The number of balancing rounds since this client connected.
+    /// How many rounds of balancing clients over the nodes have run since this client connected.
     pub(super) share_rounds: u8,
     pub(super) answered_before_round: u64,
 }
@@ -166,7 +167,8 @@ impl Client {
             ])
     }
 
-    /// Resets the state that the session keeps, for `RESET`.
+    /// Resets the connection's name, database, consistency level and protocol, and forgets its
+    /// refused commands, for `RESET`.
     pub(crate) fn reset(&mut self) {
         self.name.clear();
         self.consistency = None;

@@ -1,4 +1,5 @@
-//! A client's line in `CLIENT LIST` and `CLIENT INFO`, with Redis' fields and the engine's values.
+//! Formats a client's line in `CLIENT LIST` and `CLIENT INFO`, with Redis' fields and the engine's
+//! values.
 
 use std::time::Duration;
 
@@ -45,7 +46,7 @@ impl ClientDetails {
 /// What other parts of the engine know about a client.
 pub(crate) struct ClientFacts<'a> {
     pub user: &'a str,
-    /// The numbers of the client's channels, patterns and shard channels.
+    /// How many pub/sub channels, patterns and shard channels the client has subscribed to.
     pub subscriptions: [usize; 3],
     /// The number of commands and bytes in the client's open transaction.
     pub queued: Option<(usize, usize)>,
@@ -129,7 +130,8 @@ fn flags(session: &Session, client: &Client) -> String {
     }
 }
 
-/// The engine has no fixed buffer for answers, so `rbs`, `rbp` and `obl` are 0.
+/// Formats the fields of `CLIENT LIST` that describe buffers. `rbs`, `rbp` and `obl` are 0, because
+/// the engine has no fixed buffer for answers.
 fn buffer_fields(session: &Session, facts: &ClientFacts<'_>) -> String {
     let transaction_bytes = facts.queued.map_or(0, |(_, bytes)| bytes);
     let (input, room) = (session.inbox.len(), session.inbox.capacity());

@@ -1,4 +1,5 @@
-//! One accepted connection. Its answers are sent in the order in which the requests arrived.
+//! Keeps the state of one accepted connection (a *session*), and sends its answers in the order in
+//! which the requests arrived.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -24,7 +25,8 @@ use crate::limits::{
 pub(crate) enum Role {
     Client(Client),
     Peer(Peer),
-    /// The local store, as a replica of this engine.
+    /// The local store, which connects as a Redis replica to read a replication stream from this
+    /// engine.
     Store,
 }
 
@@ -57,22 +59,23 @@ pub(crate) struct Session {
     window: usize,
     /// Bytes of answers that wait for an earlier answer.
     waiting: usize,
-    /// An upper bound of the unsent bytes that are notices. No request of the peer has caused these
-    /// bytes, so they must not pause the reading of its log entries and heartbeats.
+    /// An upper bound of the unsent bytes that are notices (unrequested messages to the peer).
+    /// These bytes do not cause backpressure, because that would stop the reading of the peer's log
+    /// entries and heartbeats.
     pub(super) notice_bytes: usize,
     input_charge: Charge,
     unread_charge: Charge,
     pub(super) paused: bool,
     pub(super) parked: Option<Box<Parked>>,
-    /// The client has closed its sending side, but its input still has requests that wait behind a
-    /// parked request.
+    /// The client has closed its sending side. Its input may still have requests that wait behind a
+    /// suspended (`parked`) request.
     pub(super) has_ended: bool,
     /// The client's connection is completely closed. Its requests still run, and their answers are
     /// dropped.
     pub(super) is_gone: bool,
     /// No more requests are read from this session. It closes when the last answer has been sent.
     pub(super) closing: bool,
-    /// The driver has been told to close the connection.
+    /// The IO loop has been told to close the connection.
     pub(super) closed: bool,
 }
 
@@ -209,7 +212,8 @@ impl Session {
         self.first + self.slots.len() as u64 - 1
     }
 
-    /// Records the RESP3 type of the newest slot, if the client uses RESP3.
+    /// Records which RESP3 type the answer to the newest request must have, if the client uses
+    /// RESP3.
     pub(crate) fn shape_newest(&mut self, catalog: &Catalog, request: &Request) {
         let speaks = matches!(&self.role, Role::Client(client) if client.is_in(Mode::Resp3));
         if let Some(slot) = self.slots.back_mut().filter(|_| speaks) {
@@ -217,8 +221,8 @@ impl Session {
         }
     }
 
-    /// Fills a slot, and moves all answers that are next in order to the output. Returns whether
-    /// there is something to send.
+    /// Stores the answer to request number `sequence`, and moves all answers that are next in order
+    /// to the output. Returns whether there is something to send.
     pub(crate) fn answer(&mut self, sequence: u64, answer: Bytes) -> bool {
         let place = sequence
             .checked_sub(self.first)
@@ -280,8 +284,8 @@ impl Session {
         self.count_unread();
     }
 
-    /// The requests that count towards the limit of requests in flight. A parked request does not
-    /// count, because it must not pause reading.
+    /// How many requests count towards the limit of requests in flight. A suspended (`parked`)
+    /// request does not count, because it must not pause reading.
     pub(super) fn counted_requests(&self) -> usize {
         let parked = usize::from(self.parked.is_some());
         self.slots.len().saturating_sub(parked)

@@ -1,4 +1,4 @@
-//! When the engine shuts down, it closes each client's connection between two transactions.
+//! Closes each client's connection between two transactions, when the engine shuts down.
 //!
 //! That matters because some client libraries treat a broken connection during a `WATCH` as a
 //! changed key, and report no error.
@@ -42,8 +42,8 @@ impl Sessions {
         (self.drain.as_ref()).is_some_and(|it| it.finishing.is_empty())
     }
 
-    /// Whether a client is in a transaction. A parked request counts too, because it may be a
-    /// postponed `WATCH`.
+    /// Whether a client is in a transaction. A client whose request is postponed counts too,
+    /// because that request may be a `WATCH`.
     fn is_in_transaction(&self, id: SessionId) -> bool {
         let session = self.get(id).filter(|it| it.client().is_some());
         session.is_some_and(|it| matches!(it.parked.as_deref(), Some(Parked::Turn { .. })))
@@ -51,8 +51,8 @@ impl Sessions {
             || self.is_in(id, Mode::Transaction)
     }
 
-    /// During a shutdown, closes a session whose transaction has ended or run out of time. Call
-    /// this before each request of a session.
+    /// During a shutdown, closes a client's connection once its transaction has ended or run out of
+    /// time. Call this before each request of a connection.
     pub(crate) fn close_between_transactions(&mut self, now: Now, id: SessionId) {
         let is_late = |it: &Drain| now.since_start >= it.until;
         if self.finishes_transaction(id)

@@ -1,8 +1,8 @@
-//! Takes the next request of a session, or makes the session wait.
+//! Takes the next request of a session (an accepted connection), or applies backpressure to it.
 //!
-//! A session waits while its own answers pile up, and while the links cannot keep up. The memory
-//! for partly received requests is limited too: above a total size, clients take turns, and only
-//! one client at a time may continue to send.
+//! A session waits while its own answers pile up, and while the links (the connections to the store
+//! and to peers) cannot keep up. The memory for partly received requests is limited too. Above a
+//! total size, clients take turns, and only one client at a time may continue to send.
 
 use std::collections::VecDeque;
 
@@ -31,10 +31,11 @@ pub(crate) enum Input {
     Unusable(String),
 }
 
-/// The sessions that are paused because the links are overloaded or input memory is low.
+/// The connections that are paused, because the store or the peers are overloaded, or because
+/// memory for incomplete requests is low.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
-    /// Sessions from which no request is taken until the links have caught up.
+    /// Connections from which no request is taken until the store and the peers have caught up.
     waiting: Vec<SessionId>,
     /// The one client that may continue to send its large request while input memory is low.
     arriving: Option<SessionId>,
@@ -43,8 +44,8 @@ pub(super) struct Turns {
 }
 
 impl Turns {
-    /// Whether a session must pause because the links are overloaded. If so, it is woken when the
-    /// load changes.
+    /// Whether a connection must pause because the store or the peers are overloaded. If so, the
+    /// connection is woken when the load changes.
     fn must_wait(&mut self, id: SessionId, session: &Session, load: Load) -> bool {
         let waits = load.stops(session.is_client()) && session.has_input();
         if waits && !self.waiting.contains(&id) {
@@ -69,7 +70,7 @@ impl Sessions {
         self.get(id).is_some_and(|session| !session.closing)
     }
 
-    /// How many bytes of a partly received message of the order's protocol are still missing.
+    /// How many bytes of a peer's partly received replication message are still missing.
     pub(crate) fn missing_bytes(&self, id: SessionId) -> usize {
         match self.get(id).map(|session| &session.role) {
             Some(Role::Peer(peer)) => peer.strings.missing(),
@@ -146,14 +147,15 @@ impl Sessions {
         }
     }
 
-    /// The session has no complete message.
+    /// Waits for more bytes from a connection that has no complete message. Pauses a client if
+    /// memory for incomplete requests is low.
     fn await_input(&mut self, id: SessionId) {
         let is_short = self.is_room_short();
         let session = &mut self.by_id[id];
         if session.has_ended {
             self.stop_reading(id);
         } else if !session.has_input() {
-            // An idle connection holds no buffer.
+            // Free the buffer, so that an idle connection uses no memory for it.
             session.inbox = BytesMut::new();
         } else if session.is_client() && is_short && !self.turns.may_arrive(id) {
             self.pause(id);
@@ -184,7 +186,8 @@ impl Sessions {
         self.outputs.push_back(Output::PauseRead(id));
     }
 
-    /// The load of the links has changed, so the sessions that waited for them may continue.
+    /// Wakes the connections that were paused by an overloaded store or peer. Call it when that
+    /// load has changed.
     pub(crate) fn wake_waiting(&mut self) {
         self.woken.extend(self.turns.waiting.drain(..));
     }
@@ -202,8 +205,8 @@ impl Sessions {
                 .is_some_and(|session| session.inbox.len() > LARGE_ANSWER)
     }
 
-    /// A request is complete, or its client has disconnected, so the next client in the queue may
-    /// continue.
+    /// Called when a client's request is complete, or the client has disconnected. If it was the
+    /// one client that may send while memory is low, the next client in the queue may continue.
     pub(super) fn has_arrived(&mut self, id: SessionId) {
         if self.turns.arriving == Some(id) {
             self.pass_turn();

@@ -28,7 +28,7 @@ pub(crate) struct EnforcedLimits {
 struct ClientClocks {
     /// The last check at which the client was waiting for something, or had read some output.
     active_at: Duration,
-    /// The last check at which the client was within its soft limit.
+    /// The last check at which the client's unread output was within its soft limit.
     within_at: Duration,
     unread: usize,
 }
@@ -52,8 +52,9 @@ impl EnforcedLimits {
         }
     }
 
-    /// The hard limit that a session's unread bytes exceed. A peer's connection carries the writes
-    /// of many clients, so only the total limit closes it.
+    /// The hard limit on unread output that this connection exceeds, if any. Peers have no such
+    /// limit, because a peer's connection carries the writes of many clients. Only the limit on the
+    /// total closes it.
     pub(super) fn exceeded_by(&self, session: &Session) -> Option<usize> {
         let client = session.client()?;
         let limit = match self.unread_limit(client).hard {
@@ -125,7 +126,8 @@ impl Sessions {
         }
     }
 
-    /// Closes the clients that have been idle, or above their soft limit, for too long.
+    /// Closes the clients that have been idle for too long, or above their soft limit on unread
+    /// output for too long.
     pub(crate) fn tick_client_limits(&mut self, now: Now) {
         let (now, enforced) = (now.since_start, &mut self.enforced);
         if now < enforced.checked_at + CLIENT_CHECK_INTERVAL {

@@ -1,4 +1,4 @@
-//! The additional state of a session in a memcached ring.
+//! Keeps the pipelined requests of a memcached client in order.
 //!
 //! A write first goes to the replica that decides its result, while a read goes straight to any
 //! replica. So pipelined requests could overtake each other. To prevent that, a request waits if an
@@ -20,13 +20,14 @@ const ALL_KEYS: u32 = 0;
 #[derive(Debug, Default)]
 pub(super) struct MemcachedSession {
     pub(super) parser: RequestParser,
-    /// The sequence number of each open request, and the digest of its key.
+    /// The sequence number of each unanswered read or write, and the digest of its key.
     reads: VecDeque<(u64, u32)>,
     writes: VecDeque<(u64, u32)>,
 }
 
 impl Sessions {
-    /// Returns the newest request if it may start now. Otherwise parks the client.
+    /// Returns the client's newest request if it may start now. Otherwise suspends the client until
+    /// its earlier requests are answered.
     pub(crate) fn admit_memcached(&mut self, id: SessionId, request: Request) -> Option<Request> {
         let session = &mut self.by_id[id];
         if request.noreply {

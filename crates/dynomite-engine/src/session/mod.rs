@@ -1,5 +1,5 @@
-//! The connections that this node accepts, called *sessions*: from clients, from peers, and from
-//! the store as a replica.
+//! Manages the connections that this node accepts, called *sessions*. They come from clients, from
+//! peers, and from the local store, which reads a replication stream.
 //!
 //! A session gets its answers in the order of its requests, whatever order the racks answer in. Each
 //! request opens a slot, and [`Sessions::answer`] fills it.
@@ -84,11 +84,11 @@ pub(crate) struct Sessions {
     /// identifies one client in the whole datacenter. IDs stay below 2^53, so that JavaScript can
     /// represent them exactly.
     last_client_number: u64,
-    /// Requests that have not been parsed.
+    /// The memory limit and usage for received bytes that have not been parsed.
     input: Budget,
-    /// Answers that clients and connected peers have not read.
+    /// The memory limit and usage for answers that clients and connected peers have not read.
     unread: Budget,
-    /// Queued, parked and blocked requests.
+    /// The memory limit and usage for queued, postponed and blocked requests.
     kept: Budget,
     enforced: EnforcedLimits,
     turns: Turns,
@@ -188,7 +188,8 @@ impl Sessions {
             .filter_map(|(id, session)| Some((id, session.peer()?)))
     }
 
-    /// Whether an engine that does not number its writes is connected to this one.
+    /// Whether an engine is connected that sends writes without sequence numbers, as Netflix's
+    /// engine does.
     pub(crate) fn has_plain_peer(&self) -> bool {
         self.peers()
             .any(|(_, peer)| peer.speaks() == PeerSpeaks::Plain)
@@ -245,12 +246,12 @@ impl Sessions {
         number >> 32 != 0 && number >> 32 != self.last_client_number >> 32
     }
 
-    /// The memory for requests that the engine keeps for its clients.
+    /// The memory limit and usage for the queued, postponed and blocked requests of clients.
     pub(crate) fn kept(&self) -> &Budget {
         &self.kept
     }
 
-    /// The sequence number of the request that is being planned.
+    /// The sequence number of a connection's newest request, which is the one being routed.
     pub(crate) fn newest(&self, id: SessionId) -> u64 {
         self.by_id[id].newest()
     }
@@ -295,8 +296,8 @@ impl Sessions {
         }
     }
 
-    /// Queues a message for a subscriber, behind the answers to its requests. The message does not
-    /// wait for a parked request, which may block for ever.
+    /// Queues a pub/sub message for a subscriber, behind the answers to its requests. The message
+    /// does not wait for a suspended request, which may block for ever.
     pub(crate) fn push_message(&mut self, id: SessionId, message: &Bytes) {
         let earlier = self.get(id).map_or(0, Session::counted_requests);
         let most = if self.is_in(id, Mode::Monitor) {
@@ -307,7 +308,8 @@ impl Sessions {
         self.push_behind(id, earlier, message, most);
     }
 
-    /// Queues an invalidation behind all answers that the client may cache.
+    /// Queues an invalidation message of client-side caching, behind all answers that the client
+    /// may cache.
     pub(crate) fn push_invalidation(&mut self, id: SessionId, message: &Bytes) {
         let is_blocked = self.blocked_ticket(id).is_some();
         let earlier = self.in_flight(id).saturating_sub(is_blocked.into());
@@ -334,12 +336,14 @@ impl Sessions {
         });
     }
 
-    /// Sends a message of the order's protocol back to a peer.
+    /// Sends a message of leader-based replication to a peer, over the connection that the peer has
+    /// opened.
     pub(crate) fn send_order(&mut self, id: SessionId, message: &OrderMessage) {
         self.write(id, |session| message.write(&mut session.out));
     }
 
-    /// Sends a notice back to a peer that has sent one.
+    /// Sends a [`Notice`] to a peer, over the connection that the peer has opened. Use it only for
+    /// a peer that has itself sent a notice.
     pub(crate) fn notify(&mut self, id: SessionId, notice: Notice) {
         self.write(id, |session| {
             let before = session.out.unsent();
@@ -375,7 +379,7 @@ impl Sessions {
         self.outputs.pop_front()
     }
 
-    /// The operating system has accepted bytes.
+    /// Records that the operating system has accepted `count` bytes of a connection's output.
     pub(crate) fn note_sent(&mut self, id: SessionId, count: usize) {
         let Some(session) = self.by_id.get_mut(id) else {
             return;
@@ -418,8 +422,8 @@ impl Sessions {
         false
     }
 
-    /// The other side has closed its sending side. Requests that wait behind a parked request are
-    /// still executed.
+    /// Called when the other side has closed its sending side. Requests that wait behind a
+    /// suspended request are still executed.
     pub(crate) fn end_input(&mut self, id: SessionId, counters: &mut Counters) {
         let Some(session) = self.by_id.get_mut(id) else {
             return;

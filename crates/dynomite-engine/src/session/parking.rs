@@ -1,4 +1,4 @@
-//! *Parks* (suspends) a client: its next request must wait, because the engine has not finished its
+//! *Parks* (suspends) a client, so that its next request waits until the engine has finished its
 //! last request.
 //!
 //! The engine still reads from a parked client, to notice when that client disconnects.
@@ -16,11 +16,12 @@ use crate::limits::BOOKKEEPING_BYTES;
 /// What a parked client waits for.
 #[derive(Debug)]
 pub(crate) enum Parked {
-    /// The answers to all its requests.
+    /// The client waits for the answers to all its requests.
     Answers,
-    /// The end of the blocking command with this ticket.
+    /// The client waits for its blocking command to end. The number identifies that command.
     Blocked(u64),
-    /// The answers to all earlier requests. Only then does this request start.
+    /// The client waits for the answers to all its earlier requests. Only then does `request`
+    /// start.
     Turn {
         request: AnyRequest,
         /// The request is also held back until [`Sessions::release_held`], for example during a
@@ -68,8 +69,8 @@ impl Sessions {
             return Ok(false);
         }
         let bytes = request.raw().len();
-        // Short requests are never refused here. That covers `EXEC`, whose transaction would
-        // otherwise stay open.
+        // If memory is low, refuse only long requests. `EXEC` is short, and refusing it would leave
+        // its transaction open.
         if bytes > BOOKKEEPING_BYTES && !self.kept.has_room(bytes) {
             return Err(error_text::reply(error_text::OVERLOADED));
         }
@@ -101,8 +102,8 @@ impl Sessions {
         }
     }
 
-    /// Unparks a client whose wait is over. Returns what the engine must do for the client, if
-    /// anything.
+    /// Resumes a suspended client whose wait is over. Returns what the engine must do for the
+    /// client, if anything.
     pub(crate) fn advance_parked(&mut self, id: SessionId) -> Option<ParkedStep> {
         let session = self.get(id)?;
         let is_over = match *session.parked.as_deref()? {

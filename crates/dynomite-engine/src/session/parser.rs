@@ -1,4 +1,4 @@
-//! Parses the bytes of a session.
+//! Parses the bytes that arrive on a connection from a client or a peer.
 
 use dynomite_protocol::dnode::{Header, Kind, Tag};
 use dynomite_protocol::limits::Limits;
@@ -13,7 +13,7 @@ pub(super) enum Next {
     Nothing,
     Request(AnyRequest, Option<Header>),
     Control(Tag),
-    /// A message of the order's protocol; `None` for an unknown message of a newer release.
+    /// A message of leader-based replication; `None` for an unknown message of a newer release.
     Order(Option<OrderMessage>),
     /// Invalid bytes from a client, which gets the error.
     Malformed(ProtocolError),

@@ -1,4 +1,4 @@
-//! What a session knows about a peer that has connected to this node.
+//! Keeps the state of a connection that a peer has opened to this node.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use dynomite_protocol::resp::ReplyParser;
 use crate::interface::Now;
 use crate::link::SourceId;
 
-/// Whether the engine at the other end numbers its writes.
+/// Whether the engine at the other end gives its writes sequence numbers, by which replicas detect
+/// missed writes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum PeerSpeaks {
     /// The peer has not sent anything yet, or is in another datacenter.
@@ -16,7 +17,8 @@ pub(crate) enum PeerSpeaks {
     Unknown,
     /// The peer numbers its writes, and has not introduced itself yet.
     Numbers,
-    /// The peer numbers its writes, and has introduced itself as this coordinator.
+    /// The peer numbers its writes, and has introduced itself. This node tracks its numbers under
+    /// this id.
     Source(SourceId),
     /// The peer runs Netflix's engine, or an old release of this engine, without write numbers.
     Plain,
@@ -27,7 +29,7 @@ pub(crate) struct Peer {
     pub(super) headers: HeaderParser,
     /// The header of a half-read message.
     pub(super) header: Option<Header>,
-    /// Parses a message of the order's protocol, which is one RESP string.
+    /// Parses a message of leader-based replication, which is one RESP string.
     pub(super) strings: ReplyParser,
     speaks: PeerSpeaks,
     /// The earliest send time of the next messages, by our clock; `None` if the peer does not

@@ -1,5 +1,4 @@
-//! The part of a session that depends on the clients' protocol, RESP or memcached: parsing requests
-//! and writing answers.
+//! Parses requests and writes answers in the protocol that the clients use, RESP or memcached.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::dnode::{Kind, Tag};
@@ -13,7 +12,8 @@ use crate::interface::Settings;
 use crate::limits::BEFORE_LOGIN;
 use crate::store::memcached::Envelope;
 
-/// A request in any protocol. Sessions and the engine carry it, and only the features look inside.
+/// A client's request in either protocol. Most of the engine only passes it on, and the code of the
+/// individual commands looks inside.
 #[derive(Debug)]
 pub(crate) enum AnyRequest {
     Resp(Request),
@@ -44,9 +44,9 @@ impl Protocol {
         }
     }
 
-    /// Whether an idle client may be disconnected, so that it reconnects to another node. memcached
-    /// clients do not check a connection before they use it, so a `noreply` write would be lost
-    /// unnoticed.
+    /// Whether an idle client may be disconnected, so that it reconnects to another node. This is
+    /// never done to memcached clients. They do not check a connection before they use it, so a
+    /// `noreply` write would be lost unnoticed.
     pub(super) fn may_move_clients(settings: &Settings) -> bool {
         settings.share_clients && !settings.speaks_memcached()
     }
@@ -82,8 +82,8 @@ impl Protocol {
         }
     }
 
-    /// Writes the answer to a peer's message. An answer that is not RESP is wrapped in a RESP
-    /// envelope.
+    /// Writes the answer to a peer's message. A memcached answer is wrapped in a RESP string,
+    /// because peers always speak RESP.
     pub(super) fn push_for_peer(&self, out: &mut Outgoing, id: u64, same_dc: bool, answer: &Bytes) {
         let envelope = match self {
             Self::Resp => None,

@@ -10,12 +10,13 @@ use crate::interface::SessionId;
 pub(crate) enum WatchEnd {
     /// A rescale moves keys to another owner.
     Move,
-    /// The ring switches from classical replication to one order, so the node's replica takes over
-    /// the store.
+    /// The ring switches from leaderless to leader-based replication, which then takes over the
+    /// store.
     FirstLeader,
 }
 
-/// Whether each [`WatchEnd`] is about to happen.
+/// For each kind of [`WatchEnd`], whether it is about to happen. New `WATCH` commands wait while
+/// any is.
 #[derive(Debug, Default)]
 pub(super) struct WatchGate([bool; 2]);
 

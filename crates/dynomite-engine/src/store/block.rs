@@ -1,4 +1,5 @@
-//! A *block* wraps a whole transaction, or a `WATCH`, in one request that has one answer:
+//! Wraps a whole transaction, or a `WATCH`, in one request that has one answer. Such a request is
+//! called a *block*:
 //!
 //! ```text
 //!   dyno_block <verb> <name of the watch> <count of its WATCH commands> <requests>
@@ -20,12 +21,13 @@ const NAME: &str = "dyno_block";
 
 const HEAD: &[u8] = b"*5\r\n$10\r\ndyno_block\r\n";
 
-/// The suffix of a watch's name if its coordinator understands
-/// [`WATCH_LATER`](crate::error_text::WATCH_LATER). Release 0.5 does not, and would pass that reply
-/// to its client.
+/// The suffix of a watch's name. It shows that the sending engine understands the reply
+/// [`WATCH_LATER`](crate::error_text::WATCH_LATER), and will retry the `WATCH`. Release 0.5 would
+/// pass that reply to its client.
 pub(crate) const MAY_WAIT: &str = "+";
 
-/// A block is routed as one of these commands. No client can send them.
+/// A block (a wrapped transaction or `WATCH`) is routed as one of these commands. No client can
+/// send them.
 pub(crate) static READS: Command = command::row(NAME, 5, Access::Read, Class::Store);
 
 pub(crate) static WRITES: Command = command::row(NAME, 5, Access::Write, Class::Store);
@@ -58,7 +60,7 @@ pub(crate) struct Block {
     pub requests: Bytes,
 }
 
-/// What the code that reads the store's answers must know about a block's requests.
+/// What the code that reads the store's answers must know about the requests inside a [`Block`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct BlockContent {
     pub(super) requests: u64,
@@ -70,7 +72,8 @@ pub(crate) fn is_block(payload: &[u8]) -> bool {
     payload.starts_with(HEAD)
 }
 
-/// Whether a request is the first `WATCH` of a watch, and its coordinator can retry it later.
+/// Whether a request is a client's first `WATCH` before a transaction, and the engine that sent it
+/// can retry it later.
 pub(super) fn is_deferrable(payload: &[u8]) -> bool {
     let mut words = first_words(payload).skip(1);
     is_block(payload)
@@ -79,13 +82,14 @@ pub(super) fn is_deferrable(payload: &[u8]) -> bool {
         && words.next() == Some(b"1")
 }
 
-/// The encoded requests in a block, not validated; `None` if the payload is not a block.
+/// The encoded requests inside a block (a wrapped transaction or `WATCH`), not validated; `None` if
+/// the payload is not a block.
 pub(super) fn requests_in(payload: &[u8]) -> Option<&[u8]> {
     is_block(payload).then(|| first_words(payload).nth(4))?
 }
 
-/// The command as which a peer's block is routed. The block's content is validated later, by the
-/// pipe to the store.
+/// The command as which a block from a peer is routed: a write for a transaction, otherwise a read.
+/// The block's content is validated later, just before it is sent to the store.
 pub(crate) fn command_of_block(request: &Request) -> &'static Command {
     if request.arg(1) == Verb::Exec.word() {
         &WRITES
@@ -110,8 +114,8 @@ impl Block {
         out.freeze()
     }
 
-    /// Parses and validates a block. Returns `None` if its requests could put a store's connection
-    /// out of sync or change its state.
+    /// Parses and validates a wrapped transaction or `WATCH`. Returns `None` if its requests could
+    /// put a store's connection out of sync or change the connection's state.
     pub(super) fn read(payload: &Bytes) -> Option<(Self, BlockContent)> {
         let parse = |bytes: &mut BytesMut| {
             RequestParser::default()
@@ -144,8 +148,8 @@ impl Block {
 
 fn may_contain(verb: Verb, request: &Request) -> bool {
     let Some(command) = command::lookup(request.arg(0)).map(|it| it.for_request(request)) else {
-        // An unknown command is allowed in a transaction: the coordinator knows it from its own
-        // store's command list. A store without that command aborts the whole transaction.
+        // Allow an unknown command in a transaction, because the sending engine knows it from its
+        // own store's command list. A store without that command aborts the whole transaction.
         return verb == Verb::Exec;
     };
     match (verb, command.class) {

@@ -1,5 +1,6 @@
-//! Transfers a key between Redis or Valkey stores, possibly of different releases. Repairs,
-//! rescales and local writes use this.
+//! Transfers a key between Redis or Valkey stores, possibly of different releases. This is used to
+//! repair a diverged replica, to rescale, and to reconcile writes that a datacenter other than the
+//! home has acknowledged.
 //!
 //! ```text
 //!   DUMP ─▶ restore() ─▶ a message, the log or a journal ─▶ Recipient ─▶ RESTORE
@@ -79,7 +80,8 @@ impl Unfit {
     }
 }
 
-/// The release of the store that receives values. The default converts nothing.
+/// Converts dumped values for the release of the store that receives them. The default converts
+/// nothing.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Recipient {
     release: Option<Release>,
@@ -90,7 +92,7 @@ impl Recipient {
         Self { release }
     }
 
-    /// Converts the values in replicated effects. A value that cannot be converted is left
+    /// Converts the dumped values in replicated commands. A value that cannot be converted is left
     /// unchanged, so the store rejects it and does not count as having it.
     pub(super) fn adapt_effects(self, effects: &mut Bytes) {
         if may_restore(effects)
@@ -100,7 +102,7 @@ impl Recipient {
         }
     }
 
-    /// Converts one command of a local write.
+    /// Converts the dumped value in one command, if it has one.
     pub(super) fn adapt_command(self, command: &mut Bytes) -> Result<(), Unfit> {
         if !may_restore(command) {
             return Ok(());
@@ -108,7 +110,8 @@ impl Recipient {
         self.adapt(command).1.map_or(Ok(()), Err)
     }
 
-    /// Converts a write of a rescale, which may also contain pieces of a large key.
+    /// Converts the dumped values in a write of a rescale. The write may be a transaction, and may
+    /// also contain pieces of a large key.
     pub(super) fn adapt_move(self, mut write: Bytes) -> Result<Bytes, Unfit> {
         let Some((mut block, _)) = is_block(&write).then(|| Block::read(&write)).flatten() else {
             return self.adapt_command(&mut write).map(|()| write);
@@ -154,8 +157,8 @@ impl Recipient {
     }
 }
 
-/// Whether the commands contain the string `RESTORE`. This runs on every effect, so it parses and
-/// copies nothing.
+/// Whether the commands contain the string `RESTORE`. This runs on every replicated command, so it
+/// parses and copies nothing.
 fn may_restore(commands: &[u8]) -> bool {
     const LENGTH: &[u8] = b"$7\r\n";
     static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(LENGTH));

@@ -1,5 +1,5 @@
-//! Wraps a write whose coordinator needs the write's effects, in order to send them to other
-//! datacenters:
+//! Wraps a write so that the leader also returns its *effects*, the commands that the store
+//! replicates for it. The node that received the write sends them to other datacenters:
 //!
 //! ```text
 //!   request   dyno_effects, the write
@@ -12,10 +12,11 @@
 use bytes::{Buf as _, Bytes};
 use dynomite_protocol::resp::write;
 
-/// No store knows this command, so an engine that does not unpack the request executes nothing.
+/// The start of a wrapped write. No store knows this command, so an engine that does not unpack the
+/// request executes nothing.
 const REQUEST_HEAD: &[u8] = b"*2\r\n$12\r\ndyno_effects\r\n";
 
-/// No reply of a store begins like this.
+/// The start of an answer that includes effects. No reply of a store begins like this.
 const ANSWER_HEAD: &[u8] = b"dyno_effects";
 
 pub(crate) fn ask_for_effects(payload: &[u8]) -> Bytes {

@@ -59,8 +59,9 @@ pub(crate) struct Fence {
 }
 
 impl Fence {
-    /// Derives the secret name from the engine's incarnation id, which is random and which neither
-    /// clients nor scripts can see.
+    /// Creates the fence, an unknown command that marks the end of an answer. Its secret name is
+    /// derived from `incarnation`, a random id of this process that neither clients nor scripts can
+    /// see.
     pub(crate) fn new(incarnation: &str) -> Self {
         let mut name = FENCE_PREFIX.to_owned();
         for byte in &Sha1::digest(incarnation)[..8] {
@@ -92,14 +93,15 @@ impl Fence {
     }
 }
 
-/// Reads the answers on one connection to a store, with or without a fence.
+/// Reads the answers on one connection to a store. If a marker request (a [`Fence`]) follows a
+/// request, reads up to the marker's answer.
 #[derive(Debug, Default)]
 pub(super) struct AnswerReader {
     parser: ReplyParser,
-    /// The inbox has been searched up to this offset, without finding the fence's name or an echo
-    /// text.
+    /// The input has been searched up to this offset, without finding the fence's name or the text
+    /// of an `ECHO` marker.
     searched: usize,
-    /// Bytes of a fenced answer that were dropped, because the answer is too large.
+    /// How many bytes of the answer before a fence were dropped, because that answer is too large.
     dropped: usize,
 }
 
@@ -110,8 +112,8 @@ impl AnswerReader {
         parsed.map_err(|_| OutOfStep::Unreadable)
     }
 
-    /// Like [`Self::read`], for a request that is followed by a fence. `echo` is the expected
-    /// answer to the next `ECHO` after that fence.
+    /// Like [`Self::read`], for a request that is followed by the marker request `fence`. `echo` is
+    /// the expected answer to the next `ECHO` after that marker.
     pub(super) fn read_fenced(
         &mut self,
         inbox: &mut BytesMut,
@@ -134,8 +136,8 @@ impl AnswerReader {
     ) -> Result<Option<Bytes>, OutOfStep> {
         let fresh = &inbox[self.searched..];
         let found = memmem::find(fresh, name);
-        // An echo before the fence means that the fence's answer was lost. The answers to later
-        // requests would then become part of this answer.
+        // Fail if the `ECHO` is answered before the fence, because the fence's answer was then
+        // lost. The answers to later requests would otherwise become part of this answer.
         let before = &fresh[..found.unwrap_or(fresh.len())];
         if echo.is_some_and(|echo| memmem::find(before, echo).is_some()) {
             return Err(OutOfStep::Marker);
@@ -192,8 +194,8 @@ fn as_one_frame(mut answer: BytesMut) -> Result<Bytes, OutOfStep> {
 mod tests {
     use super::*;
 
-    /// Feeds a fenced answer in chunks of every size, and checks that the next answer is not
-    /// consumed.
+    /// Feeds an answer and its end marker (the fence) in chunks of every size, and checks that the
+    /// next answer is not consumed.
     fn check(sent: &str, limit: usize, expected: &[u8]) {
         let name = Fence::new("run").name;
         let fence = [b"-ERR unknown command '", &name[..], b"', with args\r\n"].concat();

@@ -1,8 +1,8 @@
-//! Whether a search index contains all its documents. A store answers a query from an incomplete
-//! index without any warning.
+//! Finds out whether a search index contains all its documents. This matters because a store
+//! answers a query from an incomplete index without any warning.
 //!
-//! After an index is created or changed, each replica's store scans its keys on its own, and any
-//! replica may become the next leader.
+//! After an index is created or changed, each replica's store indexes its keys on its own. So even
+//! an index that was complete on one leader may be incomplete on the next.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, reply};
@@ -13,7 +13,7 @@ pub(super) enum IndexState {
     #[default]
     Complete,
     Building,
-    /// The scan has hit the memory limit. The index stays incomplete until it is rebuilt.
+    /// Indexing has hit the memory limit. The index stays incomplete until it is rebuilt.
     Stopped,
     /// The store has returned an error, mostly because it has no such index.
     Unknown,

@@ -13,14 +13,15 @@ use crate::command::Vocabulary;
 pub(crate) struct StoreProfile {
     pub vocabulary: Vocabulary,
     pub(super) adapter: Option<Adapter>,
-    /// Creates the backend that runs this kind of store under one order; `None` if the store does
-    /// not support one order.
+    /// Creates the code that runs this kind of store under leader-based replication; `None` if the
+    /// store does not support that mode.
     pub(super) backend: Option<fn() -> Box<dyn Backend>>,
 }
 
 impl StoreProfile {
-    /// Every engine has a replica, which needs a backend. A kind of store without a backend gets
-    /// the Redis backend, and its replica never starts.
+    /// Creates the code that runs this kind of store under leader-based replication. Every engine
+    /// needs such a backend. So a kind of store without one gets the Redis backend, which is then
+    /// never started.
     pub(super) fn new_backend(&self) -> Box<dyn Backend> {
         self.backend.unwrap_or(redis::order::backend)()
     }

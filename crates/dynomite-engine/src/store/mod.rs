@@ -1,4 +1,4 @@
-//! Everything that the engine knows about talking to its local store.
+//! Talks to the engine's local store.
 //!
 //! | files | contents |
 //! |---|---|
@@ -6,14 +6,14 @@
 //! | `greeting` | whether the store is of the expected kind |
 //! | `pipe`, `block`, `watches`, `selection`, `protocol` | transactions, databases and RESP3 over a connection that all clients share |
 //! | `side_reads`, `index_state` | search queries, which would block that connection, and must wait for a complete index |
-//! | `effect_request` | a write that is answered together with its effects |
+//! | `effect_request` | a write whose answer includes the commands that the store replicates for it |
 //! | `carrier` | transferring a key to another store, which may run another release |
-//! | `stamp` | a write of a rescale, which is valid only in one epoch of the ring map |
+//! | `stamp` | a write of a rescale, which is valid only in one version of the ring map |
 //! | `request_keys` | finding the keys inside wrapped requests |
 //! | `fence` | finding the end of an answer that may not be valid RESP |
 //! | `pairing`, `out_of_step` | checking that requests and answers are still in sync |
 //! | `side_connection` | extra connections, each for one purpose |
-//! | `own/` | the store under one order: the code that all kinds of store share |
+//! | `own/` | the store under leader-based replication: the code that all kinds of store share |
 
 mod block;
 pub(crate) mod carrier;

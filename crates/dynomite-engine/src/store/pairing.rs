@@ -35,11 +35,12 @@ struct Echo {
 pub(super) struct Pairing {
     fence: Fence,
     reader: AnswerReader,
-    /// How many answers are expected in total, and how many have arrived. Fences and echoes are not
-    /// counted.
+    /// How many answers are expected in total, and how many have arrived. The answers to the
+    /// engine's marker commands (fences and echoes) are not counted.
     sent: u64,
     received: u64,
-    /// The numbers of the answers whose end is marked by a fence.
+    /// The numbers of the answers that may contain stray line breaks. A marker command (a
+    /// [`Fence`]) shows where each of them ends.
     fenced: VecDeque<u64>,
     echoes: VecDeque<Echo>,
     echoes_sent: u64,
@@ -47,8 +48,8 @@ pub(super) struct Pairing {
     marked: u64,
     /// The number of the last answer whose echo has arrived.
     confirmed: u64,
-    /// The echo that was due at the previous position. If it arrives now, the connection is out of
-    /// sync.
+    /// The expected answer of the `ECHO` that was due at the previous position. If it arrives now,
+    /// the connection is out of sync.
     passed: Option<Bytes>,
     faults: u64,
 }
@@ -82,12 +83,13 @@ impl Pairing {
         self.received < self.sent
     }
 
-    /// Whether requests were sent since the last echo.
+    /// Whether requests were sent since the last `ECHO` marker.
     pub(super) fn has_unmarked(&self) -> bool {
         self.marked < self.sent
     }
 
-    /// How many answers have arrived since the last echo.
+    /// How many answers have arrived since the last `ECHO` marker confirmed that the connection is
+    /// in sync.
     pub(super) fn unconfirmed(&self) -> u64 {
         self.received - self.confirmed
     }
@@ -153,8 +155,8 @@ impl Pairing {
         }
     }
 
-    /// Checks the position of the store's next frame. Returns true for an answer to a request, and
-    /// false for an echo.
+    /// Checks that the store's next RESP frame is at the right position. Returns true for an answer
+    /// to a request, and false for the answer to an `ECHO` marker.
     pub(super) fn take(&mut self, frame: &[u8]) -> Result<bool, OutOfStep> {
         let passed = self.passed.take();
         let due = self.echoes.pop_front_if(|it| it.after == self.received);
@@ -168,8 +170,9 @@ impl Pairing {
             self.received += 1;
             return Ok(true);
         };
-        // A store refuses `ECHO` while it loads its data or runs a long script. An error proves
-        // nothing, so if a second echo was sent at this position, that echo decides.
+        // Tolerate an error, because a store refuses `ECHO` while it loads its data or runs a long
+        // script. An error proves nothing, so if a second `ECHO` was sent at this position, that
+        // one decides.
         if answer != frame && !reply::is_error(frame) {
             return Err(self.record(OutOfStep::Marker));
         }
@@ -180,9 +183,9 @@ impl Pairing {
         Ok(false)
     }
 
-    /// Whether an echo or a fence's answer has arrived at the wrong position. This is checked only
-    /// if the markers are secret, because otherwise a client could store a value that looks like a
-    /// marker.
+    /// Whether the answer to a marker command (an `ECHO` or a fence) has arrived at the wrong
+    /// position. This is checked only if the markers are secret, because otherwise a client could
+    /// store a value that looks like a marker.
     fn is_stray_marker(&self, frame: &[u8], passed: Option<&Bytes>) -> bool {
         let mut echoes = self.echoes.front().map(|it| &it.answer).into_iter();
         let is_echo = echoes.any(|it| it == frame) || passed.is_some_and(|it| it == frame);
@@ -194,7 +197,8 @@ impl Pairing {
 mod tests {
     use super::*;
 
-    /// The answers to `GET`, an echo, a script with its fence, an echo, `GET` and an echo.
+    /// A connection with requests in flight, and their answers. The requests are `GET`, `ECHO`, a
+    /// script with the marker for its end, `ECHO`, `GET` and `ECHO`.
     fn conversation() -> (Pairing, Vec<Bytes>) {
         let (mut pairing, out) = (Pairing::new(Fence::new("run")), &mut Outgoing::default());
         let name = pairing.fence.request.split(|it| *it == b'\n').nth(2);
@@ -213,7 +217,8 @@ mod tests {
         (pairing, answers)
     }
 
-    /// The answers that are passed on, and whether the connection was then found to be out of sync.
+    /// Feeds `answers` byte by byte. Returns the answers that are passed on, and whether the
+    /// connection was then found to be out of sync.
     fn outcome(mut pairing: Pairing, answers: &[Bytes]) -> (Vec<Bytes>, bool) {
         let (mut inbox, mut passed) = (BytesMut::new(), Vec::new());
         for byte in answers.concat() {

@@ -14,9 +14,10 @@
 //! So the store executes all requests in the order in which they were pushed. The answer of a detour
 //! replaces the answer to the `PING`.
 //!
-//! An `ECHO` marker (see [`pairing`](super::pairing)) precedes each request that is followed by a
-//! [fence](super::fence), so that no earlier answer is mistaken for a part of its answer. An `ECHO`
-//! after every batch would slow ordinary requests down, so they get an `ECHO` only once per tick.
+//! Some answers may contain stray line breaks, so a marker for their end (a [fence](super::fence))
+//! follows their requests. An `ECHO` (see [`pairing`](super::pairing)) precedes each such request,
+//! so that no earlier answer is mistaken for a part of its answer. Ordinary requests get an `ECHO`
+//! only once per tick, because one after every batch would slow them down.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -68,12 +69,14 @@ pub(super) struct Adapter {
     /// Returns the request to send instead, if any. The replacement must produce the answer that
     /// the client expects.
     pub(super) rewrite: fn(&[u8]) -> Option<Request>,
-    /// Whether a request other than a script needs a fence.
+    /// Whether the answer to a request other than a script may contain stray line breaks, and so
+    /// needs a marker for its end (a fence).
     pub(super) needs_fence: fn(&[u8]) -> bool,
 }
 
 impl Adapter {
-    /// The request for the store, and whether it needs a fence.
+    /// The request to send to the store, and whether a marker for the end of its answer (a fence)
+    /// must follow it.
     fn adapt(self, payload: &Bytes) -> (Cow<'_, Bytes>, bool) {
         let payload = (self.rewrite)(payload)
             .map_or(Cow::Borrowed(payload), |it| Cow::Owned(it.raw().clone()));
@@ -92,7 +95,8 @@ impl Adapter {
     }
 }
 
-/// A run of answers on the shared connection that is not passed on unchanged.
+/// Consecutive answers on the shared store connection that are not passed on unchanged. They belong
+/// to a transaction, or to a placeholder `PING`.
 #[derive(Debug)]
 struct Exception {
     /// The numbers of the first and the last answer.
@@ -153,7 +157,8 @@ impl Sending {
 
 #[derive(Debug)]
 enum Detour {
-    /// The block waits until all earlier requests on the shared connection are answered.
+    /// The `WATCH` or the watched transaction waits until all earlier requests on the shared
+    /// connection are answered. It then runs on a connection of its own.
     Due(Block, BlockContent),
     Begun,
 }
@@ -165,7 +170,8 @@ pub(crate) struct StorePipe {
     selection: Selection,
     protocol: Protocol,
     detour: Option<Detour>,
-    /// Requests that wait for a detour to finish, or for a `SELECT` to succeed.
+    /// Requests that wait for a `SELECT` to succeed, or for a `WATCH` or a transaction to finish on
+    /// its own connection.
     waiting: VecDeque<(Database, Bytes, Sending)>,
     waiting_bytes: usize,
     watches: WatchConnections,
@@ -173,7 +179,8 @@ pub(crate) struct StorePipe {
 }
 
 impl StorePipe {
-    /// The connections for watches get link ids from `first_link` on.
+    /// Creates the state of the shared store connection. The separate connections for clients'
+    /// `WATCH`es get ids from `first_link` on.
     pub(crate) fn new(endpoint: Endpoint, first_link: LinkId, fence: Fence) -> Self {
         Self {
             pairing: Pairing::new(fence.clone()),
@@ -193,7 +200,8 @@ impl StorePipe {
         self.adapter = adapter;
     }
 
-    /// Called when the shared connection has closed. All watches end with it.
+    /// Called when the shared connection to the store has closed. All `WATCH`es of clients end with
+    /// it.
     pub(crate) fn reset(&mut self) {
         self.pairing.reset();
         self.waiting_bytes = 0;
@@ -211,7 +219,7 @@ impl StorePipe {
         }
     }
 
-    /// Whether a watch is open, or a queued block may still open a watch.
+    /// Whether a client has an open `WATCH`, or a queued request may still open one.
     pub(super) fn has_watches(&self) -> bool {
         let mut waiting = self.waiting.iter();
         self.watches.has_any() || self.detour.is_some() || waiting.any(|it| is_block(&it.1))
@@ -484,8 +492,8 @@ impl StorePipe {
         Some(substitute.unwrap_or_else(|| self.protocol.mark(outcome(answer, error))))
     }
 
-    /// Handles an event on the connection of a watch. Returns whether that connection is still
-    /// needed.
+    /// Handles an event on the separate store connection of a client's `WATCH`. Returns whether
+    /// that connection is still needed.
     pub(crate) fn handle(
         &mut self,
         link: LinkId,

@@ -10,9 +10,10 @@
 //! ```
 //!
 //! The donor holds back no writes. The node that warms up (the newcomer) holds back live writes,
-//! and may apply them only if they follow the copy without a gap. For every coordinator that is
-//! connected to the donor, the first held write number must be at most the donor's last number plus
-//! one. `gate` checks that.
+//! and may apply them only if they follow the copy without a gap. Each coordinator (a node that
+//! receives client requests) numbers its writes. For each coordinator of the donor, the newcomer's
+//! first held write must be at most one after the donor's last write. The module `gate` checks
+//! that.
 
 use std::collections::VecDeque;
 
@@ -58,7 +59,8 @@ impl Cuts {
         self.outputs.push_back(Output::Cut { id, outcome });
     }
 
-    /// The store disconnected before it answered.
+    /// Fails a pending cut (the cutover of a warm-up), because the store disconnected before it
+    /// answered `INFO`.
     pub(super) fn abandon(&mut self, id: CutId) {
         if self.take(id).is_some() {
             let outcome = Err(CutRefused::Store);
@@ -97,8 +99,9 @@ impl Classical {
         Ok(())
     }
 
-    /// Completes a cut that was taken under one order, by adding the classical write numbers
-    /// received so far. These numbers matter again if the ring returns to classical replication.
+    /// Completes a warm-up's cut (cutover) that was taken under leader-based replication. Adds the
+    /// numbers of the leaderless writes received so far, because these numbers matter again if the
+    /// ring returns to leaderless replication.
     pub(crate) fn finish_ordered_cut(&mut self, now: Now, id: CutId, cut: Option<StoreCut>) {
         let outcome = cut.ok_or(CutRefused::Store).map(|cut| {
             let mut received = self.received(now);
@@ -117,8 +120,9 @@ impl Classical {
         self.cuts.outputs.pop_front()
     }
 
-    /// Records that a write that was sent to the store was not executed. Pending cuts are behind
-    /// that write in the store's queue, so they do not contain the write either.
+    /// Records that the store did not execute a write that was sent to it. Also removes the write
+    /// from each pending cut (the cutover point of another node's warm-up), because the cut's
+    /// `INFO` was queued after the write.
     pub(super) fn note_lost(&mut self, link: LinkId, message: &InFlight) {
         if let Some(tag) = message.tag.filter(|_| link == LinkId::STORE) {
             if self.protections.has(Protection::LostWrites) {
@@ -151,8 +155,8 @@ fn position(answer: &[u8]) -> Result<(String, u64, u64), String> {
     let replication_id = Some(info.replication_id()).filter(|id| !id.is_empty());
     let offset = info.text("master_repl_offset").parse().ok();
     let (replication_id, offset) = replication_id.zip(offset).ok_or_else(words)?;
-    // `INFO` has no `db0` line for an empty database. A line that cannot be parsed must not be
-    // mistaken for an empty store.
+    // `INFO` has no `db0` line for an empty database. If the line exists but cannot be parsed,
+    // fail, so that the store is not mistaken for an empty one.
     let (line, keys) = (info.text("db0"), info.count("keys"));
     if keys == 0 && !line.is_empty() && !line.starts_with("keys=0") {
         return Err(words());
@@ -164,8 +168,8 @@ fn position(answer: &[u8]) -> Result<(String, u64, u64), String> {
 mod tests {
     use super::*;
 
-    /// A donor that was restored from a backup is copied before it starts one order, so the
-    /// classical cut must work for Kvrocks too.
+    /// Tests that the cutover of a leaderless warm-up works for Kvrocks too. Kvrocks needs it when
+    /// a donor was restored from a backup, because that donor is copied before it has a leader.
     #[test]
     fn a_store_without_replication_ids_is_cut_at_its_sequence_number() {
         let info =

@@ -1,10 +1,12 @@
-//! Chooses the decider of a write: the replica that executes the write first, and whose result all
-//! replicas then store. This is for memcached, which does not support one order.
+//! Chooses the *decider* of a memcached write. The decider is the replica that executes the write
+//! first. All replicas then store its result. Memcached needs this because it does not support
+//! leader-based replication.
 //!
-//! There is no election. Every coordinator asks the replicas in the same order, and a replica
-//! declines while it warms up or has missed writes. So all coordinators switch to another decider
-//! at the same moment, unless the network is partitioned. If all replicas decline, the coordinator
-//! asks them again and *insists*: a replica must then accept even if it has missed writes.
+//! There is no election. Every coordinator (the node that received the write) asks the replicas in
+//! the same order. A replica declines while it warms up or has missed writes. So all coordinators
+//! switch to another decider at the same moment, unless the network is partitioned. If all replicas
+//! decline, the coordinator asks them again and *insists*: a replica must then accept even if it
+//! has missed writes.
 
 use dynomite_protocol::resp::reply;
 
@@ -28,8 +30,8 @@ impl Classical {
             && (insists || is_fit())
     }
 
-    /// Sends the write to the next replica that may be the decider, starting with attempt number
-    /// `first`.
+    /// Sends the write to the next replica that may be its decider, which executes the write first.
+    /// Starts with attempt number `first`.
     pub(super) fn ask_decider(&self, cx: &mut Context<'_>, id: PartId, first: usize) {
         let Some((part, deciding)) = cx
             .jobs
@@ -65,8 +67,8 @@ impl Classical {
         }
     }
 
-    /// Whether `target` may be asked to decide. A peer is asked even if it last reported that it
-    /// does not serve, because that report may be a second old.
+    /// Whether `target` may be asked to execute a write first, as its decider. A peer is asked even
+    /// if it last reported that it does not serve, because that report may be a second old.
     fn is_candidate(&self, links: &Links, target: LinkId, insists: bool) -> bool {
         if insists && self.is_stale(target) {
             false
@@ -79,7 +81,8 @@ impl Classical {
         }
     }
 
-    /// Handles the decider's answer, or the fact that the decider is unresponsive.
+    /// Handles the answer of the decider (the replica that executes a write first), or the fact
+    /// that the decider is unresponsive.
     pub(super) fn take_decision(
         &mut self,
         cx: &mut Context<'_>,
@@ -118,8 +121,8 @@ impl Classical {
             Vote::Gone(error) if error == error_text::STATE => {
                 self.ask_decider(cx, id, next);
             }
-            // Do not fail over. An overloaded decider still decides for other coordinators, so
-            // there would be two deciders.
+            // Do not fail over to the next replica. The overloaded replica still executes the
+            // writes of other nodes first, so two replicas would decide results at once.
             Vote::Gone(error) if error == error_text::OVERLOADED => {
                 cx.finish_part(id, error);
             }
@@ -156,11 +159,13 @@ impl Classical {
     }
 }
 
-/// Gives up on a decider, and sends it an undo request if there is one. An unresponsive decider may
-/// execute the write much later, on top of newer writes.
+/// Stops waiting for the replica that was to execute a write first (the decider). Sends that
+/// replica an undo request if the write has one, because an unresponsive replica may execute the
+/// write much later, on top of newer writes.
 fn abandon_decider(cx: &mut Context<'_>, leg: Leg, decider: LinkId, vote: &Vote) {
-    // A node enters `STANDBY` before it stops, and then declines to decide. Such a node has not
-    // executed the write, so a rolling restart fails no request.
+    // If the node had stopped serving, assume that it has not executed the write. A node enters
+    // `STANDBY` before it shuts down, and declines writes from then on. This keeps a rolling
+    // restart from failing requests.
     let was_declining = *vote != Vote::gone(error_text::STORE_REFUSED)
         && cx.links.get(decider).is_some_and(|link| !link.is_serving());
     let Some(deciding) = cx.jobs.deciding_mut(leg.part()) else {
@@ -172,7 +177,7 @@ fn abandon_decider(cx: &mut Context<'_>, leg: Leg, decider: LinkId, vote: &Vote)
     }
     if let Some(undo) = deciding.decision.undo() {
         // Ignore a failure to send. An unreachable node also misses the numbered write that
-        // follows, and detects that gap.
+        // follows, so it learns from the gap in the numbers that it needs a warm-up.
         let message = Message::unnumbered(Purpose::Leg(leg), &undo);
         let _ = cx.links.send(cx.now, decider, message, cx.counters);
     }

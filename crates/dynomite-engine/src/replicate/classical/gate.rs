@@ -71,8 +71,9 @@ impl Classical {
                 .unwrap_or_else(|| self.send_to_store(cx, replica, message)),
         };
         match (message.tag, &vote) {
-            // If this node is the write's coordinator, `ask_numbered` records the miss instead,
-            // once it knows that the number is used.
+            // Record a refused write as missed, unless this node has numbered the write itself. In
+            // that case `ask_numbered` records the miss, once it knows that some replica has
+            // accepted the number.
             (Some(tag), Vote::Gone(_)) if !self.numbers.is_own(tag) => self.numbers.passed(tag),
             (Some(tag), Vote::Pending | Vote::Doubtful) => self.numbers.arrived(tag),
             _ => {}
@@ -83,8 +84,8 @@ impl Classical {
     /// Whether a write must wait although the run state allows it. There are three cases:
     ///
     /// - Earlier writes are still held, and must go first.
-    /// - One order still controls the store, so a classical write must wait until the order has
-    ///   ended.
+    /// - Leader-based replication still controls the store, so a leaderless write must wait until
+    ///   that mode has been switched off.
     /// - A warm-up has entered `RESUMING`, which happens a moment before the store is connected
     ///   again.
     fn must_hold(&self, cx: &Context<'_>, replica: &Replica) -> bool {
@@ -139,7 +140,7 @@ impl Classical {
         }
     }
 
-    /// Refuses the writes that have been held since `limit` or longer.
+    /// Refuses the held-back writes that arrived at or before the time `limit`.
     pub(crate) fn expire_held(&mut self, cx: &mut Context<'_>, replica: &Replica, limit: Duration) {
         while let Some(write) = self.held.pop_older_than(limit) {
             self.numbers.void_capture();
@@ -183,9 +184,9 @@ impl Classical {
         self.numbers.capture()
     }
 
-    /// Whether every write is either in the donor's copy or held here. A coordinator that has been
-    /// disconnected from this node for a long time is ignored: this node would miss its writes
-    /// after any cut, and the gap in its write numbers reveals that later.
+    /// Whether every write is either in the donor's copy or held back here. Ignores the writes of a
+    /// coordinating node that has long been disconnected from this node. This node would miss those
+    /// writes whenever the copy ends, and a gap in their numbers reveals that later.
     pub(crate) fn covers(&self, now: Duration, donor: &Received) -> bool {
         let mut first = self.numbers.captured_from();
         for name in donor.sources().keys() {
@@ -225,8 +226,8 @@ impl Classical {
             self.vote(cx, replica, leg, Vote::gone(error_text::PAST));
         }
         self.numbers.end_capture();
-        // A copy that has a log position contains exactly the log's writes, and so no classical
-        // writes.
+        // If the copy has a log position, clear the flag for leaderless writes, because such a copy
+        // contains only writes from a leader's log.
         let has_writes = donor.sources().values().any(|source| source.last > 0);
         self.has_distributed = donor.position.is_none() && (self.has_distributed || has_writes);
         committed

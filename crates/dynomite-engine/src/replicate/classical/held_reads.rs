@@ -20,14 +20,16 @@ pub(super) struct HeldReads {
     /// Whether the store has taken too long to catch up. The reads are then also sent to other
     /// racks.
     is_overdue: bool,
-    /// Whether a read has arrived since the replica was last advanced.
+    /// Whether a read has arrived since this node's replica last processed its events.
     has_read: bool,
-    /// When the first held read arrived. Cleared when the replica is next advanced.
+    /// When the first delayed read arrived. Cleared when this node's replica next processes its
+    /// events.
     due_at: Option<Now>,
 }
 
 impl HeldReads {
-    /// Holds the read if it must wait, and then returns its vote. No read may overtake a held read,
+    /// Delays the read if it must wait for the store, and then returns the state of its reply
+    /// (`Vote`). Returns `None` if the read may run now. No read may overtake a delayed read,
     /// except the `PING` probes of peers.
     pub(super) fn hold(&mut self, now: Now, replica: &Replica, read: Message<'_>) -> Option<Vote> {
         let leg = read
@@ -65,8 +67,8 @@ impl Classical {
         std::mem::take(&mut self.reads.has_read) || self.reads.since.is_some()
     }
 
-    /// Releases the held reads once the store has caught up. They pass the checks of `gate` again,
-    /// because the store may have failed in the meantime.
+    /// Releases the delayed reads once the store has caught up. The module `gate` checks each read
+    /// again, because the store may have failed in the meantime.
     pub(crate) fn release_reads(&mut self, cx: &mut Context<'_>, replica: &Replica) {
         if self.reads.since.is_none() || replica.is_ahead_of_store() {
             return;
@@ -79,8 +81,8 @@ impl Classical {
         }
     }
 
-    /// Sends held reads to other racks too, after the same timeout as for reads on an unresponsive
-    /// link.
+    /// Sends the reads that wait for the local store to other racks too, once they have waited as
+    /// long as a read on an unresponsive connection would.
     pub(super) fn watch_reads(&mut self, cx: &mut Context<'_>, replica: &Replica) {
         let Some(since) = self.reads.since else {
             return;

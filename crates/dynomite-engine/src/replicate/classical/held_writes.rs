@@ -1,5 +1,5 @@
-//! The queue of classical writes that wait until a warm-up has finished, or until one order has
-//! been switched off.
+//! Queues leaderless writes that must not reach the store yet. They wait until a warm-up has
+//! finished, or until leader-based replication has been switched off.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -34,8 +34,7 @@ const OVERTAKEN_THRESHOLD: Duration = Duration::from_millis(500);
 /// and the last key written to a slot wins.
 const PLACES: usize = 16 * 1024;
 
-/// Times are stored in units of this many milliseconds, so that four bytes are enough for two
-/// years.
+/// The unit of stored times, in milliseconds. With this unit, four bytes are enough for two years.
 const UNIT_MILLIS: u128 = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,7 +54,7 @@ struct KeyDigest(u64);
 
 impl KeyDigest {
     fn of(key: &[u8]) -> Self {
-        // No random seed, because a simulation must be deterministic.
+        // Use no random seed, because simulation tests must be deterministic.
         let mut hasher = DefaultHasher::new();
         hasher.write(key);
         Self(hasher.finish())
@@ -66,8 +65,8 @@ impl KeyDigest {
     }
 }
 
-/// When a key was last written, for each kind of write. The times are those at which the
-/// coordinators sent the writes.
+/// When a key was last written, for each kind of write. Each time is the moment at which the
+/// coordinating node sent the write.
 #[derive(Debug, Clone, Copy, Default)]
 struct Written {
     key: KeyDigest,
@@ -122,7 +121,8 @@ impl RecentWrites {
 }
 
 impl Classical {
-    /// Records a write that this node coordinates, for those of its keys that this node stores.
+    /// Records the send time of a write that this node has received from a client, so that older
+    /// writes that arrive late can be refused. Covers only the keys that this node stores.
     pub(crate) fn note_own_write(
         &mut self,
         cx: &Context<'_>,
@@ -135,7 +135,8 @@ impl Classical {
         }
     }
 
-    /// Whether a numbered write must be refused. `sent` is its send time by our clock.
+    /// Whether a peer's write must be refused, because it is a duplicate or a later write has
+    /// overtaken it. `sent` is its send time by our clock.
     pub(crate) fn is_late(
         &mut self,
         cx: &Context<'_>,
@@ -156,8 +157,8 @@ impl Classical {
         true
     }
 
-    /// Classifies a write that another coordinator sent at `sent`, by our clock. Records the write
-    /// if it is in order.
+    /// Checks whether a later write has overtaken a peer's write. `sent` is the write's send time
+    /// by our clock. Records the write if it is in order.
     fn arrival(
         &mut self,
         cx: &Context<'_>,
@@ -170,7 +171,8 @@ impl Classical {
         let arrivals = keys
             .iter()
             .map(|key| self.newest.arrival(*key, sent, effect));
-        // A write with several keys may still be needed for some of them.
+        // If the keys of a write have different results, count the write as missed, because some of
+        // its keys may still need it.
         let all = arrivals.reduce(|one, other| {
             if one == other {
                 one

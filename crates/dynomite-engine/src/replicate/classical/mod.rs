@@ -1,7 +1,7 @@
-//! Dynomite's classical, leaderless replication: the coordinator sends a request straight to the
-//! store of each rack, and compares their replies. Under one order, only reads at `DC_ONE` and
-//! questions about a store take this path. This module reads the order's state, so that it does not
-//! write to a store that the order controls.
+//! Implements Dynomite's classical, leaderless replication. The coordinator (the node that received
+//! a request) sends the request straight to the store of each rack, and compares the replies. Under
+//! leader-based replication, only reads at `DC_ONE` and questions about a store take this path.
+//! This module never writes to a store that leader-based replication controls.
 //!
 //! | files | contents |
 //! |---|---|
@@ -56,8 +56,8 @@ pub(crate) struct Classical {
     newest: RecentWrites,
     staleness: Staleness,
     cuts: Cuts,
-    /// The newest write timestamp that a memcached decider has assigned, as far as this coordinator
-    /// knows.
+    /// The newest timestamp that a memcached replica has assigned to a write, as far as this node
+    /// knows. New writes get later timestamps.
     newest_stamp: WriteStamp,
     /// See [`StoreUse::has_distributed`].
     has_distributed: bool,
@@ -80,7 +80,7 @@ impl Classical {
         }
     }
 
-    /// Sends a part to the racks, without a leader.
+    /// Sends one part of a client's request straight to the stores of the racks, without a leader.
     pub(super) fn distribute(&mut self, cx: &mut Context<'_>, replica: &Replica, id: PartId) {
         let Some(part) = cx.jobs.launch(id, false) else {
             return;
@@ -121,9 +121,9 @@ impl Classical {
         self.settle_part(cx, replica, id);
     }
 
-    /// Sends a write with the next number of `group` to every replica of that group. A node of
-    /// another group, which only substitutes for a missing node, gets the write without a number.
-    /// If no replica accepts the write, the number is reused.
+    /// Gives a write the next sequence number for the token `group`, and sends it to every replica
+    /// of that token. A node of another token gets the write without a number, because it only
+    /// substitutes for a missing node. If no replica accepts the write, the number is reused.
     fn ask_numbered(&mut self, cx: &mut Context<'_>, replica: &Replica, id: PartId, group: Token) {
         let Some(part) = cx.jobs.part(id) else {
             return;
@@ -141,14 +141,15 @@ impl Classical {
             self.has_distributed = true;
             self.numbers.use_up(group, tag);
             if group == cx.settings.token {
-                // If the local store refused the write, this records it as missed.
+                // Record the number locally too, so that the write counts as missed if the local
+                // store has refused it.
                 self.numbers.passed(tag);
             }
         }
     }
 
-    /// Sends one node its part of a request and records the vote. Returns whether the message was
-    /// accepted.
+    /// Sends one part of a request to one node, and records whether to expect its reply. Returns
+    /// whether the message was accepted.
     fn ask(
         &mut self,
         cx: &mut Context<'_>,
@@ -166,8 +167,8 @@ impl Classical {
             kind: Kind::Request,
             payload: &payload,
             tag,
-            // Send no hints if replies are compared, because all replies must then use the same
-            // protocol version.
+            // Send no execution hints, such as the client's RESP version, if the replies of several
+            // racks are compared. All replies must then use the same protocol version.
             hints: if part.has_one_reply() {
                 part.hints
             } else {
@@ -189,7 +190,8 @@ impl Classical {
         taken
     }
 
-    /// Sends a message over a link. The vote says whether to expect an answer.
+    /// Sends a message to the local store or to a peer. The result says whether to expect an
+    /// answer.
     fn transmit(
         &self,
         cx: &mut Context<'_>,
@@ -262,7 +264,7 @@ impl Classical {
         }
     }
 
-    /// Records a node's reply to a part, or that no reply will come.
+    /// Records a node's reply to one part of a request, or that no reply will come.
     pub(super) fn vote(&mut self, cx: &mut Context<'_>, replica: &Replica, leg: Leg, vote: Vote) {
         if leg.attempt().is_some() {
             return self.take_decision(cx, replica, leg, vote);
@@ -271,7 +273,8 @@ impl Classical {
         self.settle_part(cx, replica, leg.part());
     }
 
-    /// Evaluates the votes of a part until it has an answer or must wait.
+    /// Evaluates the replicas' replies to one part of a request. Finishes the part if they suffice,
+    /// and asks further replicas if necessary.
     pub(super) fn settle_part(&mut self, cx: &mut Context<'_>, replica: &Replica, id: PartId) {
         while let Some(part) = cx.jobs.part(id).filter(|part| part.is_open()) {
             match part.verdict() {
@@ -290,9 +293,9 @@ impl Classical {
 
     pub(super) fn tick(&mut self, cx: &mut Context<'_>, replica: &Replica) {
         self.numbers.prune(cx.now.since_start);
-        // Close the connections of unresponsive peers. A comparison of replicas may soon repair the
-        // keys of their delayed writes. If those writes arrived afterwards, they would take effect
-        // twice.
+        // Close the connections of unresponsive peers, so that their delayed writes cannot arrive
+        // later. A comparison of replicas may soon copy the affected keys to this node, and the
+        // writes would then take effect twice.
         if !replica.holds_store() {
             cx.sessions.abort_silent_peers(cx.now, RECONNECT_WINDOW);
         }
@@ -306,8 +309,8 @@ impl Classical {
         self.watch_reads(cx, replica);
     }
 
-    /// On a new connection to a peer, tells the peer the number of the last write that this
-    /// coordinator has sent to its group.
+    /// On a new connection to a peer, tells the peer the number of the last write that this node
+    /// has sent to the replicas of the peer's token. The peer can then detect missed writes.
     pub(super) fn introduce(&self, cx: &mut Context<'_>, peer: LinkId) {
         if let Some(token) = cx.links.token_of(peer) {
             cx.links
@@ -328,14 +331,14 @@ impl Classical {
         self.numbers.session_ended(now.since_start, source, id);
     }
 
-    /// Records that a coordinator has assigned this write number. Its writes up to that number
-    /// count as missed, unless they have arrived.
+    /// Records that another node has numbered its writes up to `number`. Those that have not
+    /// arrived here count as missed.
     pub(super) fn note_given(&mut self, number: WriteNumber) {
         self.numbers.passed(number);
     }
 
-    /// Called for a job that was refused before it started. If the job is a peer's write, records
-    /// that the store has missed it.
+    /// Called for a request that was refused before it started. If the request is a peer's write,
+    /// records that the store has missed it.
     pub(super) fn note_refused(&mut self, plan: &JobPlan) {
         for part in &plan.parts {
             if let Numbering::Given(number) = part.numbering {
@@ -357,9 +360,9 @@ impl Classical {
         self.has_distributed = false;
     }
 
-    /// Called when one order is switched off. Records the order's log entries among the received
-    /// writes, as if they came from coordinators that have since stopped. A replica that left the
-    /// order at a different log position then counts as behind.
+    /// Called when leader-based replication is switched off. Records the entries of the replicated
+    /// log as if they were numbered writes from nodes that have since stopped. A replica whose log
+    /// was shorter then counts as having missed writes.
     pub(super) fn note_end_of_order(&mut self, now: Now, ending: &Ending) {
         let at = &ending.position;
         let mut note = |prefix: &str, id: &[u64], last: u64, may_lack_more: bool| {
@@ -367,8 +370,8 @@ impl Classical {
                 last,
                 ..Source::default()
             };
-            // No coordinator will ever tell this replica which entries it has missed. Record one
-            // missed write, so that reads prefer other replicas.
+            // This replica may have missed log entries, and no node will ever tell it which. Record
+            // one missed write, so that reads prefer other replicas.
             if may_lack_more {
                 source.lost(last + 1);
             }
@@ -381,10 +384,12 @@ impl Classical {
         );
         if ending.is_complete {
             note(Received::ENDED_ORDER, &order, at.last.0, false);
-            // Release 0.5 knows only this source, which is named after the term.
+            // Also record the entries under a name derived from the term, because release 0.5 knows
+            // only that name.
             note(Received::ENDED_ORDER, &term, at.last.0, false);
         } else {
-            // Only committed entries have the same numbers on all replicas.
+            // Record committed and uncommitted entries separately, because only committed entries
+            // have the same numbers on all replicas.
             note(
                 Received::ENDED_ORDER,
                 &order,
@@ -404,9 +409,9 @@ impl Classical {
         self.numbers.received(now.since_start)
     }
 
-    /// Reports an unresponsive coordinator as disconnected. A partition that drops packets closes
-    /// no connection for minutes. Until then, the operator and a node that warms up would mistake
-    /// the missed writes for writes in flight.
+    /// Marks each unresponsive sender of writes as disconnected in `received`. A partition that
+    /// drops packets closes no connection for minutes. Without the mark, the operator and a node
+    /// that warms up would mistake the sender's missed writes for writes in flight.
     pub(super) fn mark_silent_sources(
         &self,
         now: Now,
@@ -440,8 +445,8 @@ impl Classical {
     }
 }
 
-/// Whether a part may be sent without a leader. One order may have been switched off since the part
-/// was planned.
+/// Whether one part of a request may be sent without a leader. The check is needed because
+/// leader-based replication may have been switched off since the request was routed.
 fn may_distribute(links: &Links, part: &JobPart) -> bool {
     let understands = |target: LinkId| !links.get(target).is_some_and(Link::is_earlier_engine);
     !part.needs_decider || matches!(part.targets[..], [only] if understands(only))

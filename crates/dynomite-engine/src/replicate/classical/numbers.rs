@@ -1,6 +1,6 @@
-//! Write numbers, with which a replica detects missed writes. Each coordinator numbers its writes
-//! to each token. This module tracks the next number to assign, and which numbers of each
-//! coordinator have arrived here.
+//! Numbers leaderless writes, so that a replica can detect missed writes. Each coordinator (a node
+//! that receives client requests) numbers its writes to each token. This module tracks the next
+//! number to assign, and which numbers of each coordinator have arrived here.
 //!
 //! ```text
 //!  as coordinator   given[token]: 41 ──▶ the write gets 42; kept when at least one node took it
@@ -44,10 +44,11 @@ impl Closed {
 struct Coordinator {
     name: Arc<str>,
     source: Source,
-    /// The session on which the coordinator last introduced itself; `None` for the local engine.
+    /// The connection on which the coordinator last introduced itself; `None` for the local engine.
     session: Option<SessionId>,
     closed: Option<Closed>,
-    /// All writes from this number on are held here.
+    /// During a warm-up, the number from which this node has held back all writes of the
+    /// coordinator.
     captured_from: Option<u64>,
 }
 
@@ -87,7 +88,8 @@ impl Numbers {
         numbers
     }
 
-    /// The source of this name, which is added if it is unknown.
+    /// The id under which this node tracks the writes of the coordinator `name`. Adds the
+    /// coordinator if it is unknown.
     fn source_named(&mut self, name: &str) -> SourceId {
         if let Some(id) = self.by_name.get(name) {
             return *id;
@@ -108,7 +110,7 @@ impl Numbers {
         self.given.get(&token).copied().unwrap_or(0)
     }
 
-    /// The number that this coordinator's next write to a token gets.
+    /// The sequence number that this node's next write to a token gets.
     pub(super) fn next(&self, token: Token) -> WriteNumber {
         WriteNumber {
             source: self.own,
@@ -129,15 +131,16 @@ impl Numbers {
         self.capture
     }
 
-    /// A write was refused, so the held writes have a gap.
+    /// Records that a write was refused during a warm-up, so that the held-back writes have a gap.
     pub(super) fn void_capture(&mut self) {
         if self.capture == Capture::On {
             self.capture = Capture::Void;
         }
     }
 
-    /// Records that a coordinator has introduced itself on a connection. Returns its source and its
-    /// previous connection. Whatever still arrives over the previous connection must be ignored.
+    /// Records that a coordinator (a node that sends numbered writes) has introduced itself on a
+    /// connection. Returns the coordinator's id and its previous connection. The caller must ignore
+    /// whatever still arrives over the previous connection.
     pub(crate) fn introduced(
         &mut self,
         name: &str,
@@ -199,7 +202,8 @@ impl Numbers {
         }
     }
 
-    /// An accepted write did not reach the store, or its outcome is unknown.
+    /// Records an accepted write as missed, because it did not reach the store or its outcome is
+    /// unknown.
     pub(crate) fn lost(&mut self, tag: WriteNumber) {
         if let Some(known) = self.sources.get_mut(tag.source) {
             known.source.lost(tag.number);
@@ -237,8 +241,8 @@ impl Numbers {
         self.sources.len()
     }
 
-    /// Starts to hold back every write. For each connected coordinator, the held writes begin with
-    /// its next number.
+    /// Records that a warm-up starts to hold back every write. For each connected coordinator
+    /// (sender of writes), the held-back writes begin with that coordinator's next number.
     pub(super) fn begin_capture(&mut self) {
         self.capture = Capture::On;
         for (id, known) in &mut self.sources {
@@ -254,8 +258,8 @@ impl Numbers {
         }
     }
 
-    /// For each coordinator, by its incarnation, the number from which all its writes are held
-    /// here.
+    /// For each coordinator, the number from which this node has held back all its writes. The key
+    /// is the coordinator's incarnation, which identifies its process.
     pub(super) fn captured_from(&self) -> BTreeMap<String, u64> {
         let sources = self.sources.values();
         sources
@@ -264,11 +268,11 @@ impl Numbers {
     }
 
     /// Called when the store has become a copy with exactly the writes that `donor` lists. Returns
-    /// the last number seen from each coordinator: writes that are not in the copy count as missed,
-    /// unless they are held.
+    /// the last number that this node had seen from each coordinator (sender of writes). Writes up
+    /// to that number count as missed, unless they are in the copy or held back.
     pub(crate) fn adopt(&mut self, now: Duration, donor: &Received) -> Vec<WriteNumber> {
-        // Forget a long-disconnected coordinator that the donor does not know. Another copy from
-        // this donor could never fill a gap in its numbers.
+        // Forget a long-disconnected coordinator that the donor does not know, because another copy
+        // from this donor could never fill a gap in that coordinator's numbers.
         let is_kept = |it: &Coordinator| {
             it.closed.is_none_or(|it| it.age(now) < RECONNECT_WINDOW)
                 || donor.sources().contains_key(&*it.name)
@@ -300,9 +304,10 @@ impl Numbers {
         seen
     }
 
-    /// Records the entries of an ended order as the writes of one stopped coordinator, when
-    /// classical replication resumes. Gaps from before the order remain: only a full copy fills
-    /// them, and the order may have ended before a copy was made.
+    /// Called when leaderless replication resumes. Records the entries of the leader's log as if
+    /// they were the numbered writes of one stopped node. Writes that were missed before there was
+    /// a leader still count as missed, because only a full copy restores them, and none may have
+    /// been made.
     pub(super) fn restart_account(&mut self, now: Duration, name: &str, source: Source) {
         let id = self.source_named(name);
         if let Some(known) = self.sources.get_mut(id) {
@@ -314,7 +319,8 @@ impl Numbers {
         }
     }
 
-    /// The store was copied without a cut: assume that it has all writes so far.
+    /// Forgets all missed writes. Called when the store was copied from a donor without an exact
+    /// cutover, so this node can only assume that it has all writes so far.
     pub(crate) fn trust(&mut self) {
         for known in self.sources.values_mut() {
             known.source.missing.clear();

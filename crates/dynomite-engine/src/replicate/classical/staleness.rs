@@ -28,8 +28,8 @@ pub(super) struct Staleness {
 }
 
 impl Classical {
-    /// How many writes the local store has missed. Under one order this is 0, because the leader
-    /// resends missed writes.
+    /// How many writes the local store has missed. Under leader-based replication this is 0,
+    /// because the leader resends missed writes.
     pub(crate) fn missing_writes(&self, replica: &Replica) -> u64 {
         if replica.holds_store() {
             0

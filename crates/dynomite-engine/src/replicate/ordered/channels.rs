@@ -1,10 +1,10 @@
-//! The framing of *channels*: the connections between this replica and replicas in other
-//! datacenters.
+//! Frames the messages on *channels*: the replication connections between this replica and replicas
+//! in other datacenters.
 //!
-//! The sidecar opens these connections, and encrypts and compresses them. It then connects to the
-//! engine at the same address from which the store reads its replication stream. Its first line is
-//! [`CHANNEL_MARK`] and the other datacenter's name. After that, each message is prefixed with its
-//! length.
+//! The sidecar opens these connections, and encrypts and compresses them. The sidecar then connects
+//! to the engine, at the address from which the store also reads its replication stream. A
+//! channel's first line is [`CHANNEL_MARK`] and the other datacenter's name. After that, each
+//! message is prefixed with its length.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -36,8 +36,8 @@ struct Channel {
 #[derive(Debug, Default)]
 pub(super) struct Channels {
     by_session: BTreeMap<SessionId, Channel>,
-    /// The sessions at the same address that did not begin with the mark. They are the store's
-    /// connections.
+    /// The store's replication connections. They arrive at the same address as those of other
+    /// datacenters, but do not begin with [`CHANNEL_MARK`].
     of_store: BTreeSet<SessionId>,
 }
 
@@ -50,7 +50,8 @@ impl Channels {
         self.by_session.keys().copied().collect()
     }
 
-    /// Whether the session over which these bytes have arrived is a channel.
+    /// Whether these bytes arrived on a replication connection from another datacenter, rather than
+    /// from the store.
     pub(super) fn recognises(&mut self, id: SessionId, bytes: &[u8]) -> bool {
         let is_channel = self.contains(id)
             || !self.of_store.contains(&id) && bytes.first() == Some(&CHANNEL_MARK);
@@ -60,8 +61,9 @@ impl Channels {
         is_channel
     }
 
-    /// Passes each complete message to the replica, and returns the notices. After an error, the
-    /// caller must close the session.
+    /// Reads bytes from another datacenter. Passes each complete consensus message to the replica,
+    /// and returns the messages of type [`Notice`]. After an error, the caller must close the
+    /// connection.
     pub(super) fn read(
         &mut self,
         id: SessionId,
@@ -100,7 +102,8 @@ impl Channels {
                 replica.receive(id.into(), message);
             }
         }
-        // Otherwise the channel would keep the memory of a large message forever.
+        // Free the empty buffer, because the connection would otherwise keep the memory of a large
+        // message forever.
         inbox::release_if_empty(inbox);
         Ok(notices)
     }
@@ -153,8 +156,8 @@ mod tests {
     use super::*;
     use crate::store::{Fence, OwnStore};
 
-    /// Feeds a new session byte by byte. Returns how many bytes of an incomplete message remain
-    /// buffered.
+    /// Feeds `bytes` into a new connection one at a time. Returns how many bytes of an incomplete
+    /// message remain buffered.
     fn read(bytes: &[u8]) -> Result<usize, &'static str> {
         let (mut channels, id) = (Channels::default(), SessionId::default());
         let store = OwnStore::new(StoreKind::Redis, Endpoint::default(), 1, Fence::default());

@@ -1,5 +1,6 @@
-//! Tells coordinators when the writes that this replica has acknowledged at `DC_ONE` are committed.
-//! A coordinator sends a write to other datacenters only after its commit.
+//! Tells coordinators (the nodes that received the client requests) when writes that this replica
+//! has acknowledged at `DC_ONE` are committed. A coordinator sends a write to other datacenters
+//! only after its commit.
 
 use dynomite_order::Waiter;
 
@@ -9,7 +10,8 @@ use crate::replicate::context::Context;
 
 #[derive(Debug, Default)]
 pub(super) struct CommitReports {
-    /// The coordinators whose last report had uncommitted entries, with that report.
+    /// The coordinators that still wait for a commit, each with the last report that was sent to
+    /// it.
     waiting: Vec<(Waiter, CommitProgress)>,
     /// The report for this node's own coordinator.
     own: Option<CommitProgress>,
@@ -34,7 +36,8 @@ impl CommitReports {
         }
     }
 
-    /// Reports new commits and dropped entries.
+    /// Tells each waiting coordinator if log entries were committed or discarded since its last
+    /// report.
     pub(super) fn update(&mut self, cx: &mut Context<'_>, replica: &Replica) {
         for (waiter, last) in std::mem::take(&mut self.waiting) {
             let progress = progress_of(replica);

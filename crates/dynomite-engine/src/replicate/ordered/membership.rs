@@ -1,4 +1,5 @@
-//! The replicas of this node's token: which of them vote, and which rack is preferred as the leader.
+//! Lists the replicas of this node's token, and determines which of them vote and which rack is
+//! preferred as the leader.
 
 use dynomite_order::{Member, Membership};
 use dynomite_protocol::home::DatacenterId;

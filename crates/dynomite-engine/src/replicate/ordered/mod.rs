@@ -1,5 +1,5 @@
-//! One order (leader-based replication) for the writes of a token: one replica, the leader,
-//! executes the writes, and the other replicas apply their effects.
+//! Runs leader-based replication (one order) for the writes of a token. One replica, the leader,
+//! executes the writes, and the other replicas apply the resulting changes (effects).
 //!
 //! ```text
 //!  client ─▶ coordinator ─▶ replica in its rack ─▶ leader ─▶ its store executes
@@ -62,14 +62,15 @@ pub(super) use self::routes::Handling;
 pub(crate) use self::switch::StoreUse;
 pub(super) use self::view::OrderView;
 
-/// This node's replica, on the local store.
+/// This node's member of the consensus. It applies the replicated log to the local store.
 pub(super) type Replica = dynomite_order::Replica<OwnStore, dynomite_order::LocalWrites>;
 
 /// An output of the replica that must be handled outside this module.
 pub(super) enum OrderEvent {
-    /// A reply to requests that this node submitted as their coordinator.
+    /// A reply to requests that this node has submitted for its own clients.
     Reply(Reply),
-    /// The result of a cut for a warm-up; `None` if the cut has failed.
+    /// The cutover point that another node's warm-up has requested; `None` if it could not be
+    /// determined.
     Cut(CutId, Option<StoreCut>),
     Ended(Ending),
 }
@@ -84,9 +85,9 @@ pub(super) struct Ordered {
     channels: Channels,
     /// Whether the replica has events to process.
     is_due: bool,
-    /// The replica's state as it was last announced to the coordinators.
+    /// The replica's state as it was last announced to the nodes that send it requests.
     said_state: OrderState,
-    /// When the replica last switched to one order.
+    /// When the replica last switched to leader-based replication.
     entered_at: Duration,
     /// The racks that voted before a membership change that has not completed yet.
     former_racks: Vec<String>,
@@ -122,9 +123,9 @@ impl Ordered {
         }
     }
 
-    /// Queues a part for its token's leader. The part is sent by the next
-    /// [`advance`](Self::advance), which runs when the driver polls for outputs. So all requests of
-    /// one iteration of the event loop share a batch.
+    /// Queues one part of a request for its token's leader. The next [`advance`](Self::advance)
+    /// sends it, when the IO loop polls for outputs. So all requests of one iteration of that loop
+    /// share a batch.
     pub(super) fn submit(
         &mut self,
         cx: &mut Context<'_>,
@@ -142,8 +143,8 @@ impl Ordered {
         self.routes.next_id()
     }
 
-    /// The local replica's commit report for this coordinator. Handle it before the event that
-    /// `next_event` has just returned.
+    /// Takes the local replica's report of how far its log is committed. Handle the report before
+    /// the event that `next_event` has just returned.
     pub(super) fn take_own_progress(&mut self) -> Option<CommitProgress> {
         self.commit_reports.take_own()
     }
@@ -159,8 +160,8 @@ impl Ordered {
         (self.is_due || self.routes.is_due()).then(|| self.replica.now())
     }
 
-    /// Sends the queued parts, and advances the replica. The caller must then call
-    /// [`next_event`](Self::next_event) until it returns `None`.
+    /// Sends the queued requests, and lets the replica process its events. The caller must then
+    /// call [`next_event`](Self::next_event) until it returns `None`.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
         self.is_due = false;
         self.routes.send(cx, &mut self.replica);
@@ -173,8 +174,9 @@ impl Ordered {
         self.replica.advance();
     }
 
-    /// Gives the store the current stamp: the ring map's epoch and the leader's term. The store
-    /// rejects a rescale's writes that carry a different stamp.
+    /// Gives the store the current fencing stamp, which consists of the ring map's epoch (its
+    /// version number) and the leader's term. The store rejects a rescale's writes that carry a
+    /// different stamp.
     fn renew_stamp(&mut self) {
         if let Some(epoch) = self.switch.map_status().map(|it| it.map.epoch) {
             let term = self.replica.elected_term();
@@ -226,8 +228,8 @@ impl Ordered {
         self.outputs.pop_front()
     }
 
-    /// Handles a replica's reply. Returns the parts that the replica has handed back because it
-    /// does not run one order.
+    /// Handles a replica's reply. Returns the request parts that the replica has handed back
+    /// because it does not run leader-based replication.
     pub(super) fn take_reply(
         &mut self,
         cx: &mut Context<'_>,
@@ -240,8 +242,8 @@ impl Ordered {
         let returned = self
             .routes
             .take_reply(cx, from, reply, fallback_timeout, recorder)?;
-        // The other engines have not started one order. Withdraw this engine's agreement until all
-        // of them have sent their hellos.
+        // The other engines have not started leader-based replication. So this engine withdraws its
+        // own agreement to that mode, until all of them have announced their state in a `Hello`.
         self.switch.withdraw();
         Some(returned)
     }
@@ -263,7 +265,7 @@ impl Ordered {
         reached
     }
 
-    /// Submits the requests of another coordinator to the local replica.
+    /// Submits to the local replica the client requests that another node has forwarded.
     pub(super) fn take_operations(
         &mut self,
         cx: &Context<'_>,
@@ -279,11 +281,11 @@ impl Ordered {
         }
     }
 
-    /// Whether requests that were sent at `sent` are too old to execute safely. The coordinator may
-    /// have resent them through another replica, and the leader that executed them may be gone,
-    /// together with its record of request ids. A replica that was warmed up from a copy detects
-    /// such duplicates only within the request timeout. A newly started order does not detect them
-    /// at all.
+    /// Whether requests that were sent at `sent` are too old to execute without risking a
+    /// duplicate. The sender may have resent them through another replica. The leader that executed
+    /// them may be gone, together with its record of request ids. A replica that was warmed up from
+    /// a copy detects such duplicates only within the request timeout. A replica with a newly
+    /// started log does not detect them at all.
     fn is_outdated(&self, sent: Duration) -> bool {
         let has_turned = self.replica.now().since_start >= sent + routes::FAILOVER_TIMEOUT;
         sent < self.replica.timed_out_before() || has_turned && sent < self.entered_at
@@ -306,7 +308,7 @@ impl Ordered {
         self.replica.note_bytes(id.into());
     }
 
-    /// Cleans up after a session has closed.
+    /// Cleans up after an incoming connection has closed.
     pub(super) fn end_session(&mut self, cx: &Context<'_>, id: SessionId) {
         if self.switch.forget(cx.now.since_start, id) {
             self.touch(cx.now);
@@ -341,7 +343,7 @@ impl Ordered {
         self.routes.review();
     }
 
-    /// Tells the coordinators whether this replica accepts their requests.
+    /// Tells the other engines whether this replica accepts their requests, if that has changed.
     fn announce_state(&mut self, cx: &mut Context<'_>) {
         let state = self.replica.state();
         if self.said_state == OrderState::Off && state != OrderState::Off {
@@ -355,8 +357,8 @@ impl Ordered {
         }
     }
 
-    /// Tells all coordinators that this replica is alive, and that their requests are queued behind
-    /// a slow request.
+    /// Tells all engines that this replica is alive, and that their requests are queued behind a
+    /// slow request.
     fn announce_slow_request(&mut self, cx: &mut Context<'_>) {
         self.touch(cx.now);
         cx.links.note_work(cx.now, LinkId::STORE);
@@ -388,8 +390,8 @@ impl Ordered {
         self.switch.set_desired(desired);
     }
 
-    /// Takes the next step towards switching one order on. Returns whether this call has started
-    /// the replica's log.
+    /// Takes the next step towards switching leader-based replication on. Returns whether this call
+    /// has started the replica's log.
     pub(super) fn review(&mut self, cx: &mut Context<'_>, store: StoreUse) -> bool {
         self.touch(cx.now);
         self.switch.review(cx, &mut self.replica, store)
@@ -424,7 +426,7 @@ impl Ordered {
     }
 
     /// Sets the replica's log position to that of the data that a warm-up has copied. `position` is
-    /// `None` if the donor did not run one order.
+    /// `None` if the donor did not run leader-based replication.
     pub(super) fn adopt(&mut self, now: Now, position: Option<&OrderPosition>) {
         self.touch(now);
         if let Some(position) = position {
@@ -497,8 +499,8 @@ impl Ordered {
         facts
     }
 
-    /// Whether this engine has agreed to one order, and so sends no more writes straight to the
-    /// stores.
+    /// Whether this engine has agreed to leader-based replication, and so sends no more writes
+    /// straight to the stores.
     pub(super) fn is_agreed(&self) -> bool {
         self.switch.is_agreed()
     }
@@ -509,8 +511,8 @@ impl Ordered {
             return true;
         }
         let states = || replicas_of(ring, links, &self.replica, token).map(|(_, state)| state);
-        // If a majority is classical again, ignore an old leader that comes back: it cannot commit
-        // anything.
+        // If a majority of the replicas is leaderless again, ignore an old leader that comes back,
+        // because it cannot commit anything.
         let has_ended = || {
             let classical = states().filter(|it| *it == OrderState::Off).count();
             !self.switch.is_wanted()
@@ -520,7 +522,7 @@ impl Ordered {
         states().any(|it| it != OrderState::Off) && !has_ended()
     }
 
-    /// The replica to which this coordinator currently sends a token's requests.
+    /// The replica to which this node currently sends a token's requests.
     pub(super) fn target_of(&self, token: Token) -> Option<LinkId> {
         self.routes.target_of(token)
     }
@@ -529,7 +531,8 @@ impl Ordered {
         self.replica.store_mut().take_changed_keys()
     }
 
-    /// Whether a session must stay open after the clients have gone, while the engine shuts down.
+    /// Whether an incoming connection must stay open during a shutdown, after the clients have
+    /// gone. The replica still needs the connections of the store and of other engines.
     pub(super) fn needs_session(&self, sessions: &Sessions, id: SessionId) -> bool {
         self.replica.holds_store() && (sessions.is_store(id) || self.switch.hello_of(id).is_some())
     }

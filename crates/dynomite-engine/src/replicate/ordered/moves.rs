@@ -1,5 +1,6 @@
-//! What a rescale needs from one order to move a range of keys: the leader's term, the effects of
-//! writes, and a status field in the hello messages between engines.
+//! Gives a rescale what it needs from leader-based replication to migrate a range of keys: the
+//! leader's term, the changes that writes have made, and a status field in the `Hello` messages
+//! between engines.
 
 use bytes::Bytes;
 use dynomite_protocol::order::Term;
@@ -24,7 +25,7 @@ impl MoveSupport<'_> {
     }
 
     /// Stops the leader from transferring leadership to the preferred rack, because an election
-    /// aborts a move.
+    /// aborts a key migration.
     pub(crate) fn pin_leader(&mut self, is_pinned: bool) {
         self.replica.pin_leader(is_pinned);
     }
@@ -37,8 +38,8 @@ impl MoveSupport<'_> {
         self.replica.store_mut().moves_mut().tap(is_on);
     }
 
-    /// The effects of the writes that the leader's store has executed since the last call. They are
-    /// collected only after `tap_effects(true)`.
+    /// The replicated commands (effects) of the writes that the leader's store has executed since
+    /// the last call. They are collected only after `tap_effects(true)`.
     pub(crate) fn take_tapped_effects(&mut self) -> Vec<Bytes> {
         self.replica.store_mut().moves_mut().take_tapped()
     }
@@ -61,7 +62,7 @@ impl MoveSupport<'_> {
             .map(|id| (id, self.status_of(id)))
     }
 
-    /// The rescale status of each other engine in the seeds of this datacenter.
+    /// The rescale status of each other engine that the peer list has for this datacenter.
     pub(crate) fn listed_statuses<'a>(
         &'a self,
         links: &'a Links,

@@ -1,4 +1,5 @@
-//! The driver's events that concern only this node's replica: its volume, and its connections.
+//! Passes events from the IO loop to this node's replica: those of its volume, and those of its
+//! connections.
 
 use bytes::Bytes;
 use dynomite_order::{CpuUsage, VolumeEvent};
@@ -12,7 +13,7 @@ pub(crate) struct ReplicaIo<'a>(pub(super) &'a mut Ordered);
 
 impl ReplicaIo<'_> {
     /// Lets the replica resume from the store's own files. Returns false, and does nothing, if the
-    /// replica is serving or one order is not configured.
+    /// replica is serving or leader-based replication is not configured.
     pub(crate) fn resume(self, now: Now) -> bool {
         let config = self.0.replica.config();
         let may_resume = config.desired.is_some() && !config.serves;
@@ -46,8 +47,8 @@ impl ReplicaIo<'_> {
     }
 
     /// Handles bytes that arrive at the address from which the store reads its replication stream.
-    /// They come from the store, or from a channel to another datacenter. Returns the notices that
-    /// a channel has delivered.
+    /// They come from the store, or from a replication connection of another datacenter. Returns
+    /// each [`Notice`] that the other datacenter has sent.
     pub(crate) fn feed_bytes(self, now: Now, id: SessionId, bytes: &[u8]) -> Vec<Notice> {
         self.0.touch(now);
         if !self.0.channels.recognises(id, bytes) {
@@ -62,14 +63,15 @@ impl ReplicaIo<'_> {
         })
     }
 
-    /// Sends a notice to a replica in another datacenter, unless its channel has closed.
+    /// Sends a notice to a replica in another datacenter, unless the connection `channel` has
+    /// closed.
     pub(crate) fn notify(self, channel: SessionId, notice: Notice) {
         self.0.channels.notify(channel, notice);
         self.0.channels.flush(&mut self.0.outputs);
     }
 
-    /// Any received bytes show that the peer's replica is alive. Its status message may be stuck
-    /// behind a large entry.
+    /// Counts any bytes from a peer as a sign that its replica is alive, because the replica's
+    /// status message may be stuck behind a large log entry.
     pub(crate) fn note_peer_bytes(self, id: SessionId) {
         self.0.replica.note_bytes(id.into());
     }

@@ -1,10 +1,11 @@
-//! The coordinator's side of one order: it sends a token's requests to one replica, the nearest
-//! that works. That replica is the route's *target*.
+//! Sends client requests towards their leaders. This node, as the requests' coordinator, sends all
+//! requests for a token to one replica, the nearest that works. That replica is the route's
+//! *target*.
 //!
 //! When the coordinator fails over to another replica, it resends all unanswered requests, in
 //! order. So the leader sees a coordinator's request ids only increase, and executes each request
-//! once. A local write of a following datacenter does not go through a leader, so it is resent only
-//! if its replica reports that it was not executed.
+//! once. The exception is a *local write*, which a replica outside the home datacenter acknowledges
+//! without a leader. It is resent only if that replica reports that it has not executed the write.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -24,7 +25,7 @@ use crate::replicate::context::{Context, View};
 use crate::ring::Ring;
 use crate::store::{ask_for_effects, is_block};
 
-/// How long requests wait before their replica is probed.
+/// How long requests wait for an answer before this node pings their replica.
 const PROBE_DELAY: Duration = Duration::from_millis(150);
 
 /// How long a replica may be unresponsive before the coordinator fails over. One second is added
@@ -44,8 +45,8 @@ pub(crate) struct Handling {
 
 #[derive(Debug)]
 struct Submitted {
-    /// Whether this is a local write that the target may have executed, so that it cannot be resent
-    /// to another replica.
+    /// Whether the target may have executed this write itself, without a leader (a local write).
+    /// Such a write cannot be resent to another replica.
     is_bound: bool,
     operation: Operation,
     part: PartId,
@@ -56,8 +57,8 @@ struct Route {
     requests: VecDeque<Submitted>,
     bytes: usize,
     target: Option<LinkId>,
-    /// Whether a failover is pending: the target gets no more requests, but may still answer its
-    /// local writes.
+    /// Whether a failover is pending. The target gets no more requests, but may still answer the
+    /// writes that it executes without a leader (local writes).
     is_leaving: bool,
     /// The id of the last request that was sent to the target.
     sent: u64,
@@ -99,8 +100,8 @@ impl Routes {
         self.by_token.get(&token)?.target
     }
 
-    /// Called when a link has failed, so that its requests may be lost. Routes that used the link
-    /// need a new target.
+    /// Called when the connection to a peer has failed, so that requests may be lost. Each token
+    /// whose requests went to that peer needs a new target replica.
     pub(super) fn note_broken(&mut self, link: LinkId) {
         for route in self.by_token.values_mut().filter(|_| link != LinkId::STORE) {
             self.is_due |= route.target.take_if(|target| *target == link).is_some();
@@ -111,7 +112,8 @@ impl Routes {
         self.is_due
     }
 
-    /// Schedules a new choice of targets, because the state of a replica has changed.
+    /// Schedules a new choice of the replica that gets each token's requests, because the state of
+    /// a replica has changed.
     pub(super) fn review(&mut self) {
         self.is_due = true;
     }
@@ -126,7 +128,8 @@ impl Routes {
         self.last_id + 1
     }
 
-    /// Queues a part for [`send`](Self::send). `origin` identifies this coordinator in the log.
+    /// Queues one part of a client's request for [`send`](Self::send). `origin` identifies this
+    /// node in the replicated log.
     pub(super) fn push(
         &mut self,
         cx: &mut Context<'_>,
@@ -139,8 +142,8 @@ impl Routes {
             return;
         };
         self.last_id += 1;
-        // A block of commands, such as a transaction, is not repeatable: its `WATCH` keeps state in
-        // one store.
+        // Never let a new leader execute a transaction or a similar block of commands again,
+        // because the state of its `WATCH` exists in only one store.
         let repeatable = handling.is_repeatable && !is_block(split_database(&found.payload).1);
         let operation = Operation {
             origin,
@@ -240,9 +243,9 @@ impl Routes {
         }
     }
 
-    /// Handles a replica's reply to the requests that it was sent. A replica that does not run one
-    /// order hands requests back. Once they have waited for `fallback_timeout`, this returns their parts,
-    /// to be sent without a leader.
+    /// Handles a replica's reply to the requests that it was sent. A replica that does not run
+    /// leader-based replication hands requests back. Once such requests have waited for
+    /// `fallback_timeout`, this returns them, and the caller sends them without a leader.
     pub(super) fn take_reply(
         &mut self,
         cx: &mut Context<'_>,
@@ -279,9 +282,10 @@ impl Routes {
                 route.note_refusal(from, now);
                 self.is_due = true;
             }
-            // The replica may not yet have received all the hellos that this engine has. Other
-            // replicas may already have started one order, and they would never execute a classical
-            // write. So resend these requests at the next tick.
+            // Resend the returned requests at the next tick, instead of sending them without a
+            // leader. The replica may merely not know yet that all engines have agreed to elect
+            // leaders. Other replicas may have switched already, and would never execute a
+            // leaderless write.
             Reply::Returned(_) if now.saturating_sub(route.since) < fallback_timeout(cx.view()) => {
                 route.give_up_local_writes(cx);
                 route.sent = 0;
@@ -296,8 +300,9 @@ impl Routes {
                     .iter()
                     .map(|it| it.operation.payload.len())
                     .sum::<usize>();
-                // An earlier target may have passed some of these requests to a leader, and this
-                // replica may have left the order without their entries. Their outcome is unknown.
+                // Fail the requests that were first sent to another replica, because their outcome
+                // is unknown. That replica may have passed them to a leader, while this replica may
+                // have stopped following the log before their entries arrived.
                 let is_doubtful =
                     |it: &&Submitted| it.operation.id <= route.in_doubt && !it.operation.repeatable;
                 let (doubtful, unexecuted): (Vec<_>, Vec<_>) =
@@ -311,8 +316,8 @@ impl Routes {
         None
     }
 
-    /// Drops requests that have timed out, and marks unresponsive replicas so that their routes
-    /// fail over.
+    /// Drops requests that have timed out. Marks unresponsive replicas, so that their requests fail
+    /// over to other replicas.
     pub(super) fn watch(&mut self, cx: &mut Context<'_>) {
         for route in self.by_token.values_mut() {
             let has_ended = |it: &mut Submitted| cx.jobs.get(it.part.job).is_none();
@@ -373,7 +378,7 @@ impl Route {
     }
 
     fn remove(&mut self, id: u64) -> Option<Submitted> {
-        // Answers mostly come in order.
+        // Try the oldest request first, because answers mostly come in order.
         self.pop_if(|it| it.operation.id == id).or_else(|| {
             let at = self
                 .requests
@@ -385,8 +390,9 @@ impl Route {
     }
 
     /// Whether a write at `DC_ONE` has been resent to another replica since it was sent to `from`.
-    /// The two replicas may be on different sides of a partition. When they merge, the result of
-    /// the later execution is kept, so only that result may reach the client.
+    /// The two replicas may be on different sides of a partition, and both may execute the write.
+    /// After the partition, the result of the later execution is kept, so only that result may
+    /// reach the client.
     fn is_superseded(&self, id: u64, from: LinkId) -> bool {
         let may_differ = |it: &Operation| it.write && !it.quorum && !it.local;
         let find = || {
@@ -415,8 +421,9 @@ impl Route {
         }
     }
 
-    /// Whether the failover must wait for the target to answer its local writes. That way a
-    /// graceful shutdown fails no local write.
+    /// Whether the failover must wait for the current replica to answer the writes that it executes
+    /// without a leader (local writes). These cannot be resent, so without the wait a graceful
+    /// shutdown would fail them.
     fn awaits_local_writes(&mut self, now: Duration) -> bool {
         self.is_leaving = self.target.is_some()
             && now < self.since + FAILOVER_TIMEOUT
@@ -434,17 +441,18 @@ impl Route {
         });
     }
 
-    /// Whether the target is reachable and has left the order. It has then answered every request
-    /// that a leader may have executed.
+    /// Whether the replica that gets this token's requests is reachable and has switched off
+    /// leader-based replication. It has then answered every request that a leader may have
+    /// executed.
     fn has_left_order(&self, cx: &Context<'_>, own: &Replica, token: Token) -> bool {
         let is_heard = |id| cx.links.get(id).is_some_and(|link| !self.doubts(id, link));
         replicas_of(cx.ring, cx.links, own, token)
             .any(|(id, state)| Some(id) == self.target && state == OrderState::Off && is_heard(id))
     }
 
-    /// Fails over to `target`. A replica that was just warmed up from a copy detects duplicates
-    /// only within the request timeout. So a request that has waited longer than that, behind a
-    /// slow request, fails instead of being resent.
+    /// Fails over to the replica `target`. Fails the requests that are older than the request
+    /// timeout, instead of resending them, because a replica that was just warmed up from a copy
+    /// could not detect them as duplicates. Requests get that old behind a slow request.
     fn turn_to(&mut self, cx: &mut Context<'_>, target: Option<LinkId>) {
         let (now, timeout) = (cx.now.since_start, cx.timeout);
         let is_old = |job: &Job| now > job.started() + timeout;
@@ -495,8 +503,8 @@ impl Route {
     }
 }
 
-/// The replicas of a token whose engines support one order, each with its state. The local rack's
-/// replica comes first.
+/// The replicas of a token whose engines support leader-based replication, each with its state. The
+/// local rack's replica comes first.
 pub(super) fn replicas_of(
     ring: &Ring,
     links: &Links,

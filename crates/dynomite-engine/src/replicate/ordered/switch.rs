@@ -1,5 +1,5 @@
-//! How the engines of a datacenter switch between classical replication and one order, without a
-//! restart or a lost write.
+//! Switches the engines of a datacenter between classical (leaderless) replication and one order
+//! (leader-based replication), without a restart or a lost write.
 //!
 //! Each engine announces its step to the other engines in a *hello* message. To *distribute* a
 //! write is to send it the classical way, straight to the stores.
@@ -32,25 +32,25 @@ use crate::link::{Hello, Link, Links, MapStatus, OrderMessage};
 use crate::replicate::context::{Context, View};
 use crate::session::{PeerSpeaks, Sessions, WatchEnd};
 
-/// How long an engine that has agreed to one order waits for an engine that still sends classical
-/// writes.
+/// How long an engine that has agreed to leader-based replication waits for an engine that still
+/// sends leaderless writes.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How long newly missed writes block the start of one order. Within that time the operator notices
-/// them, and postpones the switch until it has repaired them. A gap that lasts longer is one that
-/// all replicas have, so no copy can fill it.
+/// How long newly missed writes block the start of leader-based replication. Within that time the
+/// operator notices them, and postpones the switch until the node has copied them from another
+/// replica. If writes stay missing for longer, all replicas have missed some, so no copy can help.
 const REPAIR_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
-/// How classical replication is using the store. The replica must know this before it takes over
-/// the store.
+/// How classical (leaderless) replication is using the store. Leader-based replication must know
+/// this before it takes over the store.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StoreUse {
     /// Whether the run state lets writes reach the store.
     pub takes_writes: bool,
     pub held_writes: usize,
     pub missing_writes: u64,
-    /// Whether classical writes have reached the store, or been sent by this engine, since one
-    /// order last started.
+    /// Whether leaderless writes have reached the store, or been sent by this engine, since
+    /// leader-based replication last started.
     pub has_distributed: bool,
 }
 
@@ -74,27 +74,30 @@ impl Gaps {
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Switch {
     desired: Option<DesiredOrder>,
-    /// Whether this engine has agreed to one order, and so sends no more classical writes.
+    /// Whether this engine has agreed to leader-based replication, and so sends no more leaderless
+    /// writes.
     agreed: bool,
-    /// Whether this engine has sent classical writes after it had agreed. A replica may have
-    /// started its log without them.
+    /// Whether this engine has sent leaderless writes after it had agreed to stop. A replica may
+    /// have started its log without those writes.
     has_withdrawn: bool,
-    /// When this engine's hello last changed.
+    /// When the state that this engine announces in its `Hello` message last changed.
     said_at: Duration,
     gaps: Gaps,
     awaits_repair: bool,
     /// Since when this engine has been ready to agree, except that its clients have open `WATCH`es.
     awaits_watches_since: Option<Duration>,
-    /// Whether the store was copied from a classical node while one order was wanted. This node may
-    /// have been a member of that order before, and have forgotten its state.
+    /// Whether the store was copied from a leaderless node although leader-based replication was
+    /// already configured. This node may have been a voter before, and have forgotten its votes and
+    /// its log.
     is_late_copy: bool,
-    /// The last hello of each connected engine, with a sequence number that shows which hello is
-    /// the newest.
+    /// The last `Hello` message of each connected engine, with a sequence number that shows which
+    /// message is the newest.
     hellos: BTreeMap<SessionId, (Hello, u64)>,
     heard: u64,
-    /// When a session that had sent a hello last closed.
+    /// When the connection of an engine that had sent a `Hello` last closed.
     lost_at: Duration,
-    /// This engine's last hello: whether it wants the order, and whether it has agreed.
+    /// What this engine has last announced: whether it wants leader-based replication, and whether
+    /// it has agreed to it.
     said: (bool, bool),
     map_status: Option<MapStatus>,
 }
@@ -126,7 +129,7 @@ impl Switch {
         self.hellos.insert(id, (hello, self.heard));
     }
 
-    /// Forgets the hello of a closed session. Returns whether the session had sent a hello.
+    /// Forgets the `Hello` message of a closed connection. Returns whether there was one.
     pub(super) fn forget(&mut self, now: Duration, id: SessionId) -> bool {
         let hello = self.hellos.remove(&id);
         hello.inspect(|_| self.lost_at = now).is_some()
@@ -140,7 +143,7 @@ impl Switch {
         self.hellos.keys().copied()
     }
 
-    /// The newest session from the engine with this rack and token.
+    /// The newest incoming connection from the engine with this rack and token.
     pub(super) fn session_of(&self, rack: &str, token: Token) -> Option<SessionId> {
         let its = self
             .hellos
@@ -177,8 +180,8 @@ impl Switch {
             .send_order(cx.now, link, &OrderMessage::Hello(hello));
     }
 
-    /// Takes the next step towards one order, if there is one. Returns whether this call has
-    /// started the replica's log.
+    /// Takes the next step towards leader-based replication, if there is one. Returns whether this
+    /// call has started the replica's log.
     pub(super) fn review(
         &mut self,
         cx: &mut Context<'_>,
@@ -198,9 +201,9 @@ impl Switch {
             writes_at_quorum: cx.settings.write_consistency != Consistency::DcOne,
             leaves: cx.is_leaving(),
         });
-        // Wait for the repair of missed writes, because the first leader's data overwrites the
-        // other replicas. If every replica has missed some writes, writes that a quorum
-        // acknowledged would be lost.
+        // Do not switch until the store has got its missed writes from another replica, because the
+        // first leader's data overwrites the other replicas. If every replica has missed some
+        // writes, writes that a quorum acknowledged would be lost.
         self.awaits_repair = self.gaps.are_new(cx.now.since_start, store.missing_writes)
             && !replica.holds_store()
             && !has_begun_elsewhere(cx.links);
@@ -208,8 +211,8 @@ impl Switch {
         if !serves || replica.holds_store() {
             return false;
         }
-        // Disconnect unresponsive engines. They would block the start of one order, or let it start
-        // on the basis of an outdated hello.
+        // Disconnect unresponsive engines. They would block the start of leader-based replication,
+        // or let it start on the basis of their outdated `Hello` messages.
         if desired.is_some() {
             cx.sessions
                 .abort_silent_peers(cx.now, PROBE_INTERVAL + MIN_RECONNECT_TIMEOUT);
@@ -223,8 +226,9 @@ impl Switch {
         begins
     }
 
-    /// Updates this engine's hello, and sends it to the other engines if it has changed. The engine
-    /// agrees to one order once no other engine may still send classical writes.
+    /// Updates this engine's `Hello` message, and sends it to the other engines if it has changed.
+    /// The engine agrees to leader-based replication once nothing stands in the way, such as
+    /// another engine that does not want it.
     fn review_words(&mut self, cx: &mut Context<'_>, wants: bool, store: StoreUse) {
         let is_free = || {
             self.peer_obstacle(cx.view(), store.has_distributed)
@@ -239,8 +243,8 @@ impl Switch {
         }
     }
 
-    /// Briefly delays the agreement while clients have open `WATCH`es, because a `WATCH` is lost
-    /// when the replica takes over the store. Returns whether to keep waiting.
+    /// Briefly delays the switch to leader-based replication while clients have open `WATCH`es,
+    /// because the switch loses a `WATCH`. Returns whether to keep waiting.
     fn await_watches(&mut self, cx: &mut Context<'_>, has_cause: bool) -> bool {
         let since = self.awaits_watches_since.unwrap_or(cx.now.since_start);
         let waits = has_cause
@@ -253,11 +257,12 @@ impl Switch {
 
     fn do_peers_allow(&self, cx: &Context<'_>, store: StoreUse) -> bool {
         let has_begun = has_begun_elsewhere(cx.links);
-        // An engine that cannot reach the first replica that started agrees only once it sees this
-        // replica start. So after a delay, do not wait for its agreement.
+        // Once another replica has started its log, wait only briefly for all engines to agree. An
+        // engine that cannot reach that replica agrees only after it sees this replica start.
         let follows_first = has_begun && cx.now.since_start >= self.said_at + 2 * AGREEMENT_TIMEOUT;
-        // Replicas that this engine cannot reach may still accept classical writes, and a first
-        // leader would overwrite those writes. So at least half of the replicas must be connected.
+        // Become the first leader only if at least half of the replicas are connected. Unreachable
+        // replicas may still accept leaderless writes, and the first leader would overwrite those
+        // writes.
         let may_lead = !store.has_distributed || has_begun || self.hears_half(cx);
         may_lead && self.have_all_said(cx.sessions, |it| it.agreed || it.wants && follows_first)
     }
@@ -267,7 +272,8 @@ impl Switch {
         let has_late_writes = std::mem::take(&mut self.has_withdrawn)
             && cx.settings.write_consistency == Consistency::DcOne
             && cx.links.local_peers().any(has_open_write);
-        // Only a hello with `agreed` proves that all classical writes of its sender have arrived.
+        // Count a peer only if it has announced `agreed`, because only that proves that all its
+        // leaderless writes have arrived.
         let has_agreed = |it: &Link| self.last_hello(it).is_some_and(|it| it.agreed);
         Beginning {
             may_differ: store.has_distributed,
@@ -277,7 +283,8 @@ impl Switch {
         }
     }
 
-    /// How long requests wait for a replica to begin its log, before this engine distributes them.
+    /// How long requests wait for a replica to start its log, before this engine sends them
+    /// straight to the stores.
     pub(super) fn fallback_timeout(&self, view: View<'_>) -> Duration {
         let is_any_classical = || {
             view.links.local_peers().any(Link::is_earlier_engine)
@@ -289,13 +296,14 @@ impl Switch {
         } else if is_any_classical() {
             AGREEMENT_TIMEOUT
         } else {
-            // Wait indefinitely: an engine whose hello has merely not arrived may already have
-            // started its log.
+            // Wait indefinitely, because an engine whose `Hello` message has merely not arrived may
+            // already have started its log.
             Duration::MAX
         }
     }
 
-    /// Whether every connected engine of the datacenter has sent a hello that passes `test`.
+    /// Whether every connected engine of the datacenter has sent a `Hello` message that passes
+    /// `test`.
     fn have_all_said(&self, sessions: &Sessions, test: impl Fn(&Hello) -> bool) -> bool {
         let mut of_datacenter = sessions
             .peers()
@@ -303,8 +311,8 @@ impl Switch {
         of_datacenter.all(|(id, _)| self.hello_of(id).is_some_and(&test))
     }
 
-    /// Why this engine cannot agree to one order yet, which is mostly that other engines may still
-    /// send classical writes.
+    /// Why this engine cannot agree to leader-based replication yet. The usual reason is that other
+    /// engines may still send leaderless writes.
     pub(super) fn peer_obstacle(&self, view: View<'_>, has_distributed: bool) -> Option<String> {
         if self.awaits_repair {
             return Some("it has missed writes, which a copy must repair first".to_owned());
@@ -322,8 +330,8 @@ impl Switch {
                     .to_owned(),
             );
         }
-        // A ring that has had classical writes needs the hello of every engine. Otherwise one side
-        // of a partition could start one order while the other side stays classical.
+        // If the ring has had leaderless writes, require every engine to be connected. Otherwise
+        // one side of a partition could elect leaders while the other side stays leaderless.
         let needs_all = has_distributed && !has_begun_elsewhere(view.links);
         let missing = self.absent_peer(view.links).filter(|_| needs_all);
         missing.map(|name| format!("{name} is not connected"))
@@ -350,8 +358,8 @@ impl Switch {
     fn hears_half(&self, cx: &Context<'_>) -> bool {
         let is_replica = |it: &&Link| it.peer().is_some_and(|it| it.token == cx.settings.token);
         let replicas = || cx.links.local_peers().filter(is_replica);
-        // After a network partition, the unresponsive sessions time out one after the other. Until
-        // all have, their hellos are outdated.
+        // Distrust the count shortly after a connection has closed. In a network partition the
+        // connections time out one after the other, so the remaining ones may be dead too.
         let is_current = self.absent_peer(cx.links).is_none()
             || cx.now.since_start >= self.lost_at + PROBE_INTERVAL + AGREEMENT_TIMEOUT;
         let heard = replicas().filter(|it| self.has_spoken(it)).count();
@@ -363,7 +371,7 @@ fn has_open_write(link: &Link) -> bool {
     link.in_flight().iter().any(|it| it.write)
 }
 
-/// Whether no classical write is on its way to the local store.
+/// Whether no leaderless write is on its way to the local store.
 fn is_idle(links: &Links, store: StoreUse) -> bool {
     let link = links.get(LinkId::STORE);
     store.held_writes == 0 && link.is_some_and(|it| it.is_up() && !has_open_write(it))
@@ -380,7 +388,7 @@ fn name(link: &Link) -> String {
     })
 }
 
-/// Why this engine stays classical although the ring is configured for one order.
+/// Why this engine stays leaderless although the ring is configured for leader-based replication.
 pub(super) fn own_obstacle(view: View<'_>, replica: &Replica) -> Option<&'static str> {
     if !replica.store().can_follow() {
         Some("the engine cannot listen for its store: see its log")
@@ -389,8 +397,8 @@ pub(super) fn own_obstacle(view: View<'_>, replica: &Replica) -> Option<&'static
     } else if !view.ring.is_known() {
         Some("the engine does not know its peers yet")
     } else {
-        // A rack that is being removed loses its nodes one by one. That must not switch off an
-        // order that is already running.
+        // Require equal racks only before leader-based replication starts. A rack that is being
+        // removed loses its nodes one by one, and that must not switch the replication off.
         let differ = !replica.holds_store() && !view.ring.topology().has_equal_racks();
         differ.then_some("the racks have different tokens")
     }

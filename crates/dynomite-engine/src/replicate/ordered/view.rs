@@ -1,4 +1,5 @@
-//! A read-only view of one order, for the engine's features and reports.
+//! Gives the engine's features and reports a read-only view of leader-based replication (one
+//! order).
 
 use std::time::Duration;
 
@@ -25,7 +26,8 @@ impl<'a> OrderView<'a> {
         self.0.switch.absent_peer(links)
     }
 
-    /// Whether one order controls the store, so that classical writes must not reach it.
+    /// Whether leader-based replication controls the store, so that leaderless writes must not
+    /// reach it.
     pub(crate) fn holds_store(self) -> bool {
         self.0.replica.holds_store()
     }
@@ -62,8 +64,8 @@ impl<'a> OrderView<'a> {
         self.0.replica.expects_heartbeat()
     }
 
-    /// Whether one order is active and a home datacenter is configured, so that other datacenters
-    /// may share the log.
+    /// Whether leader-based replication is active and a home datacenter is configured, so that
+    /// other datacenters may share the log.
     pub(crate) fn has_home(self) -> bool {
         self.0.is_agreed()
             && self
@@ -88,7 +90,7 @@ impl<'a> OrderView<'a> {
         self.0.replica.config().is_durable()
     }
 
-    /// The channels to the replicas of this node's token in other datacenters.
+    /// The replication connections to the replicas of this node's token in other datacenters.
     pub(crate) fn channels(self) -> Vec<SessionId> {
         self.0.channels.ids()
     }
@@ -110,7 +112,8 @@ impl<'a> OrderView<'a> {
         )
     }
 
-    /// Whether the engine at the other end of this session has reported that it is in this rack.
+    /// Whether the engine at the other end of the connection `id` has reported that it is in
+    /// `rack`.
     pub(crate) fn is_of_rack(self, id: SessionId, rack: &str) -> bool {
         self.0
             .switch
@@ -118,7 +121,7 @@ impl<'a> OrderView<'a> {
             .is_some_and(|hello| hello.rack == rack)
     }
 
-    /// Whether this session comes from another replica of this node's token.
+    /// Whether the connection `id` comes from another replica of this node's token.
     pub(crate) fn is_replica(self, id: SessionId) -> bool {
         self.0.replica.peer_of(id.into()).is_some()
     }

@@ -1,8 +1,8 @@
-//! The commands that repeat a write in another datacenter.
+//! Builds the commands that repeat a write in another datacenter.
 //!
-//! Most writes are sent unchanged, so that increments made in both datacenters add up. If the
-//! arguments of a write do not determine its result, as with `SPOP`, the effects that the leader's
-//! store has reported are sent instead.
+//! Most writes are sent unchanged, so that increments made in both datacenters add up. The
+//! arguments of some writes, such as `SPOP`, do not determine the result. For those, this module
+//! sends the *effects*: the commands that the leader's store has replicated, such as `SREM`.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, reply};
@@ -28,8 +28,8 @@ const REPLAY: &str = include_lua!("replay.lua");
 #[derive(Debug)]
 pub(super) struct Original {
     request: Request,
-    /// The token of the write's first key. The segment is not stored, because segments change when
-    /// the seeds change.
+    /// The hash of the write's first key. The key's owner is looked up from it only when needed,
+    /// because the list of peers may change meanwhile.
     place: Token,
     needs_effects: bool,
 }
@@ -39,8 +39,8 @@ impl Original {
         let request = commands(&part.payload).next()?;
         let keys = command::all_keys_of(command::lookup(request.arg(0))?, &request)?;
         let place = cx.settings.placement.token(request.arg(*keys.first()?));
-        // During an upgrade, the leader may be an engine of an older release that cannot report
-        // effects.
+        // Do not ask for the write's effects if a replica runs an older release. During an upgrade
+        // that replica may be the leader, and it cannot report effects.
         let is_earlier =
             |link: &Link| link.takes_order_messages() && !link.is_able(Ability::Effects);
         let needs_effects = has_undetermined_result(&request)
@@ -70,14 +70,15 @@ impl Original {
         self.needs_effects
     }
 
-    /// The requests to send to another datacenter; `None` if the write cannot be repeated there.
-    /// Removes the effects from `answer`, which leaves the client's part.
+    /// The requests that repeat this write in another datacenter; `None` if it cannot be repeated
+    /// there. If the leader has attached the write's effects (replicated commands) to `answer`,
+    /// removes them, which leaves the client's reply.
     pub(super) fn copies(&self, settings: &Settings, answer: &mut Bytes) -> Option<Vec<Request>> {
         let request = &self.request;
         if self.needs_effects {
             let copies = from_effects(request, &take_effects(answer)?);
-            // A peer closes the connection on an oversized request, and all other copies on that
-            // connection would be lost.
+            // Give up if a request is too large. The peer would close the connection, and all other
+            // writes on that connection would be lost.
             let limits = settings.peer_limits();
             let is_accepted = |it: &Request| {
                 it.raw().len() <= limits.max_bytes
@@ -108,7 +109,8 @@ fn has_failed(request: &Request, answer: &[u8]) -> bool {
         // have expired when the copy arrives, and the copy would then succeed.
         b"$-1\r\n" => is("set") && !(3..request.len()).any(|at| request.arg_is(at, "get")),
         b":0\r\n" => is("setnx") || is("msetnx"),
-        // A script that fails keeps the writes that it made before the error.
+        // Copy a script even if it failed, because it keeps the writes that it made before the
+        // error.
         _ => reply::is_error(answer) && !is("eval"),
     }
 }
@@ -132,7 +134,8 @@ fn from_effects(request: &Request, effects: &[u8]) -> Vec<Request> {
         .collect()
 }
 
-/// One `EVAL` that replays the effects on the node that owns `key`; `None` if there are no effects.
+/// One `EVAL` that executes the commands `effects` on the node that owns `key`; `None` if there are
+/// no commands.
 fn replay(key: &[u8], effects: impl Iterator<Item = Request>) -> Option<Request> {
     let effects: Vec<_> = effects.map(|it| (it.len().to_string(), it)).collect();
     let mut words = vec![&b"EVAL"[..], REPLAY.as_bytes(), b"1", key];

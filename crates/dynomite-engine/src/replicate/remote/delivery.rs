@@ -1,4 +1,5 @@
-//! Which node of another datacenter gets a copy, and when a write counts as missed there.
+//! Chooses the node of another datacenter that gets the copy of a write, and counts the writes that
+//! may have failed there.
 
 use bytes::Bytes;
 use dynomite_protocol::dnode::{ExecutionHints, Kind};
@@ -31,7 +32,8 @@ pub(super) fn send_everywhere(
     }
 }
 
-/// `owners` has one node of each rack, the preferred rack first.
+/// Sends a write to one of `owners`, which are the key's owners in another datacenter. There is one
+/// for each rack, and the preferred rack comes first.
 fn send(cx: &mut Context<'_>, owners: &[LinkId], message: Message<'_>) {
     let first = |test: fn(&Link) -> bool| {
         let is_usable = |link: &Link| test(link) && !link.is_congested();
@@ -55,8 +57,8 @@ fn send(cx: &mut Context<'_>, owners: &[LinkId], message: Message<'_>) {
     let _ = cx.links.send(cx.now, owners[rack], message, cx.counters);
 }
 
-/// Whether an owner of this segment in another datacenter is responsive, but its link's queue is
-/// too full for another copy.
+/// Whether a node that owns the key range `segment` in another datacenter is responsive, but the
+/// queue to it is too full for another write.
 pub(super) fn is_congested(cx: &Context<'_>, segment: usize) -> bool {
     let owners = cx.ring.topology().segment(segment).remote.iter().flatten();
     owners
@@ -64,7 +66,8 @@ pub(super) fn is_congested(cx: &Context<'_>, segment: usize) -> bool {
         .any(|link| link.is_congested() && link.is_trusted())
 }
 
-/// Counts a copy as missed if it has failed. `answer` is `None` if no answer will come.
+/// Counts a write as missed by another datacenter if its copy has failed there. `answer` is `None`
+/// if no answer will come.
 pub(crate) fn note_outcome(
     cx: &mut Context<'_>,
     link: LinkId,
@@ -74,7 +77,8 @@ pub(crate) fn note_outcome(
     let Purpose::Copy { has_succeeded } = message.purpose else {
         return;
     };
-    // An error such as `WRONGTYPE` is harmless if the write has failed here too.
+    // Do not count an error such as `WRONGTYPE`, unless the write is known to have succeeded in
+    // this datacenter. It has probably failed here too.
     if answer.is_none_or(|it| {
         reply::is_error(it) && (has_succeeded || is_lost_write(it) || is_unknown_outcome(it))
     }) {

@@ -1,8 +1,9 @@
 //! Sends writes to other datacenters, in a ring that has no home datacenter.
 //!
-//! A write's coordinator sends one copy to each other datacenter, and never retries. Under one
-//! order, the copy waits until the write is committed, and stays behind the coordinator's earlier
-//! writes to that token. A counter records each write that another datacenter may have missed.
+//! The node that has received a write sends one copy to each other datacenter, and never retries.
+//! Under leader-based replication, the copy waits until the write is committed, and stays behind
+//! this node's earlier writes to the same token. A counter records each write that another
+//! datacenter may have missed.
 //!
 //! | files | contents |
 //! |---|---|
@@ -32,13 +33,14 @@ pub(super) use self::delivery::note_outcome;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// The write has been submitted, and this part waits for its answer.
+    /// The write has been sent towards the leader, and this part of the client's request waits for
+    /// the answer.
     Submitted(PartId),
     /// This replica has acknowledged the write at `DC_ONE`, possibly before its commit. The write
     /// is in the log entry with this index, or in an earlier entry.
     Tentative(LinkId, u64),
     Committed,
-    /// One order was switched off, so the write went straight to the stores.
+    /// Leader-based replication was switched off, so the write went straight to the stores.
     Distributed,
     /// The write may or may not have taken effect in this datacenter.
     Unknown,
@@ -46,7 +48,7 @@ enum Stage {
 
 #[derive(Debug)]
 struct Waiting {
-    /// The id of the write's operation.
+    /// The id under which the write was submitted to the leader.
     id: u64,
     stage: Stage,
     original: Original,
@@ -74,8 +76,8 @@ impl Default for Remote {
 }
 
 impl Remote {
-    /// Queues the copy of a write that goes through the token's leader. Call it before the write is
-    /// submitted as the operation `id`.
+    /// Queues a write for the other datacenters until the token's leader has committed it. Call it
+    /// before the write is submitted to the leader as the operation `id`.
     pub(super) fn hold(&mut self, cx: &mut Context<'_>, token: Token, id: u64, part: PartId) {
         let original = self.original_of(cx, part);
         if original.as_ref().is_some_and(Original::needs_effects) {
@@ -84,7 +86,8 @@ impl Remote {
         self.push(cx, token, id, Stage::Submitted(part), original);
     }
 
-    /// Sends the copy of a write that has no leader, and so no commit to wait for.
+    /// Sends a leaderless write to the other datacenters. It has no commit to wait for, but stays
+    /// behind earlier queued writes of its token.
     pub(super) fn send(&mut self, cx: &mut Context<'_>, part: PartId, segment: usize) {
         let token = cx.ring.topology().segment(segment).group;
         if let Some(last) = self.by_token.get(&token).and_then(VecDeque::back) {
@@ -122,8 +125,8 @@ impl Remote {
         });
     }
 
-    /// Updates the queued writes from a replica's answers, and removes the effects from those
-    /// answers.
+    /// Updates the writes that are queued for other datacenters from a replica's answers. Removes
+    /// the attached effects (replicated commands) from those answers.
     pub(super) fn take_answers(
         &mut self,
         cx: &Context<'_>,
@@ -193,7 +196,8 @@ impl Remote {
         }
     }
 
-    /// Records that a replica has handed these parts back, because it has left the order.
+    /// Records that a replica has handed these writes back, because it has switched off
+    /// leader-based replication.
     pub(super) fn note_returned(&mut self, parts: &[PartId]) {
         let parts: BTreeSet<_> = parts.iter().collect();
         for write in self.by_token.values_mut().flatten() {
@@ -203,7 +207,7 @@ impl Remote {
         }
     }
 
-    /// Sends the copies that need not wait any longer.
+    /// Sends the queued writes that need not wait any longer to the other datacenters.
     pub(super) fn release(&mut self, cx: &mut Context<'_>) {
         self.by_token.retain(|_, queue| {
             while let Some(write) = queue.front() {
@@ -221,8 +225,8 @@ impl Remote {
                     {
                         break;
                     }
-                    // After a long wait for a majority, more copies may be ready than fit into a
-                    // link's queue.
+                    // Pause while the connection's queue is full. After a long wait for a majority,
+                    // more writes may be ready than fit into that queue.
                     _ if is_congested(cx, segment) => break,
                     Stage::Distributed => {
                         send_everywhere(cx, segment, write.original.payload(), false);

@@ -1,4 +1,4 @@
-//! What an effect does to each of its keys.
+//! Classifies what an effect (a command that the store replicates) does to each of its keys.
 
 use dynomite_protocol::resp::Request;
 use smallvec::SmallVec;
@@ -61,7 +61,7 @@ impl Change {
     }
 }
 
-/// The keys that an effect may have written. Keys that it has only read are left out.
+/// The keys that a replicated command may have written. Keys that it has only read are left out.
 pub(super) fn written_keys(effect: &Request, change: Change) -> SmallVec<&[u8], 4> {
     let known = command::lookup(effect.arg(0));
     let name = known.map_or("", |it| it.name);
@@ -69,7 +69,8 @@ pub(super) fn written_keys(effect: &Request, change: Change) -> SmallVec<&[u8], 
     let places: SmallVec<usize, 4> = match found {
         _ if command::KEYLESS_EFFECTS.contains(&name) => SmallVec::new(),
         Some(all) => command::without_sources(name, &all).into(),
-        // Any argument of an unknown command may be a key. Sending a key needlessly does no harm.
+        // Treat every argument of an unknown command as a key, because sending a key needlessly
+        // does no harm.
         None if change == Change::Replacement => (1..effect.len()).collect(),
         None => SmallVec::from([1]),
     };

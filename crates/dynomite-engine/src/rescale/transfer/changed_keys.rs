@@ -1,4 +1,5 @@
-//! The keys that must be sent again, oldest change first.
+//! Queues the keys that a key migration must send, or send again because clients have changed them.
+//! The oldest change comes first.
 
 use std::collections::{BTreeMap, VecDeque};
 

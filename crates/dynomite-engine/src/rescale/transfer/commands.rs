@@ -1,4 +1,4 @@
-//! Commands for a store that are sent together.
+//! Collects commands that are sent to a store together.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::write;

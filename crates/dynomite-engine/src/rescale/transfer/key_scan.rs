@@ -1,4 +1,4 @@
-//! One pass over the keys of the leader's store.
+//! Lists all keys of the leader's store once, with `SCAN`.
 
 use bytes::Bytes;
 use dynomite_protocol::rescale::Progress;

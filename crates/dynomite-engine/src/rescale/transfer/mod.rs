@@ -1,4 +1,5 @@
-//! Copies a range from the leader's store to another group, and keeps the copy current.
+//! Copies a key range from the leader's store to the replicas of another token (the target), and
+//! keeps the copy current.
 //!
 //! ```text
 //!   the scan ─────────────────┐           ┌─ small ─▶ whole values ─┐
@@ -7,9 +8,10 @@
 //!            └─ edits of a large key ────────────────────▲
 //! ```
 //!
-//! Reads do not pass through the log, so a read may see a change before its effect arrives. That does
-//! no harm: every effect is followed by another read, and writes reach the target in the order of
-//! their reads. So the last write of each key has its last value.
+//! The leader's store reports each change as an *effect*, a command in its replication stream.
+//! Reads do not pass through the log, so a read may see a change before its effect arrives. That
+//! does no harm, because every effect causes another read, and writes reach the target in the order
+//! of their reads. So the last write of each key has its last value.
 
 mod change;
 mod changed_keys;
@@ -88,8 +90,8 @@ pub(super) struct Transfer {
 
 impl Transfer {
     pub(super) fn new(now: Now, range: Range, with_libraries: bool) -> Self {
-        // The probe is the first read. So it is known which expiry commands the store has before
-        // any key is read.
+        // First ask which expiry commands the store has, because every later read of a key depends
+        // on that.
         let mut own_requests = OwnRequests::default();
         own_requests.read(Purpose::Probe, ExpiryReader::probe(), 0);
         Self {
@@ -121,8 +123,8 @@ impl Transfer {
         self.cx.own_requests.set_rate(rate);
     }
 
-    /// Records the changes in one batch of effects of the leader's store. Call it before the
-    /// answers of that batch are handled.
+    /// Records which keys have changed, from one batch of commands in the replication stream of the
+    /// leader's store. Call it before the answers of that batch are handled.
     pub(super) fn take_effects(&mut self, now: Now, effects: &Bytes) -> Result<(), Failure> {
         let mut in_other_database = false;
         for effect in store::commands(effects) {
@@ -154,8 +156,8 @@ impl Transfer {
     }
 
     fn note_change(&mut self, effect: &Request, change: Change) -> Result<(), Failure> {
-        // Clients' writes have stopped, so only expiries and evictions remain. The target expires
-        // and evicts keys itself.
+        // Ignore changes once clients' writes have stopped. Only expiries and evictions remain
+        // then, and the target expires and evicts keys itself.
         if self.is_finishing {
             return Ok(());
         }
@@ -179,7 +181,7 @@ impl Transfer {
     }
 
     /// Sends the remaining data at full speed. Call it when clients' writes to the range have
-    /// stopped, and all their effects have been passed to [`Self::take_effects`].
+    /// stopped, and [`Self::take_effects`] has been told of all of them.
     pub(super) fn finish(&mut self) {
         self.is_finishing = true;
         self.set_rate(None);

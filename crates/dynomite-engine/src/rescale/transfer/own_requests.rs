@@ -1,4 +1,4 @@
-//! The transfer's reads and writes that wait for an answer, each with its purpose.
+//! Tracks the reads and writes of a key migration that wait for an answer, each with its purpose.
 
 use std::collections::VecDeque;
 
@@ -53,13 +53,14 @@ impl OwnRequests {
         self.window.set_urgent(is_urgent);
     }
 
-    /// Three batches share the window, so that source and target work at the same time.
+    /// The size of one batch of keys. Three batches fit into the flow-control window, so that
+    /// source and target work at the same time.
     pub(super) fn batch_bytes(&self) -> usize {
         self.window.bytes() / 3
     }
 
-    /// Whether the window and the rate limit allow another read. Writes are never throttled, so
-    /// that they keep the order of their reads.
+    /// Whether the flow-control window and the rate limit allow another read. Writes are never
+    /// throttled, so that they keep the order of their reads.
     pub(super) fn has_room(&mut self, now: Now) -> bool {
         self.cost < self.window.bytes() && self.throttle.is_open(now)
     }

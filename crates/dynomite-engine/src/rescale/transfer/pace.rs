@@ -1,4 +1,5 @@
-//! Detects that clients write faster than the move can copy, so that the move would never finish.
+//! Detects that clients write faster than a key migration can copy, so that the migration would
+//! never finish.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use super::limits::{CAUGHT_UP_BYTES, LARGE_KEY, MAX_LATE_KEYS, OUTRUN_TIMEOUT};
 use crate::interface::{Now, millis};
 use crate::rescale::work::Failure;
 
-/// What a copy is working on, besides sending changed keys.
+/// What the migration is working on, besides resending keys that clients have changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Activity {
     Scan,
@@ -25,8 +26,8 @@ pub(super) struct Pace {
     keys: u64,
     lowest_backlog: usize,
     last_progress: Duration,
-    /// How many large keys clients have written since the backlog was last small, and the latest of
-    /// those keys.
+    /// How many large keys clients have written since the migration last had little left to send,
+    /// and the latest of those keys.
     late_keys: u32,
     last_late_key: Option<Bytes>,
 }
@@ -98,8 +99,8 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// The second in which the copy is declared too slow, while clients write one large key per
-    /// second.
+    /// Simulates a migration while clients write one large key per second. Returns the second in
+    /// which the migration is declared too slow.
     fn outrun_at(activity: Activity, mebibytes: impl Fn(u64) -> u64) -> Option<u64> {
         let mut pace = Pace::new(Now::default());
         (0..200).find(|&second| {

@@ -1,4 +1,5 @@
-//! Parses the replies of stores. A reply of an unexpected form fails the move.
+//! Parses the replies of stores during a key migration. A reply of an unexpected form fails the
+//! migration.
 
 use bytes::Bytes;
 use dynomite_protocol::hidden::Gist;
@@ -97,7 +98,7 @@ pub(super) fn is_out_of_memory(error: &[u8]) -> bool {
     reply::is_error(error) && memchr::memmem::find(error, b"OOM ").is_some()
 }
 
-/// Fails if the target has refused any command of a write.
+/// Fails if the store that receives the keys has refused any command of a write.
 pub(super) fn check_target(answer: &[u8]) -> Result<(), Failure> {
     match reply::pieces(answer).find(|it| reply::is_error(it)) {
         None => Ok(()),

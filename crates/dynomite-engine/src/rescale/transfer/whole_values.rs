@@ -1,4 +1,4 @@
-//! Sends keys that are small enough for one command.
+//! Migrates the keys that are small enough to be sent in one command.
 //!
 //! A batch first reads the sizes of its keys, then the values of the strings, and then dumps of the
 //! other types. Strings are not dumped, because a dump costs compression and a checksum.
@@ -25,7 +25,7 @@ const SAMPLES: &[u8] = b"64";
 #[derive(Debug)]
 pub(super) enum Batch {
     Sizes(Vec<(Bytes, Reason)>),
-    /// Keys with their sizes.
+    /// A read of string values, with the keys and their sizes.
     Strings(Vec<(Bytes, usize)>),
     Dumps(Vec<Bytes>),
 }
@@ -156,7 +156,8 @@ fn take_strings(
     let (mut reads, mut others, mut bytes) = (Commands::default(), Vec::new(), 0);
     for (((key, size), value), expiry) in keys.into_iter().zip(&values).zip(&found[1..]) {
         match (replies::string_or_nil(value)?, cx.expiry.read(now, expiry)?) {
-            // The key has since grown and is moving in pieces, which this write would overwrite.
+            // Skip a key that has since grown and is being copied in pieces, because this write
+            // would overwrite the pieces.
             _ if large.contains(&key) => {}
             (_, Expiry::Gone) => gone.push(key),
             (Some(value), Expiry::Never) => pairs.extend([key, value]),
@@ -189,7 +190,8 @@ fn take_dumps(
 ) -> Result<Commands, Failure> {
     let mut writes = Commands::default();
     for (key, [dump, expiry]) in keys.iter().zip(found.as_chunks().0) {
-        // `MEMORY USAGE` has underestimated the key, because its samples missed the large elements.
+        // Copy the key in pieces if its dump is too large. `MEMORY USAGE` underestimates a key when
+        // its samples miss the large elements.
         if dump == reply::TOO_LARGE || dump.len() > MAX_WHOLE_KEY {
             large.add(key, dump.len().max(MAX_WHOLE_KEY + 1));
         }

@@ -1,9 +1,10 @@
-//! Sliding-window flow control for a copy, with the bandwidth-delay product as the window.
+//! Limits the bytes that a key migration has in flight. This is sliding-window flow control, with
+//! the bandwidth-delay product as the window.
 //!
-//! A client's request may be queued behind the copy's unanswered bytes. So a scan keeps only as
-//! many bytes in flight as its target speed needs: 96 kB at a round trip of 1 ms. The shortest
-//! round trip is used, as in BBR, because longer samples include the queue that the copy itself has
-//! built.
+//! A client's request may be queued behind the migration's unanswered bytes. So the first scan of
+//! the keys keeps only as many bytes in flight as its target speed needs, which is 96 kB at a round
+//! trip of 1 ms. The shortest round trip is used, as in BBR, because longer samples include the
+//! queue that the migration itself has built.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,8 +19,8 @@ const NARROWEST: usize = 48 << 10;
 /// The largest window: two pieces of a large key, so that the source reads one piece while the
 /// target writes the other. A client waits about 2 ms behind them on a link of 1 Gbit/s.
 const WIDEST: usize = 2 * PIECE_BYTES;
-/// The target speed of a scan. The value is a choice, not a measurement: 96 MB/s is three quarters
-/// of 1 Gbit/s.
+/// The speed at which the first scan of the keys should copy. The value is a choice, not a
+/// measurement: 96 MB/s is three quarters of 1 Gbit/s.
 const BYTES_PER_MICROSECOND: u128 = 96;
 
 #[derive(Debug, Default)]
@@ -31,8 +32,9 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// An urgent transfer uses the largest window. Changed keys are urgent, because clients could
-    /// otherwise write faster than the copy. A scan is not urgent.
+    /// Sets whether the migration uses the largest window. It does so for keys that clients have
+    /// changed, because clients could otherwise write faster than it copies. The first scan of the
+    /// keys is not urgent.
     pub(super) fn set_urgent(&mut self, is_urgent: bool) {
         self.is_urgent = is_urgent;
     }

@@ -1,4 +1,4 @@
-//! Apache Kvrocks, which keeps Redis' data types on disk.
+//! Supports Apache Kvrocks as the store. Kvrocks keeps Redis' data types on disk.
 
 mod order;
 mod requests;

@@ -25,8 +25,8 @@ const REWRITTEN: &[&str] = &[
     "zdiffstore", "flushall", "flushdb", "json.arrindex", "siadd", "sirem", "xadd", "xtrim",
 ];
 
-/// Frequent commands whose values may contain line breaks. They need no fence, because their errors
-/// never quote an argument.
+/// Frequent commands whose values may contain line breaks. Their errors never quote an argument, so
+/// their answers need no end marker (fence).
 const NEVER_FENCED: &[&str] = &["set", "setex", "mset", "hset", "lpush", "rpush"];
 
 /// Replaces `SCRIPT LOAD`: it compiles the script and returns its digest, but stores nothing. It
@@ -38,7 +38,7 @@ const CALL: &str = "return redis.pcall(unpack(ARGV))";
 fn rewrite(payload: &[u8]) -> Option<Request> {
     let request = parse_if_named(payload, REWRITTEN, &Limits::ANY_SIZE)?;
     if request.arg_is(0, "json.arrindex") {
-        // Run it in the enclosure, which keeps the command from being executed on an empty array.
+        // Run it in the Lua sandbox, which keeps the command from being executed on an empty array.
         let call = || enclosed(&script("EVAL_RO", CALL, &[], request.args_from(0)));
         return (4..=6).contains(&request.len()).then(call);
     }
@@ -51,15 +51,15 @@ fn rewrite(payload: &[u8]) -> Option<Request> {
     match command.name {
         "eval" | "eval_ro" => {
             // If the key count exceeds the arguments, send the request unchanged, so that the store
-            // rejects it. The store would otherwise take the enclosure's extra arguments for the
+            // rejects it. The store would otherwise take the Lua sandbox's extra arguments for the
             // missing keys.
             let count = request.number(2).and_then(|it| usize::try_from(it).ok());
             count
                 .is_none_or(|it| it <= request.len() - 3)
                 .then(|| enclosed(&request))
         }
-        // Only the engines cache scripts. The store would write them to its files, bypassing the
-        // log.
+        // Only compile the script, and leave caching it to the engines. The store would write it to
+        // its files, bypassing the replicated log.
         "script" if request.len() == 3 && request.arg_is(1, "load") => {
             Some(script("EVAL_RO", COMPILE, &[], request.args_from(2)))
         }
@@ -69,7 +69,7 @@ fn rewrite(payload: &[u8]) -> Option<Request> {
         "scan" | "hscan" | "sscan" | "zscan" => {
             Some(script("EVAL_RO", &SCAN, &[], request.args_from(0)))
         }
-        // Run it in the enclosure, which refuses the patterns that would crash the store.
+        // Run it in the Lua sandbox, which refuses the patterns that would crash the store.
         "sort" | "sort_ro"
             if sort_pattern(&request).is_some() && all_keys_of(command, &request)?.len() == 1 =>
         {
@@ -83,8 +83,8 @@ fn rewrite(payload: &[u8]) -> Option<Request> {
                 .then(|| enclosed(&script(eval, CALL, &[], request.args_from(0))))
         }
         // Run these as scripts. Kvrocks' `WATCH` does not notice a write to the destination of
-        // `SORT` or `ZDIFFSTORE`, but does notice the keys of a script. `PFMERGE` needs the
-        // enclosure's type check.
+        // `SORT` or `ZDIFFSTORE`, but does notice the keys of a script. `PFMERGE` needs the type
+        // check of the Lua sandbox.
         "pfmerge" | "sort" | "zdiffstore" => {
             let places = all_keys_of(command, &request).filter(|it| it.len() > 1)?;
             let written = &places[usize::from(command.name == "sort")..];
@@ -127,8 +127,8 @@ fn with_exact_trim(request: &Request) -> Option<Request> {
     if !has_more {
         tilde?;
     }
-    // Leave other combinations to the enclosure, which checks the options and reads the stream to
-    // respect a `LIMIT`.
+    // Leave other combinations to the Lua sandbox (`enclosed`), which checks the options and reads
+    // the stream to respect a `LIMIT`.
     let call = script("EVAL", CALL, &[request.arg(1)], request.args_from(0));
     Some(enclosed(&call))
 }
@@ -163,8 +163,8 @@ fn script<'a>(
     Request::from_args(&[&head[..], keys, &arguments.collect::<Vec<_>>()].concat())
 }
 
-/// Wraps an `EVAL` in the enclosure. The store runs the enclosure, which gets the command's name
-/// and the client's script as its last two arguments.
+/// Wraps an `EVAL` in the enclosure, a Lua sandbox that checks each command. The store runs the
+/// sandbox, which gets the command's name and the client's script as its last two arguments.
 fn enclosed(eval: &Request) -> Request {
     let mut args: Vec<&[u8]> = eval.args_from(0).collect();
     args.extend([eval.arg(0), eval.arg(1)]);
@@ -172,15 +172,17 @@ fn enclosed(eval: &Request) -> Request {
     Request::from_args(&args)
 }
 
-/// Whether any argument contains a line break. Kvrocks quotes arguments in its errors without
-/// escaping them, such as the name of an unknown consumer group.
+/// Whether the answer needs an end marker (fence), because an argument contains a line break.
+/// Kvrocks quotes arguments in its errors without escaping them, such as the name of an unknown
+/// consumer group.
 fn needs_fence(payload: &[u8]) -> bool {
     if is_named(payload, NEVER_FENCED) {
         return false;
     }
     let head = payload.split(|byte| *byte == b'\r').next();
     let count = head.and_then(|it| str::from_utf8(it.get(1..)?).ok()?.parse::<usize>().ok());
-    // The count takes one line, and each argument takes two.
+    // Look for more line breaks than RESP itself needs, which is one line for the count and two for
+    // each argument.
     let regular = 2 * (1 + 2 * count.unwrap_or_default());
     memchr2_iter(b'\r', b'\n', payload).nth(regular).is_some()
 }

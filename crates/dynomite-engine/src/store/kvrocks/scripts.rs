@@ -1,5 +1,5 @@
-//! The engine's Lua scripts for Kvrocks, with their placeholders filled in. Each Lua file explains
-//! its purpose.
+//! Provides the engine's Lua scripts for Kvrocks, with their placeholders filled in. Each Lua file
+//! explains its purpose.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -25,8 +25,8 @@ pub(super) static ENCLOSURE: LazyLock<String> = LazyLock::new(|| {
     text.replace("RELEASE", &release.to_string())
 });
 
-/// A Lua table of the commands that a script may call. Each key lists commands that share one
-/// description, which is the value.
+/// Builds the Lua table of the commands that a script may call. Each key of the table lists command
+/// names. Its value says whether these commands write, and where their keys are.
 fn callable_commands() -> String {
     let mut groups = BTreeMap::<_, Vec<&str>>::new();
     for command in VOCABULARY.usable() {
@@ -48,8 +48,8 @@ fn callable_commands() -> String {
 /// call the command.
 fn key_fields(command: &Command) -> Option<String> {
     let keys = match (command.class, command.name) {
-        // Kvrocks sends the answer of `ZMPOP` to the connection instead of returning it to the
-        // script.
+        // Forbid `ZMPOP`, because Kvrocks sends its answer to the connection instead of returning
+        // it to the script.
         (_, "zmpop") => return None,
         (Class::Keyed(keys), _) => keys,
         (Class::Split(split), _) => split.keys(),

@@ -1,5 +1,5 @@
-//! The commands of Kvrocks that are not in the engine's table of Redis commands, and the commands
-//! that a Kvrocks ring refuses.
+//! Lists the commands of Kvrocks that are not in the engine's table of Redis commands, and the
+//! commands that a Kvrocks ring refuses.
 //!
 //! The engine does not learn commands from Kvrocks' `COMMAND`, because those descriptions are
 //! unreliable. For example, they call `ZDIFFSTORE` a read, and claim that `SST` has a key.

@@ -1,5 +1,5 @@
-//! The coordinator's side of a request that one replica, the decider, executes first: the request
-//! to the decider, and the write that all replicas then get.
+//! Builds the messages for a memcached request that one replica, the *decider*, executes first.
+//! These are the request to the decider, and the write that all replicas then get.
 
 use bytes::Bytes;
 use dynomite_protocol::memcached::reply::{first_line, is_error};
@@ -24,7 +24,7 @@ pub(crate) struct Decision {
     answer: Option<Bytes>,
 }
 
-/// The result of a decision.
+/// The result of a request that the decider has executed.
 #[derive(Debug)]
 pub(crate) struct Decided {
     pub answer: Bytes,
@@ -77,7 +77,7 @@ impl Decision {
         self.change.line.len() + self.change.data.len()
     }
 
-    /// The request to send to a decider.
+    /// The request to send to the replica that executes it first (the decider).
     pub(crate) fn question(&self, stamp: WriteStamp, insists: bool) -> Bytes {
         let operation = Operation {
             action: self.action,
@@ -88,8 +88,8 @@ impl Decision {
         operation.payload(&self.change.line, &self.change.data)
     }
 
-    /// Records that a decider may have executed the request. If the request is not safe to repeat,
-    /// the next decider only reports the key's current item.
+    /// Records that a replica may have executed the request without answering. If the request is
+    /// not safe to repeat, the next replica is only asked for the key's current item.
     pub(crate) fn note_doubt(&mut self) {
         if self.change.kind == ChangeKind::Conditional {
             (self.change.line, self.change.data) = (NO_OP, Bytes::new());
@@ -97,9 +97,9 @@ impl Decision {
         }
     }
 
-    /// Records that the request may have put a decider's connection out of sync, so that no other
-    /// store may get it. Returns whether the next decider must still report the key's item, to make
-    /// the replicas equal.
+    /// Records that the request may have put a store's connection out of sync, so that no other
+    /// store may get it. Returns whether the next replica must still report the key's item, which
+    /// is then copied to all replicas.
     pub(crate) fn note_out_of_step(&mut self) -> bool {
         (self.change.line, self.change.data) = (NO_OP, Bytes::new());
         self.action = Action::Decide;
@@ -107,7 +107,8 @@ impl Decision {
         !self.key().is_empty()
     }
 
-    /// The client's error if a decider may have executed the request, and no other decider is left.
+    /// The client's error if a replica may have executed the request, and no other replica is left
+    /// to ask.
     pub(crate) fn doubt(&self) -> &'static [u8] {
         match self.answer.as_deref() {
             Some(error_text::OUT_OF_STEP) => error_text::OUT_OF_STEP,
@@ -115,7 +116,8 @@ impl Decision {
         }
     }
 
-    /// The client's error if a decider has rejected the request with this error.
+    /// The client's error if the replica that was to execute the request first has rejected it with
+    /// `error`.
     pub(crate) fn rejection(&self, error: Bytes) -> Bytes {
         if error == Envelope::UNKNOWN && is_meta(&self.change.line) {
             EARLIER_DECIDER.into()
@@ -124,14 +126,15 @@ impl Decision {
         }
     }
 
-    /// The request that deletes the key at a decider, to remove whatever this request may have
-    /// written there.
+    /// The request that deletes the key on a replica that did not answer, to remove whatever this
+    /// request may have written there.
     pub(crate) fn undo(&self) -> Option<Bytes> {
         (!self.key().is_empty())
             .then(|| Operation::new(Action::Forget, self.key()).payload(b"", b""))
     }
 
-    /// Parses a decider's answer; `None` if it is not a valid [`Ruling`].
+    /// Parses the answer of the decider, the replica that has executed the request first; `None` if
+    /// it is not a valid [`Ruling`].
     ///
     /// The decider's item goes to all replicas even if the command has changed nothing. Otherwise a
     /// client whose rack has evicted a key would see `get` miss and `add` fail for ever.

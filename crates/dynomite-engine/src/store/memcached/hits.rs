@@ -8,9 +8,9 @@ use smallvec::SmallVec;
 /// The original order of the keys in a request that was split among nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum HitOrder {
-    /// The request's line, and for each key the index of the part that contains it.
+    /// The request's line, and for each key the index of the partial request that contains it.
     OfLine(Bytes, Vec<usize>),
-    /// Each key has a part of its own.
+    /// Each key was sent in a request of its own.
     OfParts,
 }
 

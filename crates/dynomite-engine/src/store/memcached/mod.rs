@@ -1,9 +1,9 @@
-//! memcached, as the store of a classical ring.
+//! Supports memcached as the store, with leaderless replication.
 //!
 //! Each store has its own CAS numbers and evicts different keys, so the same write could have
 //! different results. Therefore one replica of a token, its *decider*, executes every write first
-//! and gives it a timestamp (*stamp*). The coordinator then sends the result to all replicas as an
-//! ordinary numbered write:
+//! and gives it a timestamp (*stamp*). The coordinator (the node that received the write) then
+//! sends the result to all replicas as an ordinary write:
 //!
 //! ```text
 //!   client      coordinator                           decider          every replica

@@ -1,4 +1,4 @@
-//! The requests and answers that the engines of a memcached ring exchange.
+//! Defines the requests and answers that the engines of a memcached ring exchange.
 //!
 //! A read is sent as the client's unchanged command line, and its answer is the store's unchanged
 //! reply, so neither needs a copy for translation. Every other request is an [`Operation`]. The
@@ -15,10 +15,10 @@ use crate::buffer::Outgoing;
 /// name.
 const ENVELOPE: &str = "mc1";
 
-/// The command name that wraps a meta command for a decider. An engine of an older release would
-/// not mask the command's CAS numbers, and would mistake the reply for a store failure. The
-/// different name makes such an engine refuse the command. Replicas other than the decider get only
-/// an unconditional `ms` or `md`, whose one-line reply every engine accepts.
+/// The command name that wraps a meta command for the decider, the replica that executes it first.
+/// An engine of an older release refuses this name. That is intended, because it would not
+/// translate the command's CAS numbers, and would mistake the reply for a store failure. The other
+/// replicas get only an unconditional `ms` or `md`, whose one-line reply every engine accepts.
 const META_ENVELOPE: &str = "mc2";
 
 /// Whether a command for a store is a meta command with a key.
@@ -36,8 +36,8 @@ pub(crate) enum Action {
     Decide,
     /// A replica executes a write, unless it has a newer write of the key.
     Apply,
-    /// A former decider deletes a key, because the coordinator has stopped waiting for its
-    /// decision.
+    /// A replica that was the decider deletes a key, because the sender has stopped waiting for its
+    /// answer.
     Forget,
 }
 
@@ -55,16 +55,18 @@ impl Action {
     }
 }
 
-/// The header of a payload. The command for the store follows it.
+/// The header of a request between the engines of a memcached ring. The command for the store
+/// follows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Operation<'a> {
     pub action: Action,
-    /// Set after every replica has declined to be the decider. A replica must then accept even if
-    /// it has missed writes.
+    /// Set after every replica has declined to execute the request first, as its decider. A replica
+    /// must then accept even if it has missed writes.
     pub insists: bool,
     /// The timestamp of a write, or the lowest timestamp that a decider may assign.
     pub stamp: WriteStamp,
-    /// Empty for a command that affects all keys, such as `flush_all`.
+    /// The key that the command affects. Empty for a command that affects all keys, such as
+    /// `flush_all`.
     pub key: &'a [u8],
 }
 
@@ -89,7 +91,8 @@ impl<'a> Operation<'a> {
             .into()
     }
 
-    /// Splits a payload into its header and its command; `None` for a read or a probe.
+    /// Splits a payload into its header and its command; `None` for a plain read or a `PING` probe,
+    /// which have no header.
     pub(crate) fn read(payload: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let (&[action, insists, key_length], mut rest) = payload.split_first_chunk()?;
         let action = Action::ALL.into_iter().find(|it| *it as u8 == action)?;
@@ -107,7 +110,7 @@ impl<'a> Operation<'a> {
     }
 }
 
-/// A decider's answer.
+/// The answer of the decider, the replica that executes a request first.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Ruling {
     pub stamp: WriteStamp,
@@ -162,7 +165,7 @@ impl<'a> Envelope<'a> {
     pub(crate) const UNKNOWN: &'static str =
         "-ERR Dynomite: a peer's store is memcached: give all nodes the same data_store\r\n";
 
-    /// Wraps a request. Returns `None` for a probe, which is RESP already.
+    /// Wraps a request in RESP. Returns `None` for a `PING` probe, which is RESP already.
     pub(crate) fn of_request(content: &'a Bytes) -> Option<Self> {
         let decides_meta = Operation::read(content).is_some_and(|(operation, command)| {
             operation.action.is_for_decider() && is_meta(command)

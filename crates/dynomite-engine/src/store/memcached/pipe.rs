@@ -30,7 +30,8 @@ const APPLIED: Bytes = Bytes::from_static(b"OK\r\n");
 enum Expected {
     Answer,
     Substitute(Bytes),
-    /// Wrap the reply in a [`Ruling`] with this timestamp and no item.
+    /// Wrap the reply in a [`Ruling`] (the answer of the replica that executes a request first),
+    /// with this timestamp and no item.
     Reply(WriteStamp),
     /// Keep the reply for a [`Ruling`] whose item is the next reply.
     ReplyBeforeItem,
@@ -81,9 +82,10 @@ impl MemcachedPipe {
         self.stamps.forget(WriteStamp::default());
     }
 
-    /// Called when a warm-up starts to copy a donor. `cut` is the donor's newest timestamp at its
-    /// cutover, and writes up to it are not trusted. An older `set` may still be on its way here,
-    /// although the `delete` that followed it is part of the copy and will never arrive.
+    /// Called when a warm-up starts to copy a donor. `cut` is the donor's newest write timestamp at
+    /// the cutover. From then on, a write with that timestamp or an older one deletes its key
+    /// instead. Otherwise a delayed `set` could restore a key whose later `delete` is already part
+    /// of the copy.
     pub(crate) fn begin_copy(&mut self, cut: WriteStamp) {
         self.stamps.forget(cut);
     }
@@ -100,8 +102,8 @@ impl MemcachedPipe {
     }
 
     fn send(&mut self, command: &Bytes, expected: Expected, out: &mut Outgoing) {
-        // A coordinator of an older release sends this line to delete the key `noreply`. memcached
-        // may not answer it.
+        // Rewrite this line, because memcached may not answer it. An engine of an older release
+        // sends it to delete the key `noreply`.
         if command == "delete noreply\r\n" {
             return self.send(&Change::delete(b"noreply").line, expected, out);
         }
@@ -127,8 +129,8 @@ impl MemcachedPipe {
         }
     }
 
-    /// Answers the engine's own RESP requests: the `INFO` of a cut and the `PING` of a probe. Both
-    /// get the newest timestamp.
+    /// Answers the engine's own RESP requests: the `INFO` at the cutover of a warm-up, and the
+    /// `PING` of a probe. Both answers contain the newest write timestamp.
     fn answer_question(&self, payload: &[u8]) -> Bytes {
         let WriteStamp(newest) = self.stamps.newest();
         if payload.ends_with(b"INFO\r\n") {
@@ -165,8 +167,8 @@ impl MemcachedPipe {
                     Age::Superseded => &NO_OP,
                     Age::Unknown => &Change::delete(key).line,
                 };
-                // Any reply counts as applied. A store that has no memory for the value drops the
-                // old value, as in an eviction.
+                // Count the write as applied whatever the reply is. A store that has no memory for
+                // the value drops the old value, which is as harmless as an eviction.
                 self.send(command, Expected::Substitute(APPLIED), out);
             }
             Action::Forget => self.send(&Change::delete(key).line, Expected::Answer, out),

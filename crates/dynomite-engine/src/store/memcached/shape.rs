@@ -1,4 +1,4 @@
-//! Whether a reply of memcached can belong to a command.
+//! Checks whether a reply of memcached can belong to a command.
 
 use bytes::Bytes;
 use dynomite_protocol::memcached::reply::{END, first_line, is_error, items};
@@ -57,7 +57,8 @@ impl Shape {
         }
     }
 
-    /// `hits` is the number of `VALUE` lines in the reply.
+    /// Checks whether `reply` can belong to this command. `hits` is the number of `VALUE` lines in
+    /// the reply.
     pub(super) fn judge(&self, reply: &[u8], hits: usize) -> Fit {
         let proven_if = |holds| if holds { Fit::Proven } else { Fit::Impossible };
         match self {
@@ -70,8 +71,8 @@ impl Shape {
                 let echoed = flags.find_map(|flag| flag.strip_prefix(b"k"));
                 echoed.map_or(Fit::Possible, |it| proven_if(it == key))
             }
-            // Treat these as proof, because they may be large and must not pile up while they wait
-            // for a marker.
+            // Accept these replies as being in sync at once. They may be large, and must not pile
+            // up while they wait for the next `mn` marker.
             Self::Stats if reply.starts_with(b"STAT ") || reply.starts_with(b"ITEM ") => {
                 Fit::Proven
             }

@@ -12,8 +12,8 @@ use crate::interface::Now;
 use crate::limits::STAMPED_KEYS;
 
 /// A timestamp that orders the writes of one token. It is a counter that never falls behind the
-/// wall clock, so it keeps increasing across restarts. Its lowest byte is the decider's index among
-/// the replicas, so two deciders never assign the same timestamp.
+/// wall clock, so it keeps increasing across restarts. Its lowest byte is the index of the replica
+/// that assigned it, so two replicas never assign the same timestamp.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct WriteStamp(pub u64);
 
@@ -24,8 +24,8 @@ impl WriteStamp {
         Self(now.unix_millis << 20 | rank as u64 & Self::RANK)
     }
 
-    /// This timestamp if it is later than `other`, and otherwise the same decider's first timestamp
-    /// after `other`.
+    /// This timestamp if it is later than `other`. Otherwise the first timestamp after `other` that
+    /// the same replica can assign.
     pub(crate) fn after(self, other: Self) -> Self {
         self.max(Self(
             (other.0 | Self::RANK).saturating_add(1) | self.0 & Self::RANK,

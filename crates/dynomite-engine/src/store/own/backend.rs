@@ -1,4 +1,4 @@
-//! What one order needs from a kind of store.
+//! Defines what leader-based replication (one order) needs from each kind of store.
 
 use std::fmt::Debug;
 
@@ -18,13 +18,15 @@ pub(in crate::store) enum Strays {
     Unseen,
     Possible,
     Asked,
-    /// The store is busy with a long script. It is asked again after the next tick.
+    /// The store is busy with a long script, so it is asked about these keys again after the next
+    /// tick.
     Postponed,
     Found,
     Settled,
 }
 
-/// Extracts effects from the leader's store, and applies them to a follower's store.
+/// Reads the *effects* (the commands that a store replicates) from the leader's store, and applies
+/// them to a follower's store. Each kind of store has its own implementation.
 ///
 /// Methods without a comment correspond to those of [`dynomite_order::Store`]. An `Err` says why
 /// the engine has lost control of the store, which is then detached.
@@ -33,7 +35,7 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn local_format(&self) -> Option<&'static dyn LocalFormat> {
         None
     }
-    /// Converts the values that other stores have dumped.
+    /// The converter that adapts values dumped by other stores to this store's release.
     fn recipient(&self) -> Recipient {
         Recipient::default()
     }
@@ -50,12 +52,13 @@ pub(in crate::store) trait Backend: Debug + Send {
     /// After how many ticks without a sign of progress the store counts as stuck.
     fn stuck_after_ticks(&self) -> u32;
 
-    /// `ticks` counts from the last reset.
+    /// Called at each timer tick. `ticks` counts from the last reset.
     fn tick(&mut self, links: &mut StoreLinks, ticks: u32, is_in_sync: bool);
     fn attach(&mut self, links: &mut StoreLinks, applied: u64);
     fn promote(&mut self, links: &mut StoreLinks);
     fn demote(&mut self, links: &mut StoreLinks);
-    /// Called only when all batches are in the log.
+    /// Finishes turning the leader's store into a follower's store. Called only when all batches of
+    /// requests are in the log.
     fn finish_demotion(&mut self, links: &mut StoreLinks, now: Now, last: u64);
     fn release(&mut self, links: &mut StoreLinks);
     fn reset(&mut self, links: &mut StoreLinks);
@@ -82,11 +85,12 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn reading_rules(&self) -> Option<ReadingRules> {
         None
     }
-    /// Whether a batch of reads may have effects, as when a read deletes an expired key.
+    /// Whether reads may change the store and so need replication, as when a read deletes an
+    /// expired key.
     fn reads_have_effects(&self) -> bool;
     /// See [`Store::hides_expired_data`](dynomite_order::Store::hides_expired_data).
     fn hides_expired_data(&self) -> bool;
-    /// Called just before the store replays this effect of another replica.
+    /// Called just before the store replays `_effect`, a write that another replica has executed.
     fn prepare_repeat(&mut self, _links: &mut StoreLinks, _effect: &Bytes) {}
 
     /// Handles the reply to the oldest [`StoreLinks::ask`]. If the store is detached and idle
@@ -109,13 +113,14 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn is_keep_alive(&self, _bytes: &[u8]) -> bool {
         false
     }
-    /// Takes the effects of the oldest batch whose end marker has arrived.
+    /// Takes the replicated commands (effects) of the oldest batch of requests whose end marker has
+    /// arrived.
     fn take_marked(&mut self) -> Option<Bytes>;
     /// Takes the effects that no batch of requests has caused, such as expiries.
     fn take_unmarked(&mut self) -> Option<Bytes>;
     /// Bytes of the effects whose end marker has not arrived yet.
     fn open_bytes(&self) -> usize;
-    /// The keys of all effects since the last promotion.
+    /// The keys that the store has written since it last became the leader's store.
     fn written_keys(&self) -> &WrittenKeys;
     /// Takes the keys whose changes the store has applied since the last call.
     fn take_changed_keys(&mut self) -> ChangedKeys {
@@ -125,8 +130,9 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn strays(&self) -> Strays {
         Strays::Settled
     }
-    /// Makes the store count possible [`Strays`], or move the strays that it has found to the
-    /// clients' databases.
+    /// Deals with [`Strays`], the user keys that older releases have left in the engine's reserved
+    /// databases. Makes the store count them, or move those that it has found to the clients'
+    /// databases.
     fn settle_strays(&mut self, _links: &mut StoreLinks) {}
 
     /// Called just before the store gets this client write.
@@ -141,8 +147,8 @@ pub(in crate::store) trait Backend: Debug + Send {
     fn marked_batches(&self) -> usize {
         0
     }
-    /// Makes the store write the data of the doubtful effects again, with commands that replicate
-    /// correctly.
+    /// Makes the store write again the data whose replicated commands may be wrong because of a
+    /// known bug. It then uses commands that replicate correctly.
     fn restate(&mut self, _links: &mut StoreLinks) {}
     /// Turns off the workarounds for known bugs of the store.
     fn disable_corrections(&mut self) {}

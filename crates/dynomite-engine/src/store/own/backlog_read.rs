@@ -1,9 +1,10 @@
 //! Splits an `XREADGROUP` with a large `COUNT`, or without `COUNT`, into several smaller reads
 //! (pieces).
 //!
-//! Until the command ends, a store buffers almost a kilobyte of effects for each delivered entry,
-//! which may be fifty times the entry's size. The store gets no other request between the pieces,
-//! and all pieces become one log entry. So the client sees one atomic command.
+//! This saves memory. Until the command ends, a store buffers almost a kilobyte of replicated
+//! commands for each delivered stream entry, which may be fifty times the entry's size. The store
+//! gets no other request between the pieces, and all pieces become one log entry. So the client
+//! sees one atomic command.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::database::Database;
@@ -32,7 +33,8 @@ pub(super) struct BacklogRead {
 }
 
 impl BacklogRead {
-    /// Returns `None` for any request that need not be split.
+    /// Prepares to split a large `XREADGROUP`. Returns `None` for any request that need not be
+    /// split.
     pub(super) fn of(payload: &[u8]) -> Option<Self> {
         let (database, payload) = split_database(payload);
         let name = payload.splitn(3, |byte| *byte == b'\n').nth(2)?.get(..11)?;
@@ -96,7 +98,7 @@ impl BacklogRead {
         Some(out.freeze())
     }
 
-    /// Returns how many entries the stream had in this piece.
+    /// Adds one stream's entries from the answer to a piece. Returns how many entries there were.
     fn add(&mut self, stream: &Bytes) -> Option<usize> {
         let [key, entries] = <[Bytes; 2]>::try_from(reply::elements(stream)?).ok()?;
         let entries = reply::elements(&entries)?;

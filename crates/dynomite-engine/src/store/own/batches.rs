@@ -1,5 +1,5 @@
-//! Tracks the batches of requests in the leader's store, and keeps their answers until each batch's
-//! effects have arrived.
+//! Tracks the batches of requests in the leader's store. Keeps the answers of each batch until its
+//! *effects*, the commands that the store replicates for it, have arrived.
 
 use std::collections::VecDeque;
 
@@ -72,7 +72,8 @@ impl Batches {
         open.may_have_effects |= may_have_effects;
     }
 
-    /// Ends the open batch, and returns whether it needs a marker in the store's stream.
+    /// Ends the open batch of requests; `None` if there is none. Returns whether the batch may have
+    /// changed data, and so needs an end marker in the store's replication stream.
     pub(super) fn end(&mut self) -> Option<bool> {
         let batch = self.open.take()?;
         let needs_marker = batch.may_have_effects;
@@ -103,7 +104,7 @@ impl Batches {
         self.answered.push_back(std::mem::take(&mut self.answers));
     }
 
-    /// The number of batches, if all have their answers.
+    /// The number of batches in flight; `None` unless all of them have their answers.
     pub(super) fn count_if_answered(&self) -> Option<usize> {
         (self.open.is_none() && self.answered.len() == self.ended.len()).then_some(self.ended.len())
     }
@@ -115,8 +116,9 @@ impl Batches {
         let (mut batch, mut count) = (self.ended.pop_front()?, 1);
         while let Some((next, more)) = self.ended.front().zip(self.answered.front_mut()) {
             let has_two_levels = batch.level.zip(next.level).is_some_and(|(a, b)| a != b);
-            // A batch without answers replays writes after a partition, or applies another
-            // datacenter's local writes. It needs a log entry of its own.
+            // Two kinds of batch need a log entry of their own. One is a write whose answer
+            // includes its replicated commands. The other has no answers, because it replays writes
+            // after a partition or applies writes that another datacenter has acknowledged.
             let is_alone = |it: &Answers| it.reports_effects || it.list.is_empty();
             let is_too_large = answers.bytes + more.bytes > ANSWER_BYTES;
             let is_restatement = next.bytes == 0;
@@ -138,8 +140,8 @@ impl Batches {
         Some(count)
     }
 
-    /// Removes the oldest batch and returns its event, once it has its answers and `marked` returns
-    /// its effects.
+    /// Removes the oldest batch of requests and returns the event for its log entry. Returns `None`
+    /// until the batch has its answers and `marked` returns its replicated commands (effects).
     pub(super) fn finish(&mut self, marked: impl FnOnce() -> Option<Bytes>) -> Option<StoreEvent> {
         self.answered.front()?;
         let mut effects = if self.ended.front()?.may_have_effects {
@@ -149,8 +151,8 @@ impl Batches {
         };
         self.ended.pop_front();
         let mut answers = self.answered.pop_front()?;
-        // If the store has refused a marker, the batch may include the effects of other requests.
-        // So report effects only for a batch with a single answer.
+        // Put the effects into the answer only if the batch has a single answer. If the store has
+        // refused an end marker, the batch may include the effects of other requests.
         if answers.reports_effects
             && let [(_, answer)] = &mut answers.list[..]
         {

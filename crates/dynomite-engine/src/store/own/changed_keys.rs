@@ -1,9 +1,11 @@
-//! The keys that have changed in a store that cannot report changed keys itself, as Redis does with
-//! `CLIENT TRACKING`.
+//! Collects the keys that have changed, so that the engine can wake the clients that are blocked on
+//! them. This is for stores that cannot report such keys themselves, as Redis does with `CLIENT
+//! TRACKING`.
 
 use bytes::Bytes;
 
-/// Beyond these limits, every key counts as changed.
+/// Limits on the number and the length of the collected keys. Beyond them, every key counts as
+/// changed.
 const MOST_KEYS: usize = 4096;
 const LONGEST_KEY: usize = 1024;
 

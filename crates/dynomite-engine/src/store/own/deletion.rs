@@ -1,9 +1,10 @@
-//! Records a client's `DEL` or `UNLINK` in the log, so that it wins against an earlier local write
-//! of another datacenter.
+//! Records a client's `DEL` or `UNLINK` in the log, so that it wins against an earlier *local
+//! write*. That is a write that another datacenter has acknowledged itself, and sends to the home
+//! later.
 //!
-//! The store's own effect is not enough: it looks like an expiry, and there is no effect if the key
-//! is missing. So in a ring with a home datacenter, the log entry also lists the keys in an
-//! `EXISTS`, which changes no store. Only database 0 has local writes, so only its deletions are
+//! The command that the store replicates is not enough. It looks like an expiry, and there is none
+//! if the key is missing. So in a ring with a home datacenter, the log entry also lists the keys in
+//! an `EXISTS`, which changes no store. Only database 0 has local writes, so only its deletions are
 //! recorded.
 
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! The writes that a ring still accepts when its volumes are nearly full.
+//! Decides which writes a ring still accepts when its volumes are nearly full.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::Request;
@@ -9,7 +9,8 @@ use crate::lua::POP_SCRIPT;
 use crate::store::block::requests_in;
 use crate::store::request_keys::unwrapped;
 
-/// Commands that add no data, or that workers need to empty a queue.
+/// The writes that are still accepted. They add no data, or applications need them to empty a job
+/// queue.
 const HARMLESS: &[&str] = &[
     "del",
     "unlink",

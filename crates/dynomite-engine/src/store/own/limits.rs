@@ -1,4 +1,4 @@
-//! The size limits for the local store under one order.
+//! Defines the size limits for the local store under leader-based replication.
 
 pub(in crate::store) use dynomite_order::limits::{LARGE_BYTES, MESSAGE_BYTES, SECOND};
 
@@ -8,13 +8,14 @@ pub(in crate::store) const STORE_BYTES: usize = 4 << 20;
 /// the maximum.
 pub(super) const FIRST_STORE_REQUESTS: usize = 32;
 pub(super) const STORE_REQUESTS: usize = 512;
-/// The most bytes of answers in one batch. The leader keeps the answers in memory until the batch
-/// ends.
+/// The most bytes of answers in one batch of requests. The leader keeps the answers in memory until
+/// the batch ends.
 pub(super) const ANSWER_BYTES: usize = 256 << 20;
-/// The most bytes of values in one repair. Above this limit, the replica gets a full copy instead.
+/// The most bytes of values that the leader sends to repair the diverged keys of a replica. Above
+/// this limit, the replica gets a full copy instead.
 pub(in crate::store) const REPAIR_BYTES: usize = 128 << 20;
 
-/// The most memory that the keys of one repair may use in the store. A collection uses several
+/// The most memory that the keys of one such repair may use in the store. A collection uses several
 /// times as much memory as its dump.
 pub(in crate::store) const REPAIR_MEMORY: u64 = 4 * REPAIR_BYTES as u64;
 

@@ -1,5 +1,5 @@
-//! The replica's two connections to the store: one for commands, and one for the store's
-//! replication stream.
+//! Manages the two connections of leader-based replication to the local store: one for commands,
+//! and one for the store's replication stream.
 
 use std::collections::VecDeque;
 
@@ -22,7 +22,7 @@ use crate::store::side_connection::{SideEvent, SideLink};
 /// What an event on one of the connections has delivered.
 pub(super) enum Arrival {
     Nothing,
-    /// The event belongs to a connection that has been given up.
+    /// The event belongs to an old connection that the engine has already closed.
     Stale,
     Replies,
     Effects(BytesMut),
@@ -43,7 +43,7 @@ pub(in crate::store) struct StoreLinks {
     expected: VecDeque<Expected>,
     /// The `PUBLISH` that marks the end of a batch of requests in the replication stream.
     marker: Request,
-    /// Markers that the store refused during a long script.
+    /// How many end markers the store refused during a long script. They are sent again later.
     refused_markers: usize,
     events: VecDeque<StoreEvent>,
     outputs: Vec<Output>,
@@ -127,8 +127,8 @@ impl StoreLinks {
         self.expected.push_back(expected);
     }
 
-    /// Sends a command unchanged: without a fence after it, and without the rewrites that clients'
-    /// requests get for this kind of store.
+    /// Sends a command unchanged. No marker for the end of its answer (fence) follows it, and it
+    /// does not get the rewrites that clients' requests get for this kind of store.
     pub(super) fn send_as_it_is(&mut self, command: &Bytes, expected: Expected) {
         self.count_request(command, &expected);
         self.pipe.push_unfenced(command, &mut self.commands.out);
@@ -151,7 +151,7 @@ impl StoreLinks {
         self.send_as_it_is(&Bytes::from_static(b"*1\r\n$4\r\nPING\r\n"), expected);
     }
 
-    /// Sends a command whose reply goes to the backend.
+    /// Sends a command whose reply goes to the backend, the code for this kind of store.
     pub(in crate::store) fn ask<A: AsRef<[u8]>>(&mut self, words: &[A]) {
         self.ask_in(Database::ZERO, words);
     }
@@ -166,8 +166,8 @@ impl StoreLinks {
         self.send_as_it_is(Request::from_args(words).raw(), Expected::Anything);
     }
 
-    /// Sends a command that must succeed. If it fails, the store is detached and its data counts as
-    /// unknown.
+    /// Sends a command that must succeed. If it fails, the engine gives up control of the store,
+    /// and treats its data as unknown.
     pub(in crate::store) fn demand<A: AsRef<[u8]>>(&mut self, words: &[A]) {
         self.send_as_it_is(Request::from_args(words).raw(), Expected::Success);
     }
@@ -176,7 +176,8 @@ impl StoreLinks {
         self.ping(Expected::Health);
     }
 
-    /// The Pub/Sub channel on which the end markers of batches are published.
+    /// The pub/sub channel on which a marker is published after each batch of requests, to show in
+    /// the replication stream where the batch ends.
     pub(in crate::store) fn marker_channel(&self) -> &[u8] {
         self.marker.arg(1)
     }
@@ -275,7 +276,8 @@ impl StoreLinks {
                 )));
             }
         }
-        // Otherwise an empty inbox would keep the memory of a large answer.
+        // Free the empty input buffer, because it would otherwise keep the memory of a large
+        // answer.
         inbox::release_if_empty(&mut self.inbox);
         Ok(None)
     }

@@ -1,6 +1,6 @@
-//! Sends the store the transactions that implement local writes. Some of them use the *overlays*:
-//! keys in the store's database 2 that hold the home's value with this datacenter's pending writes
-//! on top.
+//! Sends the store the transactions that implement *local writes*, which a datacenter acknowledges
+//! itself and sends to the home later. Some transactions use the *overlays*. These are keys in the
+//! store's database 2 that hold the home's value with this datacenter's pending writes on top.
 //!
 //! A `SELECT` of a missing database fails only inside `EXEC`, and the commands after it would then
 //! change database 0. So no such transaction is sent until a probe has shown that the store has all
@@ -41,8 +41,9 @@ impl OwnStore {
                     Expected::Databases,
                 );
             }
-            // A batch needs no probe. It is sent only after the ledger of applied local writes has
-            // been read, which proves that the ledger's database exists.
+            // Send a `Batch` without checking that the databases exist. It is sent only after the
+            // list of already applied local writes has been read, which proves that the database of
+            // that list exists.
             _ => self.send_transaction(ticket, transaction),
         }
     }

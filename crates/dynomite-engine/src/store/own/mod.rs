@@ -1,9 +1,9 @@
-//! The local store under one order. This module groups requests into batches, and pairs each
-//! batch's answers with its effects. A [`Backend`] does everything that depends on the kind of
-//! store.
+//! Drives the local store under leader-based replication. This module groups requests into batches,
+//! and pairs each batch's answers with its *effects*, the commands that the store replicates. A
+//! [`Backend`] does everything that depends on the kind of store.
 //!
-//! `seam` implements the methods that the replica calls. This file handles the events of the
-//! connections.
+//! The module `seam` implements the methods that the consensus calls. This file handles the events
+//! of the connections.
 
 mod backend;
 mod backlog_read;
@@ -63,11 +63,11 @@ pub(crate) struct OwnStore {
     backend: Box<dyn Backend>,
     batches: Batches,
     window: RequestWindow,
-    /// The large `XREADGROUP` that is being executed in pieces. It keeps its batch open, and all
-    /// later requests wait.
+    /// The large `XREADGROUP` that is being executed in pieces. All later requests wait until it
+    /// has finished.
     backlog_read: Option<BacklogRead>,
     side_reads: SideReads<Requester>,
-    /// The value of `ticks` at the last demotion.
+    /// The value of `ticks` when the store last stopped being the leader's store.
     demoted_at: u32,
     /// A counter that increases whenever entries that the store had executed may have been dropped
     /// from the log.
@@ -83,17 +83,19 @@ pub(crate) struct OwnStore {
     has_substitute: bool,
     refuses_growth: bool,
     defers_watches: bool,
-    /// Whether requests are deliberately left unanswered, so that their coordinators resend them to
-    /// the next leader.
+    /// Whether requests are deliberately left unanswered, so that their senders resend them to the
+    /// next leader.
     declines: bool,
     moves: Moves,
     databases: Databases,
-    /// Whether the store is rewriting data to correct doubtful effects. See [`restatement`].
+    /// Whether the store is writing data again that a known bug may have replicated incorrectly.
+    /// See [`restatement`].
     is_restating: bool,
     /// The keys that follower reads have used here, kept until the leader is told. The leader needs
     /// them for LRU or LFU eviction.
     used_keys: Vec<QualifiedKey>,
-    /// Only tests set this.
+    /// Whether follower reads also use answers that report a missing key. That is unsafe, and only
+    /// tests set it.
     trusts_misses: bool,
 }
 
@@ -124,8 +126,8 @@ impl OwnStore {
         }
     }
 
-    /// Whether the store is working on a slow request, or a large request, answer or effect is in
-    /// flight.
+    /// Whether the store is working on a slow request, or a large request, answer or replicated
+    /// command is in flight.
     fn has_heavy_work(&self) -> bool {
         self.pace.is_slow()
             || self
@@ -220,9 +222,9 @@ impl OwnStore {
         self.links.ping(Expected::Substitute(requester, answer));
     }
 
-    /// Adds the finished reads from separate connections, such as search queries, to the open
-    /// batch. The batch's marker comes after the effects of all writes that these reads can have
-    /// seen. The commit of the batch's entry proves that this replica is still the leader.
+    /// Adds the finished reads from separate connections, such as search queries, to the open batch
+    /// of requests. The batch's log entry then comes after all writes that these reads can have
+    /// seen. The commit of that entry proves that this replica is still the leader.
     fn join_side_reads(&mut self) {
         while let Some((requester, answer)) = self.side_reads.pop_answer() {
             self.batches
@@ -232,7 +234,8 @@ impl OwnStore {
         }
     }
 
-    /// Executes a write in a batch of its own, whose effects go into the write's answer.
+    /// Executes a write in a batch of its own, so that the commands that the store replicates for
+    /// it (its effects) can be added to its answer.
     fn execute_alone(&mut self, write: &Bytes, is_for_quorum: bool, requester: Requester) {
         // End the open batch first, so that earlier expiries do not count as effects of this write.
         self.end_batch();

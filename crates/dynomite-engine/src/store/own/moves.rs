@@ -1,5 +1,6 @@
-//! What the leader's store does for a rescale: it collects effects for the move's source, and
-//! checks the epoch and term of the move's writes.
+//! Supports a rescale at the leader's store. On the node that sends keys, it collects the commands
+//! that the store replicates. It also checks that each write of the rescale belongs to the current
+//! version of the ring map and to the leader's term.
 
 use bytes::Bytes;
 
@@ -8,7 +9,8 @@ use crate::store::stamp::Stamp;
 #[derive(Debug, Default)]
 pub(crate) struct Moves {
     stamp: Option<Stamp>,
-    /// Only a test sets this.
+    /// Whether to accept a rescale's writes without checking their version and term. Only a test
+    /// sets this.
     ignores_stamps: bool,
     tapped: Option<Vec<Bytes>>,
 }

@@ -1,5 +1,5 @@
-//! Follower reads: which quorum reads a follower's store may answer in the leader's place, and
-//! which of its answers may be used.
+//! Decides which quorum reads a follower's store may answer in the leader's place (follower reads),
+//! and which of its answers may be used.
 
 use bytes::Bytes;
 use dynomite_order::{ReadTicket, StoreEvent};
@@ -11,8 +11,8 @@ use super::replies::Expected;
 use crate::command::{first_words, split_database};
 use crate::store::request_keys::keys_in;
 
-/// The allowlist of commands. They depend neither on the clock nor on randomness, and none of them
-/// can block a store. For a missing key, each returns nil, an empty string or 0.
+/// The commands that a follower may answer. They depend neither on the clock nor on randomness, and
+/// none of them can block a store. For a missing key, each returns nil, an empty string or 0.
 #[rustfmt::skip]
 const OF_KEYS: [&str; 11] =
     ["get", "mget", "strlen", "llen", "lindex", "scard", "sismember", "zcard", "zscore", "zrank", "xlen"];
@@ -54,8 +54,8 @@ impl ReadingRules {
         (is_in(&OF_KEYS) || !self.has_field_lifetimes && is_in(&OF_FIELDS))
             && payload.len() <= REQUEST_BYTES_MAX
             && words.count() < WORDS_MAX
-            // With LRU or LFU eviction, the keys that were read are reported to the leader in one
-            // `TOUCH`, which covers only database 0.
+            // With LRU or LFU eviction, allow only database 0. The follower reports the keys that
+            // it has read to the leader in one `TOUCH`, which covers only that database.
             && (database == Database::ZERO || !self.evicts_by_use)
     }
 }
@@ -88,8 +88,8 @@ impl OwnStore {
         has_room
     }
 
-    /// Handles the answer to a follower read. `counted` is the request, if its keys must be
-    /// reported to the leader for eviction.
+    /// Handles the answer to a follower read. `counted` is the request, if the leader must learn
+    /// that its keys were used, for LRU or LFU eviction.
     pub(super) fn finish_read(
         &mut self,
         ticket: ReadTicket,

@@ -22,17 +22,18 @@ pub(super) enum Expected {
     Deletion(Requester, Deletion),
     Transaction(Ticket, Box<Commands>),
     Databases,
-    /// The answer to a piece of a client's `XREADGROUP`.
+    /// The answer to one of the smaller reads into which a client's `XREADGROUP` was split.
     Piece(Requester),
     /// A `PING` that was sent in place of a request. The request gets this answer instead of
     /// `PONG`.
     Substitute(Requester, Bytes),
     /// The reply to a replayed write from the other side of a partition.
     Repeated,
-    /// The reply to the marker that ends a batch.
+    /// The reply to the marker command that ends a batch of requests.
     Marker,
     Health,
-    /// The reply to a command of the backend, which handles the reply itself.
+    /// The reply to a command of the backend (the code for this kind of store), which handles the
+    /// reply itself.
     Backend,
 }
 
@@ -75,8 +76,8 @@ impl OwnStore {
     pub(super) fn read_replies(&mut self, now: Now) -> Result<(), String> {
         while let Some((expected, answer)) = self.links.next_reply()? {
             match expected {
-                // The store is busy with a long read-only script, and has refused the marker. The
-                // batch ends with a later marker.
+                // The store is busy with a long read-only script, and has refused the marker that
+                // ends a batch of requests. Remember to send the marker again.
                 Expected::Marker if answer.starts_with(b"-BUSY") => {
                     self.links.note_refused_marker();
                 }
@@ -137,9 +138,9 @@ impl OwnStore {
         }
     }
 
-    /// Whether an answer goes into the batch's log entry. Once the store has refused a write
-    /// because it cannot save, and another replica could lead, only successful writes are answered
-    /// here. The other requests are resent to the next leader.
+    /// Whether this node gives the answer, instead of leaving the request to the next leader. That
+    /// changes once the store has refused a write because it cannot save to disk, if another
+    /// replica could lead. From then on, only successful writes are answered here.
     fn answers_itself(&mut self, write: bool, answer: &[u8]) -> bool {
         let is_refused = answer.starts_with(b"-MISCONF");
         self.cannot_save |= is_refused;

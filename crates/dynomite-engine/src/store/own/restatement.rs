@@ -1,6 +1,6 @@
-//! Keeps batches with *doubtful* effects, which a known bug of the store may replicate incorrectly,
-//! out of the log. They wait until the store has *restated* their data: written it again with
-//! commands that replicate correctly.
+//! Works around known bugs with which a store replicates some writes incorrectly. The replicated
+//! commands of such writes are *doubtful effects*. Their batches stay out of the log until the
+//! store has *restated* the data, by writing it again with commands that replicate correctly.
 //!
 //! ```text
 //!   store   batch 1 (doubtful), batch 2, restatement

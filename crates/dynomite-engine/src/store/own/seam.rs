@@ -47,8 +47,9 @@ impl Store for OwnStore {
 
     fn poll_event(&mut self) -> Option<StoreEvent> {
         let event = self.links.poll_event()?;
-        // Pass on dumped values too. If a store bug has left a key out of an effect, a rescale
-        // learns of that key only from the values that are dumped to repair it.
+        // Pass dumped values on to a running rescale too. A store bug may leave a key out of the
+        // replicated commands. The rescale then learns of that key only when its value is dumped to
+        // correct the followers.
         if let StoreEvent::Executed(effects, _) | StoreEvent::Dumped(_, Some(effects)) = &event {
             self.moves.note_effects(effects);
         }
@@ -71,8 +72,8 @@ impl Store for OwnStore {
         self.window.tick();
         self.links.tick();
         self.side_reads.tick();
-        // Do not resend markers in the middle of a split `XREADGROUP`. Some of its effects would
-        // end up in a log entry without their request.
+        // Do not resend the end markers of batches while a large `XREADGROUP` runs in pieces. Some
+        // of its changes would end up in a log entry without their request.
         if self.backlog_read.is_none() {
             self.links.repeat_markers();
         }
@@ -191,8 +192,9 @@ impl Store for OwnStore {
         match self.backend.strays() {
             Strays::Possible if is_due() => self.backend.settle_strays(&mut self.links),
             Strays::Found => {
-                // Move the strays in a batch of their own. A batch with writes at `DC_ONE` could be
-                // replayed after a partition, which would move them twice.
+                // Move the user keys out of the engine's reserved databases in a batch of their
+                // own. A batch with writes at `DC_ONE` could be replayed after a partition, which
+                // would move the keys twice.
                 self.end_batch();
                 self.batches.add(b"strays", Some(true), true);
                 self.backend.settle_strays(&mut self.links);
@@ -211,8 +213,9 @@ impl Store for OwnStore {
                 .push(requester, payload.clone(), requester.takes_resp3);
             return self.join_side_reads();
         }
-        // A log entry must not mix consistency levels. After a partition, entries with `DC_ONE`
-        // writes are replayed in full, while quorum writes are resent by their coordinators.
+        // End the batch if the consistency level changes, because a log entry must not mix levels.
+        // After a partition, entries with `DC_ONE` writes are replayed in full, while quorum writes
+        // are resent by the nodes that received them.
         if operation.write && self.batches.open_level() == Some(!operation.quorum) {
             self.end_batch();
         }

@@ -1,8 +1,10 @@
-//! Translates the steps of a local write's transaction into commands, and the store's answer into
-//! the outcomes of those steps.
+//! Translates the steps of a transaction into commands, and the store's answer into the outcomes of
+//! those steps. These transactions implement local writes, which a datacenter acknowledges itself
+//! and sends to the home later.
 //!
-//! Each `SELECT` is inside the transaction. A store that refuses it executes nothing, so a write
-//! that is meant for the overlay database never reaches the replicated data.
+//! Each `SELECT` is inside the transaction, and a store that refuses it executes nothing. So a
+//! write that is meant for the database of pending local writes (the overlays) never reaches the
+//! replicated data.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{Expiry, Outcome, Outcomes, Step, Transaction};
@@ -63,8 +65,8 @@ impl Commands {
         commands
     }
 
-    /// A transaction that changes nothing, and succeeds only if the store has all the databases
-    /// that local writes need.
+    /// A transaction that changes nothing. It succeeds only if the store has the extra databases in
+    /// which the engine keeps writes that the home has not confirmed yet.
     pub(super) fn probe() -> Self {
         let mut commands = Self::default();
         commands.select(StoreDatabase::OVERLAYS);

@@ -1,10 +1,12 @@
-//! The keys that a store has written since it became the leader's store. For those keys its value
-//! is authoritative, so a comparison of replicas prefers it to the followers' values.
+//! Remembers the keys that a store has written since it became the leader's store. For those keys
+//! the leader's value is authoritative, so a comparison of replicas prefers it to the followers'
+//! values.
 
 use dynomite_protocol::database::{Database, QualifiedKey};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// The table takes 2 MiB, and few buckets are full below 200,000 keys.
+/// The number of buckets in the hash table of written keys. The table takes 2 MiB, and few buckets
+/// are full below 200,000 keys.
 const BUCKETS: usize = 1 << u16::BITS;
 const SLOTS: usize = 8;
 const FREE: u32 = 0;

@@ -1,4 +1,4 @@
-//! Redis and Valkey.
+//! Supports Redis and Valkey as the store.
 
 pub(super) mod order;
 

@@ -1,4 +1,5 @@
-//! The progress reports that a coordinator has received from the replicas of one token.
+//! Keeps the log positions that the replicas of one token have reported to this node, to answer
+//! `WAIT`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -31,7 +32,8 @@ impl Reached {
 pub(super) struct Group {
     ancestry: Ancestry,
     committed: Option<Cursor>,
-    /// When the replicas were last asked, and the epoch of the ring map at that time.
+    /// When the replicas were last asked for their log positions, and the ring map's epoch (its
+    /// version number) at that time.
     asked: Option<(Duration, u64)>,
     reports: Vec<(LinkId, Duration, Holding)>,
     /// The clients to wake when the next report arrives.
@@ -59,7 +61,8 @@ impl Group {
     pub(super) fn renew(&mut self, now: Now, epoch: u64, listener: Option<SessionId>) -> bool {
         let now = now.since_start;
         let asked = self.asked.filter(|it| it.1 == epoch).map(|it| it.0);
-        // A new `WAIT` must not count a replica that has failed since the previous `WAIT`.
+        // Drop the reports from before this `WAIT`, so that it does not count a replica that has
+        // failed since.
         if asked.is_none_or(|at| listener.is_some() && now >= at + HOLDING_REPORT_WINDOW) {
             self.reports.clear();
         }
@@ -109,9 +112,10 @@ impl Group {
         self.leader().is_none() && self.holdings().any(|it| it.is_reader)
     }
 
-    /// A log entry at or after everything that was committed when the ring map last changed. This
+    /// A log entry at or after everything that was committed when a rescale last moved keys. This
     /// is the leader's last executed entry, provided that a majority has reported the leader's term
-    /// since that change. No later leader can then have committed anything before the change.
+    /// since the keys moved. The majority proves that no newer leader had committed anything by
+    /// then.
     pub(super) fn end(&self, majority: usize) -> Option<Cursor> {
         let end = self.leader()?.executed;
         let agrees = |it: &&Holding| it.counts && it.executed.entry.term == end.entry.term;
@@ -130,7 +134,7 @@ impl Group {
         entries.iter().copied().find(lacks)
     }
 
-    /// The replicas that have all these entries.
+    /// Counts the replicas that have all these log entries.
     pub(super) fn count(&self, entries: &[Cursor]) -> Reached {
         let has_all = |it: &&Holding| {
             entries
@@ -138,7 +142,8 @@ impl Group {
                 .all(|entry| self.ancestry.includes(it.executed, *entry))
         };
         let holders = || self.holdings().filter(has_all);
-        // One replica with the entries counts as the primary, even while no leader is reachable.
+        // Subtract one replica, because `WAIT` does not count the primary. Do so even while no
+        // leader is reachable.
         let followers = holders().count().saturating_sub(1);
         let synced = holders().filter(|it| it.is_synced && !it.is_elected_leader);
         Reached {

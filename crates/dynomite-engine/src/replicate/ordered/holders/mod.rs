@@ -82,8 +82,8 @@ impl Holders {
         }
     }
 
-    /// Called when a part goes straight to the stores. A write without a leader has no log entry,
-    /// so its replicas cannot be counted.
+    /// Called when a part of a request goes straight to the stores. If it is a write, records that
+    /// `WAIT` cannot count its replicas, because a write without a leader has no log entry.
     pub(crate) fn note_distributed(&mut self, cx: &Context<'_>, id: PartId) {
         if let Some(job) = cx.jobs.get(id.job)
             && let Some(part) = job.parts().get(id.index)
@@ -95,15 +95,16 @@ impl Holders {
         }
     }
 
-    /// Records that the client has got the error that its writes cannot be counted.
+    /// Records that `WAIT` has told the client that the replicas of its writes cannot be counted.
     pub(crate) fn note_told(&mut self, client: SessionId) {
         if let Some(writes) = self.by_client.get_mut(client) {
             writes.note_told();
         }
     }
 
-    /// Counts the replicas from the reports received so far, and asks for new reports. If `listens`
-    /// is true, the next report wakes the client.
+    /// Counts the replicas that have a client's writes, from the log positions that they have
+    /// reported so far. Also asks them for new reports. If `listens` is true, the next report wakes
+    /// the client.
     pub(super) fn count(
         &mut self,
         cx: &mut Context<'_>,
@@ -140,8 +141,8 @@ impl Holders {
         epoch: u64,
         holding: Option<Holding>,
     ) {
-        // Ignore a report from before the last change of the ring map: the replica may not have had
-        // the moved keys yet.
+        // Ignore a report from before a rescale last moved keys, because the replica may not have
+        // had the moved keys yet.
         let token = cx
             .links
             .token_of(from)
@@ -164,8 +165,8 @@ impl Holders {
             .take_question(now, Waiter::Caller(from.into()), epoch);
     }
 
-    /// Whether a coordinator has recently asked for this replica's progress, because a client is in
-    /// `WAIT`.
+    /// Whether any node has recently asked for this replica's log position, because a client of
+    /// that node is in `WAIT`.
     pub(super) fn is_asked(&self) -> bool {
         self.reports.is_asked()
     }

@@ -1,5 +1,5 @@
-//! The replica's side of `WAIT`: it reports its progress to the coordinators that have recently
-//! asked for it.
+//! Implements the replica's side of `WAIT`. The replica reports its log position to the nodes that
+//! have recently asked for it.
 
 use std::time::Duration;
 
@@ -42,7 +42,8 @@ impl Reports {
         self.questions.iter().any(|it| !it.is_answered)
     }
 
-    /// The reports to send now, each with its recipient and the epoch of the question.
+    /// The log positions to report now. Each comes with its recipient, and with the ring map's
+    /// epoch (version number) from the recipient's request.
     pub(super) fn take_due(
         &mut self,
         now: Now,

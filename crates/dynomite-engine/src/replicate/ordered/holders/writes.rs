@@ -1,5 +1,5 @@
-//! The log entries that a replica must have in order to have all acknowledged writes of one
-//! connection.
+//! Tracks the log entries of one connection's acknowledged writes. `WAIT` counts a replica only if
+//! it has all these entries.
 
 use std::time::Duration;
 
@@ -12,10 +12,11 @@ use crate::interface::Now;
 use crate::limits::{MAX_UNRELATED_WRITES, MISSING_WRITE_TIMEOUT};
 use crate::ring::Ring;
 
-/// Why the replicas of a connection's writes cannot be counted.
+/// Why `WAIT` cannot count the replicas that have a connection's writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Uncounted {
-    /// A following datacenter acknowledged a write locally, before the write had a log entry.
+    /// A datacenter other than the home acknowledged a write itself, before the write had a log
+    /// entry.
     Local,
     /// A write did not go through a leader, or an engine of an older release answered it.
     Untraced,
@@ -25,8 +26,8 @@ pub(crate) enum Uncounted {
 
 #[derive(Debug, Default)]
 struct OfToken {
-    /// Usually a single entry, because a replica that has an entry also has all earlier entries of
-    /// that log.
+    /// The log entries that a replica of this token must have. Usually there is only one, because a
+    /// replica that has an entry also has all earlier entries of that log.
     entries: SmallVec<Cursor, 1>,
     /// Whether a rescale may have moved written keys to this token. Their log entries are unknown,
     /// so the end of the log must be added to `entries`.
@@ -38,13 +39,14 @@ struct OfToken {
 
 #[derive(Debug, Default)]
 pub(super) struct Writes {
-    /// Sorted by token.
+    /// The required log entries of each token, sorted by token.
     by_token: Vec<(Token, OfToken)>,
-    /// The epoch of the ring map in which these tokens own the written keys.
+    /// The epoch (version number) of the ring map by which these tokens own the written keys.
     epoch: u64,
     uncounted: Option<Uncounted>,
-    /// Whether the client has got the error, so that its next write starts a new count. Until then
-    /// the error stays, because a mere retry of `WAIT` must not succeed.
+    /// Whether `WAIT` has returned the error `uncounted` to the client. The client's next write
+    /// then starts a new count. The error stays until that write, because a mere retry of `WAIT`
+    /// must not succeed.
     is_told: bool,
 }
 
@@ -91,10 +93,10 @@ impl Writes {
         self.is_told = true;
     }
 
-    /// Adjusts to a change of the ring map. It is not known which written keys have moved, so
-    /// everything in each owner's log after the move counts as written by this connection. A group
-    /// that owns no keys any more is dropped if its entries were committed, because it has handed
-    /// over all committed writes.
+    /// Adjusts the required log entries after a rescale has moved keys. It is not known which of
+    /// the written keys have moved, so every token's log up to its current end becomes required. A
+    /// token that owns no keys any more is dropped if its entries were committed, because it has
+    /// handed over all committed writes.
     pub(super) fn follow_moves(
         &mut self,
         ring: &Ring,
@@ -115,7 +117,7 @@ impl Writes {
         self.by_token.iter().map(|it| it.0).collect()
     }
 
-    /// The replicas that have the writes of this token.
+    /// Counts the replicas of `token` that have the connection's writes.
     pub(super) fn count(&mut self, now: Now, ring: &Ring, token: Token, group: &Group) -> Reached {
         if self.by_token.is_empty() {
             return group.count(&[]);

@@ -1,5 +1,5 @@
-//! One large key, which moves in rounds. A round is some reads at the source, followed by this
-//! transaction at the target:
+//! Migrates one large key in rounds. Each round reads a part of the value at the source, and then
+//! runs this transaction at the target:
 //!
 //! ```text
 //!   PERSIST key    so that the key cannot expire within the transaction
@@ -31,7 +31,7 @@ use crate::rescale::work::Failure;
 /// The fixed cost of a round: an empty round takes about as long as sending this many bytes.
 const ROUND_COST: usize = 4 * KEY_COST;
 
-/// One attempt to move a key.
+/// Identifies one attempt to copy a large key to its new owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::rescale::transfer) struct KeyId {
     pub(super) name: Bytes,
@@ -74,8 +74,8 @@ impl Setback {
         Self::Replaced("clients keep replacing it: pause those clients, or split the key".into())
     }
 
-    /// Fails if any reply is an error. That mostly means that the key has changed, and that the
-    /// change's effect has not arrived yet.
+    /// Fails if any reply is an error. That mostly means that a client has changed the key, and
+    /// that the store has not reported the change yet.
     pub(super) fn check(found: &[Bytes]) -> Result<(), Self> {
         match found.iter().find(|it| reply::is_error(it)) {
             None => Ok(()),
@@ -106,11 +106,12 @@ pub(super) struct LargeKey {
     content: Content,
     /// Whether the key is in a queue, or has a request in flight.
     is_active: bool,
-    /// Whether the key has changed since the last round began.
+    /// Whether the key has changed since the last round of copying began.
     needs_round: bool,
-    /// Whether the target has the key after the last round; `None` before the first round.
+    /// Whether the target has the key after the last round of copying; `None` before the first
+    /// round.
     is_at_target: Option<bool>,
-    /// The number of commands in the current round's transaction, not counting the final
+    /// The number of commands in the latest transaction for the target, not counting the final
     /// `PEXPIREAT`.
     round_commands: usize,
 }
@@ -169,7 +170,8 @@ impl LargeKey {
         self.unsent_bytes() + if self.is_active { ROUND_COST } else { 0 }
     }
 
-    /// Whether the next round should start at once, instead of collecting more edits.
+    /// Whether the next part of the key should be sent at once, instead of waiting to collect more
+    /// edits.
     pub(super) fn is_behind(&self) -> bool {
         !self.is_complete() || self.unsent_bytes() >= PIECE_BYTES
     }
@@ -297,8 +299,9 @@ impl LargeKey {
         if (replies::integer(before)? == 1) != self.is_at_target.unwrap_or(false) {
             return Err(Setback::Evicted);
         }
-        // Hashes and sets replay no edits that a change of the key could break, so an error from
-        // the target fails the whole move. For the other types, an error only restarts this key.
+        // For a hash, set or sorted set, fail the whole migration on an error from the target,
+        // because no concurrent change of the key can cause one. For the other types, an error only
+        // restarts the copy of this key.
         if matches!(self.content, Content::Members(..)) {
             replies::check_target(answer)?;
         }
@@ -310,8 +313,8 @@ impl LargeKey {
         Ok(())
     }
 
-    /// Deletes what this attempt has written, with `UNLINK`. Simply overwriting a large value would
-    /// block the target.
+    /// Deletes what this attempt to copy the key has written. Uses `UNLINK`, because simply
+    /// overwriting a large value would block the target's store.
     pub(super) fn clean_up(&self, cx: &mut Context) {
         cx.own_requests
             .write_target(None, Commands::of(&[b"UNLINK", &self.id.name]));

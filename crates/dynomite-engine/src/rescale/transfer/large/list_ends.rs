@@ -1,5 +1,5 @@
-//! Replays an `LMOVE` between two lists. This is hard because the effect of `LMOVE` does not
-//! contain the moved element.
+//! Replays an `LMOVE` between two lists at the target of a key migration. This is hard because the
+//! replicated `LMOVE` does not contain the moved element.
 //!
 //! For the source list, the target replays a pop. For the destination list, it replays the push of
 //! a placeholder. The real elements at the ends of that list are then read through the log, which
@@ -25,15 +25,15 @@ const MAX_UNKNOWN: usize = 16_384;
 #[derive(Debug, Default)]
 pub(super) struct ListEnds {
     key: Bytes,
-    /// A helper key that is written together with each read. The effect of that write marks the
-    /// read's position among the effects.
+    /// A helper key that is written together with each read of the list's ends. That write appears
+    /// in the store's replication stream, and so shows which edits came before the read.
     marker: Bytes,
     /// How far from each end a placeholder may be.
     depths: [usize; 2],
     /// How many elements the read in flight fetches from each end.
     asked: [usize; 2],
-    /// Set once the marker's effect has arrived: the number of unsent edits that precede the read,
-    /// and `depths` at that moment.
+    /// Set once the write to `marker` has appeared in the replication stream. Holds the number of
+    /// unsent edits that precede the read, and `depths` at that moment.
     cut: Option<(usize, [usize; 2])>,
 }
 
@@ -50,11 +50,12 @@ impl ListEnds {
         self.depths[LEFT] + self.depths[RIGHT]
     }
 
-    /// Converts an edit into the command that the target replays.
+    /// Converts a client's edit of the list into the command that the migration's target replays.
     pub(super) fn replayable(&mut self, effect: &Request) -> Result<Bytes, Setback> {
         let is_move = is_any(effect, &["lmove", "rpoplpush"]);
         let is_rotation = is_move && effect.arg(1) == effect.arg(2);
-        // These edits would compare a placeholder with a value, or carry it to the other end.
+        // These edits cannot be replayed while the list has placeholders, because they would
+        // compare a placeholder with a value, or carry it to the other end.
         let needs_elements = is_rotation || is_any(effect, &["linsert", "lrem"]);
         if self.unknown() > if needs_elements { 0 } else { MAX_UNKNOWN } {
             return Err(Setback::rewritten_by(effect));
@@ -106,8 +107,8 @@ impl ListEnds {
         }
     }
 
-    /// The commands that replace the placeholders, and the index at which to insert them among the
-    /// unsent edits.
+    /// Returns the commands that replace the placeholders at the list's ends with the real
+    /// elements. Also returns the index at which to insert these commands among the unsent edits.
     pub(super) fn repairs(&mut self, answer: &Bytes) -> Result<(usize, Commands), Setback> {
         let (place, depths) = self.cut.take().unwrap_or_default();
         let [_, _, ends @ ..] = replies::tuple::<4>(answer)?;

@@ -18,7 +18,7 @@ use crate::rescale::transfer::replies;
 use crate::rescale::work::Failure;
 use crate::store::is_any;
 
-/// The commands of one type.
+/// The Redis commands that scan, read, add and remove the members of one data type.
 #[derive(Debug)]
 struct Verbs {
     scan: &'static [u8],
@@ -54,16 +54,16 @@ pub(super) struct Members {
     piece: PieceSize,
     changed: BTreeSet<Bytes>,
     /// The `ZREMRANGEBYSCORE` commands to replay at the target. A replay may wrongly remove a
-    /// member that was added later. But the effect of that addition also arrives later, and causes
-    /// the member to be sent again.
+    /// member that a client added later. That is harmless, because the store also reports the
+    /// addition later, and the member is then sent again.
     removals: Vec<Bytes>,
     memory: usize,
-    /// The members that the current round reads. Between rounds, the members that the scan has
-    /// found.
+    /// The members that the current round of copying reads. Between rounds, the members that the
+    /// scan has found.
     round: Vec<Bytes>,
     round_removals: usize,
-    /// Whether the current round compares the length of a sorted set at the source and at the
-    /// target.
+    /// Whether the current round of copying compares the length of a sorted set at the source and
+    /// at the target.
     compares: bool,
     surplus: Surplus,
 }
@@ -209,7 +209,7 @@ impl Members {
         Ok(())
     }
 
-    /// Takes the target's results for the commands of [`Self::take_replies`].
+    /// Handles the target store's replies to the commands that [`Self::take_replies`] has produced.
     pub(super) fn take_results(&mut self, results: &[Bytes]) -> Result<(), Failure> {
         if self.compares {
             for member in self.surplus.suspects(results)? {

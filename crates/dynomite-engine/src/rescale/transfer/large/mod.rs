@@ -35,7 +35,7 @@ use super::{Context, replies};
 use crate::interface::Now;
 use crate::rescale::work::Failure;
 
-/// Sums over all keys.
+/// Sums of memory and remaining work over all large keys of a migration.
 #[derive(Debug, Default)]
 struct Totals {
     memory: usize,
@@ -63,8 +63,8 @@ impl Totals {
     }
 }
 
-/// All large keys of a transfer. A key that has work left either has one request in flight, or is
-/// in one of the three queues.
+/// All large keys of a key migration. A key that has work left either has one request in flight, or
+/// is in one of the three queues.
 #[derive(Debug, Default)]
 pub(super) struct LargeKeys {
     keys: BTreeMap<Bytes, LargeKey>,
@@ -111,7 +111,7 @@ impl LargeKeys {
         self.ready.append(&mut self.edited);
     }
 
-    /// Starts the next request of one key. Returns whether any key was queued.
+    /// Sends the next request for one queued large key. Returns whether there was such a key.
     pub(super) fn advance(&mut self, cx: &mut Context) -> bool {
         let may_begin = self.totals.copying_bytes < COPYING_BYTES;
         let next = may_begin.then(|| self.waiting.pop_front()).flatten();
@@ -122,8 +122,8 @@ impl LargeKeys {
         true
     }
 
-    /// Checks whether an effect is one of the move's own writes to a helper key. Such an effect
-    /// marks the position of a snapshot or a read among the key's edits.
+    /// Checks whether a replicated command is one of the migration's own writes to a helper key.
+    /// Such a write shows which edits of a large key came before a snapshot or a read of that key.
     pub(super) fn note_cut(&mut self, effect: &Request) {
         let (name, helper) = if effect.arg_is(0, "copy") {
             (effect.arg(1), effect.arg(2))
@@ -181,8 +181,8 @@ impl LargeKeys {
         answer: &Bytes,
         cx: &mut Context,
     ) -> Result<(), Failure> {
-        // A write with an unknown outcome fails the move, even if the attempt to copy its key has
-        // been abandoned since.
+        // Check for errors even if the attempt to copy this key has been abandoned, because a write
+        // with an unknown outcome must fail the whole migration.
         if reply::is_error(answer) {
             return replies::check_target(answer);
         }
@@ -212,8 +212,8 @@ impl LargeKeys {
         Some(outcome)
     }
 
-    /// Handles the outcome of a step. After a failed attempt, the key is queued again as a changed
-    /// key, and is sent as one value if it is small enough.
+    /// Handles the outcome of a step in copying a large key. After a failed attempt, queues the key
+    /// to be sent again. It is then sent as one value if it is small enough.
     fn settle(
         &mut self,
         id: &KeyId,
@@ -255,7 +255,7 @@ impl LargeKeys {
         self.totals.backlog
     }
 
-    /// The memory of the unsent edits.
+    /// The bytes of memory that the unsent edits of large keys use.
     pub(super) fn memory(&self) -> usize {
         self.totals.memory
     }

@@ -1,5 +1,5 @@
-//! How many elements to read at a time. The count adapts, because the size of the elements is
-//! unknown until the store has returned some.
+//! Chooses how many elements of a large key to read at a time. The count adapts, because the size
+//! of the elements is unknown until the store has returned some.
 
 use crate::rescale::transfer::limits::{PIECE_BYTES, PIECE_ELEMENTS};
 

@@ -2,9 +2,9 @@
 //! must be replayed exactly once.
 //!
 //! That requires knowing exactly which edits the first copy contains. Reading the key itself is
-//! enough if no edit arrives during the read. Otherwise a `COPY` through the log creates a
-//! *snapshot* of the key. Edits before the effect of that `COPY` are in the snapshot, and edits
-//! after it are replayed.
+//! enough if no edit arrives during the read. Otherwise a `COPY` through the replicated log creates
+//! a *snapshot* of the key. The snapshot contains the edits that precede the `COPY` in the store's
+//! replication stream. The later edits are replayed.
 
 use std::collections::VecDeque;
 
@@ -28,18 +28,18 @@ enum Phase {
     ReadingKey,
     /// An edit arrived while the key was being read, so the pieces sent so far are invalid.
     NeedsSnapshot,
-    /// The effect of the `COPY` has not arrived.
+    /// The `COPY` has not appeared in the store's replication stream yet.
     AwaitsSnapshot,
     ReadingSnapshot,
     Replaying,
 }
 
-/// A write through the source's log.
+/// The purpose of a write that the migration sends through the source's own replicated log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum OwnWrite {
     Snapshot,
-    /// A write that follows the last piece. Its answer arrives after the effect of every edit that
-    /// any piece may contain.
+    /// A write that follows the last piece. Once it is answered, the store has reported every edit
+    /// that any piece may contain.
     Barrier,
     ListEnds,
 }
@@ -128,8 +128,8 @@ impl Sequence {
         Commands::of(&[b"UNLINK", &self.snapshot])
     }
 
-    /// The next write at the source, if one is needed. `None` means that the next request is a
-    /// round of copying.
+    /// The next write to the source's own store, if one is needed, such as the `COPY` for a
+    /// snapshot. `None` means that the next request copies data to the target.
     pub(super) fn next_own_write(&mut self) -> Option<Commands> {
         let last = self.own_write.take();
         let (purpose, writes) = if self.phase == Phase::NeedsSnapshot {
@@ -211,9 +211,9 @@ impl Sequence {
     }
 }
 
-/// Removes the option `LIMIT` from the effect of `XADD` or `XTRIM`. A store turns an approximate
-/// trim into an exact trim for its replicas, but may leave `LIMIT` in the effect. The target is a
-/// primary, and rejects `LIMIT` with an exact trim.
+/// Removes the option `LIMIT` from a replicated `XADD` or `XTRIM`. A store turns an approximate
+/// trim into an exact trim for its replicas, but may leave `LIMIT` in the command. The migration's
+/// target is a primary, and rejects `LIMIT` with an exact trim.
 fn without_trim_limit(effect: &Request) -> Bytes {
     let mut at = 2;
     while is_any(effect, &["xadd", "xtrim"]) {

@@ -1,5 +1,5 @@
-//! Rebuilds a large stream at the target: its consumer groups, their consumers, the entries with
-//! their pending deliveries, and the stream's counters.
+//! Rebuilds a large Redis stream at the target of a key migration: its consumer groups, their
+//! consumers, the entries with their pending deliveries, and the stream's counters.
 //!
 //! No command can set the idle time of a consumer, so that time restarts from zero.
 
@@ -34,7 +34,7 @@ impl EntryId {
     }
 }
 
-/// A pending entry of a group.
+/// A stream entry that was delivered to a consumer group, and is not acknowledged yet.
 #[derive(Debug)]
 struct Delivery {
     group: Bytes,
@@ -45,7 +45,8 @@ struct Delivery {
 
 #[derive(Debug, Default)]
 struct Entry {
-    /// Empty for an entry that was deleted while it was pending.
+    /// The entry's field names and values. Empty for an entry that was deleted while it was
+    /// pending.
     fields: Vec<Bytes>,
     deliveries: Vec<Delivery>,
 }
@@ -54,7 +55,7 @@ struct Entry {
 pub(super) struct StreamCopy {
     /// The commands to send after the last entry; `None` until the stream's `XINFO` has been read.
     closing: Option<Commands>,
-    /// The groups whose consumers were not read yet.
+    /// The consumer groups whose consumers have not been read yet.
     new_groups: Vec<Bytes>,
     pending_groups: Vec<Bytes>,
     last_sent: EntryId,
@@ -97,6 +98,7 @@ impl StreamCopy {
         }
     }
 
+    /// Turns the source's replies into the commands that write the next piece of the stream.
     /// Returns whether this was the last piece.
     pub(super) fn take_replies(
         &mut self,
@@ -173,7 +175,8 @@ impl StreamCopy {
         Ok(())
     }
 
-    /// Joins the entries with their deliveries. All replies are complete up to the returned id.
+    /// Joins the stream entries in the replies with their pending deliveries. Also returns the
+    /// entry id up to which all replies are complete.
     fn read_entries(
         &mut self,
         now: Now,

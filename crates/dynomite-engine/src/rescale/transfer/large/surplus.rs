@@ -1,5 +1,5 @@
-//! Finds the members that were removed from a sorted set by a command that does not list them, such
-//! as `ZPOPMIN`.
+//! Finds the members that were removed from a migrating sorted set by a command that does not list
+//! them, such as `ZPOPMIN`.
 //!
 //! Once all listed members are sent, the target has every member of the source. So the two sets are
 //! equal if and only if their lengths are equal. While the target's set is longer, its members are
@@ -14,7 +14,7 @@ use crate::rescale::transfer::limits::PIECE_ELEMENTS;
 use crate::rescale::transfer::replies;
 use crate::rescale::work::Failure;
 
-/// The minimum number of members that a round checks at each end.
+/// The minimum number of members that one round of the search checks at each end of the set.
 const MIN_WIDTH: usize = 8;
 
 #[derive(Debug, Default)]
@@ -31,8 +31,8 @@ impl Surplus {
     }
 
     pub(super) fn note_unnamed_removal(&mut self) {
-        // Restart the search at the ends, unless the surplus is large. Otherwise constant pops
-        // would keep the search from ever reaching the middle.
+        // Restart the search at the ends of the set, unless the target has many extra members. With
+        // many, constant pops would keep the search from ever reaching the middle.
         if self.count < PIECE_ELEMENTS {
             self.depth = 0;
         }
@@ -42,8 +42,8 @@ impl Surplus {
         self.depth = self.depth.saturating_sub(members);
     }
 
-    /// Appends three reads to a round's transaction at the target: the set's length, and some
-    /// members from each end.
+    /// Appends three reads to the next transaction at the migration's target: the set's length, and
+    /// some members from each end.
     pub(super) fn ask(&mut self, key: &[u8], length: usize, piece: PieceSize, out: &mut Commands) {
         let width = (MIN_WIDTH + 2 * self.count + self.depth).min(piece.elements().div_ceil(2));
         let (first, last) = (decimal(self.depth), decimal(self.depth + width - 1));

@@ -1,10 +1,10 @@
 //! Stops a follower's `RocksDB` compactions from deleting keys that still exist on the leader.
 //!
 //! A compaction drops every key that has expired by the local clock, and then the key's elements.
-//! If the leader has extended the key's TTL in the meantime (a [`Renewal`]), that effect restores
-//! the key's metadata, but not its elements. So compactions are disabled while a store lags. A
-//! compaction that could not be prevented, as in a partition, does harm only if the key had expired
-//! here and the compaction ended after the renewal.
+//! The leader may have extended the key's TTL in the meantime (a [`Renewal`]). Replicating that
+//! change restores the key's metadata, but not its elements. So compactions are disabled while a
+//! store lags. Some cannot be prevented, as in a partition. Such a compaction does harm only if the
+//! key had expired here and the compaction ended after the renewal.
 
 use bytes::Buf as _;
 
@@ -29,11 +29,11 @@ const CLOCK_MARGIN_MS: u64 = 1000;
 /// on every type of key, such as `EXPIRE`.
 pub(super) const ANY_TYPE: &[u8] = b"0 ";
 /// The prefix of the engine's note for a [`Renewal`]. It begins like Kvrocks' own note, so that the
-/// renewal is recognised again if the effect is replayed.
+/// renewal is recognised again if the write batch is replayed.
 const RENEWAL: &[u8] = b"0 at";
 
-/// A note that the leader puts into a write batch, before a record that changes only the TTL of a
-/// collection.
+/// Marks a change of a collection's TTL. The leader puts this note into a `RocksDB` write batch,
+/// before a record that changes only the TTL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Renewal {
     /// When the TTL was changed; `None` if this is the first TTL of a new collection.
@@ -76,8 +76,8 @@ pub(super) fn renewals(batch: &[u8]) -> impl Iterator<Item = (&[u8], Option<u64>
     })
 }
 
-/// Whether an event at `millis` came so long after a renewal that a compaction may have dropped the
-/// key in between.
+/// Whether an event at `millis` came so long after a key's TTL was extended that a compaction may
+/// have dropped the key in between.
 pub(super) fn is_late(millis: u64, renewed_at: u64) -> bool {
     millis.saturating_sub(renewed_at) > CLOCK_MARGIN_MS
 }
@@ -128,7 +128,8 @@ impl LastCompaction {
     }
 }
 
-/// Ticks since the store was last in sync with its leader; `None` if it has not been in sync yet.
+/// How many timer ticks have passed since the store was last in sync with its leader; `None` if it
+/// has not been in sync yet.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Lag(Option<u32>);
 
@@ -141,7 +142,8 @@ impl Lag {
         };
     }
 
-    /// The value that [`HOLD`] should have; `None` if the current value may stay.
+    /// The value that the setting [`HOLD`], which pauses compactions, should have; `None` if the
+    /// current value may stay.
     pub(super) fn setting(self) -> Option<&'static str> {
         match self.0 {
             Some(0) => Some("no"),

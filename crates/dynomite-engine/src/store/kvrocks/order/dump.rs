@@ -1,8 +1,10 @@
-//! Reads the exact `RocksDB` records of some keys, to repair those keys on a deposed leader.
+//! Reads the exact `RocksDB` records of some keys on the leader, to overwrite those keys on a
+//! former leader whose data has diverged.
 //!
-//! Kvrocks has no command that reads raw records. But `COPY` keeps a key's version. So the leader
-//! copies each key to a temporary name and deletes the copy, and the engine takes the records from
-//! the replication stream.
+//! Kvrocks has no command that reads raw records. But `COPY` writes the same records again,
+//! including the version number that links a collection to its elements. So the leader copies each
+//! key to a temporary name and deletes the copy, and the engine takes the records from the
+//! replication stream.
 
 use bytes::{Bytes, BytesMut};
 
@@ -48,8 +50,8 @@ impl Dump {
         )
     }
 
-    /// Adds a record from the temporary copy of `key`. A key's metadata record arrives before its
-    /// elements.
+    /// Adds a `RocksDB` record from the temporary copy of `key`. A key's metadata record arrives
+    /// before its elements.
     pub(super) fn take(&mut self, record: Record<'_>, key: &[u8], rest: &[u8]) {
         if record.operation != Operation::Put || self.effects.len() > REPAIR_BYTES {
             return;
@@ -57,8 +59,8 @@ impl Dump {
         if let Some(metadata) = Metadata::of(record)
             && let Some(version) = metadata.version()
         {
-            // Delete the key's elements first: the store under repair may have extra elements with
-            // the same version.
+            // Delete the key's elements first, because the store that receives the dump may have
+            // extra elements with the same version.
             for &family in metadata.families() {
                 let [from, to] = [version, version.saturating_add(1)]
                     .map(|it| join_key(family, key, &it.to_be_bytes()));
@@ -77,7 +79,7 @@ impl Dump {
         }
     }
 
-    /// The effects that restore the keys; `None` if they are too large.
+    /// The commands that restore the dumped keys on another store; `None` if they are too large.
     pub(super) fn finish(mut self) -> Option<Bytes> {
         self.batch.write(&mut self.effects);
         (self.effects.len() <= REPAIR_BYTES).then(|| self.effects.freeze())

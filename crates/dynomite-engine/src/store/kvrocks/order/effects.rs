@@ -1,5 +1,5 @@
-//! Reads the write batches in a log entry: finds the keys that they change, and shifts their expiry
-//! times.
+//! Reads the `RocksDB` write batches in a log entry, to find the keys that they change and to shift
+//! their expiry times.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_order::{EffectFormat, Unit};

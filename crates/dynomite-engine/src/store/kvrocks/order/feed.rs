@@ -77,9 +77,9 @@ impl Kvrocks {
         }
     }
 
-    /// Asks whether the keys whose TTLs these effects change still exist here. Only the first
-    /// change of each key is checked, because only that change applies to the store's previous
-    /// state.
+    /// Before replicated TTL changes are applied, asks the store whether their keys still exist.
+    /// Only the first change of each key is checked, because only that change applies to the
+    /// store's previous state.
     fn ask_for_renewed_keys(&mut self, links: &mut StoreLinks, effects: &[Request]) {
         let mut first = BTreeMap::new();
         for (key, at) in effects.iter().flat_map(|it| renewals(it.arg(1))) {

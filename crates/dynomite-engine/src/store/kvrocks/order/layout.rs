@@ -1,4 +1,4 @@
-//! How Kvrocks keeps keys in `RocksDB`.
+//! Parses and builds the `RocksDB` records in which Kvrocks keeps its keys.
 //!
 //! ```text
 //!   metadata   namespace, key                           flags, expiry, then a value or a version
@@ -12,7 +12,7 @@ use bytes::Buf as _;
 
 use super::write_batch::{Operation, Record};
 
-/// The column families.
+/// The ids of the `RocksDB` column families that Kvrocks uses.
 pub(super) const ELEMENTS: usize = 0;
 pub(super) const METADATA: usize = 1;
 pub(super) const SCORES: usize = 2;
@@ -37,7 +37,7 @@ const JSON: u8 = 10;
 /// bits.
 const COUNTER_BITS: u32 = 11;
 
-/// The client's key that a record belongs to, and the rest of the record's key.
+/// Splits the key of a `RocksDB` record into the client's key and the rest.
 pub(super) fn split_key(record: Record<'_>) -> Option<(&[u8], &[u8])> {
     let mut rest = record.key.strip_prefix(NAMESPACE)?;
     let length = match (record.operation, record.family) {
@@ -56,8 +56,9 @@ pub(super) fn join_key(family: usize, key: &[u8], rest: &[u8]) -> Vec<u8> {
     [NAMESPACE, length, key, rest].concat()
 }
 
-/// The record key of a function library. The engine stores its own state in such records, because
-/// clients of a ring cannot access them and they survive a flush.
+/// The `RocksDB` key under which Kvrocks keeps the function library `name`. The engine stores its
+/// own state under such keys, because clients of a ring cannot access them and they survive a
+/// flush.
 pub(super) fn library_key(name: &str) -> Vec<u8> {
     format!("lua_lib_code_{name}").into()
 }
@@ -101,7 +102,8 @@ impl<'a> Metadata<'a> {
         }
     }
 
-    /// `None` for a key without elements.
+    /// The version that links a collection to its elements; `None` for a type without elements,
+    /// such as a string.
     pub(super) fn version(&self) -> Option<u64> {
         let bytes = self
             .rest

@@ -1,5 +1,6 @@
-//! Kvrocks under one order. The effects are the `RocksDB` write batches of the leader's store, and
-//! a follower's store applies them unchanged. `docs/internals/stores.md` explains why.
+//! Runs Kvrocks under leader-based replication. The log entries hold the `RocksDB` write batches of
+//! the leader's store, and a follower's store applies them unchanged. `docs/internals/stores.md`
+//! explains why.
 //!
 //! Kvrocks writes nothing on its own, not even when a key expires. So the store can stay a primary
 //! even on a follower.
@@ -42,16 +43,16 @@ struct Kvrocks {
     phase: StorePhase,
     expected: VecDeque<Expected>,
     stream: BatchStream,
-    /// The ids of the dumps whose script has answered but whose records are still awaited, and
-    /// whether each dump includes all its keys.
+    /// The dumps of keys whose script has answered, but whose records have not yet arrived in the
+    /// replication stream. Each has its id, and whether it includes all requested keys.
     answered_dumps: VecDeque<(u64, bool)>,
     /// The last log entry that the store has applied, and for each write batch in flight the last
     /// entry that the store will then have applied.
     applied: u64,
     applying: VecDeque<u64>,
-    /// Set when a TTL extension has arrived for a key that had already expired here: the time of
-    /// the extension, and the last log entry before it. Later entries do not count as applied until
-    /// the store has been asked whether a compaction may have dropped the key.
+    /// Set when a TTL extension has arrived for a key that had already expired here. Holds the time
+    /// of the extension, and the last log entry before it. Later entries do not count as applied
+    /// until the engine has checked that no compaction can have dropped the key.
     revival: Option<(u64, u64)>,
     /// The error with which a write batch has failed on the volume, kept until the later batches in
     /// flight are answered.
@@ -59,7 +60,8 @@ struct Kvrocks {
     last_compaction: LastCompaction,
     lag: Lag,
     changed: ChangedKeys,
-    /// From the store's last `INFO`.
+    /// The store's release, as a number that can be compared. This and the next two fields come
+    /// from the store's last `INFO`.
     rank: u32,
     is_copied: bool,
     is_nearly_full: bool,
@@ -182,8 +184,8 @@ impl Backend for Kvrocks {
     }
 
     fn reset(&mut self, links: &mut StoreLinks) {
-        // The saved applied position cannot be trusted if it may be past an unchecked TTL
-        // extension, or past a write batch that has failed.
+        // Report that the saved log position cannot be trusted. It may be past a write batch that
+        // has failed, or past the TTL extension of a key that a compaction has dropped.
         if self.revival.is_some() || self.failure.is_some() {
             links.report(StoreEvent::Rejected);
         }
@@ -233,7 +235,8 @@ impl Backend for Kvrocks {
         false
     }
 
-    /// An expired key is only hidden. Its data stays until a later compaction drops it.
+    /// True, because Kvrocks only hides an expired key. Its data stays until a later compaction
+    /// drops it.
     fn hides_expired_data(&self) -> bool {
         true
     }

@@ -1,4 +1,4 @@
-//! Handles the replies to the commands that this backend sends to Kvrocks itself.
+//! Handles the replies to the commands that the engine itself sends to Kvrocks for replication.
 
 use bytes::Bytes;
 use dynomite_order::{CutId, StoreCut, StoreEvent, StorePhase};
@@ -26,11 +26,11 @@ pub(super) enum Expected {
     Hold,
     Syncs,
     Applied(ChangedKeys),
-    /// Whether a key still exists, asked before applying a change of its TTL that the leader made
-    /// at this time.
+    /// The reply to `EXISTS`, which is sent before the store applies a change of the key's TTL. The
+    /// number is the time at which the leader made that change.
     Renewed(u64),
-    /// Whether this key still exists, asked before replaying a change of its TTL from the other
-    /// side of a partition.
+    /// The reply to `EXISTS` for this key, which is sent before the store replays a TTL change that
+    /// was made on the other side of a partition.
     RenewedApart(Bytes),
     Dumped(u64),
     Released,
@@ -76,8 +76,8 @@ impl Kvrocks {
                 return self.take_failed_batch(answer);
             }
             _ if reply::is_error(answer) => {
-                // Report the rejection, because a later batch may still advance the applied
-                // position past this batch.
+                // Report a rejected write batch. A later batch may still succeed, and the saved log
+                // position would then wrongly include the rejected one.
                 if matches!(expected, Expected::Applied(_)) {
                     links.report(StoreEvent::Rejected);
                 }
@@ -129,9 +129,10 @@ impl Kvrocks {
         Ok(())
     }
 
-    /// Handles a write batch that failed with an I/O error. This does not count as a rejection,
-    /// because the applied position stays correct unless a later batch succeeds. The volumes of all
-    /// replicas may fail at once, and a durable ring then needs their applied positions to recover.
+    /// Handles a write batch that failed with an I/O error. The store's saved log position stays
+    /// valid, unless a later batch succeeds. Keeping it matters, because the volumes of all
+    /// replicas may fail at once, and a ring that syncs its writes to disk then needs the positions
+    /// to recover.
     fn take_failed_batch(&mut self, answer: &Bytes) -> Result<(), String> {
         let why = self.failure.get_or_insert_with(|| refusal(answer));
         if !reply::is_error(answer) {
@@ -149,7 +150,8 @@ impl Kvrocks {
         occasion: Occasion,
         info: &Info<'_>,
     ) -> Result<(), String> {
-        // The store is a replica only while a warm-up or a restore replaces its data.
+        // Give up control of a store that is not a primary. Kvrocks is a replica only while a
+        // warm-up or a restore replaces its data.
         if !info.is_primary() {
             return Err("the store's role or data was replaced".to_owned());
         }
@@ -217,8 +219,8 @@ impl Kvrocks {
         links.tell(&[APPLY, &batch.take().unwrap_or_default()]);
     }
 
-    /// Reports each dump that has both its answer and its records. The two arrive on different
-    /// connections, in either order.
+    /// Reports each finished dump of keys. A dump is finished when both its script's answer and its
+    /// records have arrived. They come on different connections, in either order.
     pub(super) fn report_dumps(&mut self, links: &mut StoreLinks) {
         while let Some(&(ticket, is_whole)) = self.answered_dumps.front()
             && let Some(dump) = self.stream.take_dump()

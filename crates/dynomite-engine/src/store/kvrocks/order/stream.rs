@@ -14,8 +14,8 @@ use super::write_batch::{Operation, Record, WriteBatch, records, sequences};
 use crate::buffer::inbox;
 use crate::store::own::{ChangedKeys, WrittenKeys, refusal};
 
-/// A marker whose channel has this suffix is a *barrier*. It only shows how far the stream has got,
-/// and ends no batch of requests.
+/// The suffix of the pub/sub channel on which a *barrier* is published. A barrier is a marker that
+/// only shows how far the replication stream has got, and ends no batch of requests.
 const BARRIER: &[u8] = b":barrier";
 
 #[derive(Debug, Default)]
@@ -24,10 +24,11 @@ pub(super) struct BatchStream {
     parser: ReplyParser,
     flows: bool,
     next_sequence: u64,
-    /// The effects since the last marker, and the effects of each batch whose marker has arrived.
+    /// The replicated writes since the last marker. `marked` has those of each batch of requests
+    /// whose marker has arrived.
     open: BytesMut,
     marked: VecDeque<Bytes>,
-    /// The barriers that have not arrived yet, each with the dump that it ends, if any.
+    /// The barriers that have not arrived yet, each with the dump of keys that it ends, if any.
     barriers: VecDeque<Option<Dump>>,
     dumps: VecDeque<Dump>,
     changed: ChangedKeys,
@@ -50,7 +51,8 @@ impl BatchStream {
         self.flows
     }
 
-    /// Returns the channel on which the barrier must be published.
+    /// Records that a barrier (a marker in the replication stream) will arrive. Returns the pub/sub
+    /// channel on which the caller must publish it.
     pub(super) fn expect_barrier(&mut self, marker: &[u8], dump: Option<Dump>) -> Vec<u8> {
         self.barriers.push_back(dump);
         [marker, BARRIER].concat()

@@ -16,7 +16,7 @@ use crate::store::commands;
 /// Kvrocks 2.14.0 wrote this for `EXPIRE h 100`.
 const EXPIRE: &[u8] = b"\x07\0\0\0\0\0\0\0\x01\0\0\0\x03\x030 8\x05\x01\r\x0b__namespaceh\
     \x19\x82\0\0\x01\xa2\xbby\x16\xe23\x1dbX\\\x16\x88%\0\0\0\0\0\0\0\x01";
-/// The same batch as an effect in format 1, which is how backlogs store it.
+/// The same write batch in format 1 of the replicated log, as the replication backlog stores it.
 const EFFECT: &[u8] = b"*2\r\n$10\r\nAPPLYBATCH\r\n$68\r\n\0\0\0\0\0\0\0\0\x01\0\0\0\
     \x03\x0c0 at\0\0\x01\xa2\xbb\x78\0\0\x05\x01\r\x0b__namespaceh\
     \x19\x82\0\0\x01\xa2\xbby\x16\xe23\x1dbX\\\x16\x88%\0\0\0\0\0\0\0\x01\r\n";

@@ -1,5 +1,5 @@
-//! Undoes the additions and removals of elements in a write batch, where its records reveal the
-//! previous state.
+//! Undoes the additions and removals of elements in a `RocksDB` write batch, where its records
+//! reveal the previous state.
 //!
 //! This is needed when a request is executed twice, because the two executions can touch different
 //! elements: a stream entry gets another id, `SPOP` picks another member, or a score is taken from
@@ -13,13 +13,13 @@ use bytes::BytesMut;
 use super::layout::{ELEMENTS, Metadata, SCORES, STREAMS, join_key, split_key};
 use super::write_batch::{Operation, Record, WriteBatch, records};
 
-/// The size in bytes of a version, and of a score.
+/// The size in bytes of a collection's version number, and of a sorted set's score.
 const NUMBER: usize = 8;
 /// In the record of a stream entry, the client's key is followed by a version and an entry id. The
 /// record keys of consumer groups are longer.
 const STREAM_ENTRY: usize = 3 * NUMBER;
 
-/// The effect that undoes the batch's changes of elements; empty if there is nothing to undo.
+/// The command that undoes a write batch's changes of elements; empty if there is nothing to undo.
 pub(super) fn undoing(batch: &[u8]) -> BytesMut {
     let all: Vec<_> = records(batch).collect();
     let is_set = |it: &&Record| Metadata::of(**it).is_some_and(|it| it.is_set());

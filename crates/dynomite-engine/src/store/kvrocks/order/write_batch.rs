@@ -1,4 +1,5 @@
-//! The write batches of `RocksDB`: a sequence number, a count, and records.
+//! Parses and builds the write batches of `RocksDB`. A batch consists of a sequence number, a
+//! count, and records.
 
 use bytes::{Buf as _, BufMut as _, BytesMut};
 use dynomite_protocol::resp::write;
@@ -161,5 +162,5 @@ impl WriteBatch {
     }
 }
 
-/// The command that executes a batch. Every effect is such a command.
+/// The Kvrocks command that executes a write batch. Every write is replicated as such a command.
 pub(super) const APPLY: &[u8] = b"APPLYBATCH";

@@ -24,12 +24,13 @@ pub(super) const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 pub(super) const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 /// The prefix of an encoded `MULTI`, whatever the case of its letters.
 const LIKE_MULTI: &[u8] = b"*1\r\n$5\r\n";
-/// The most bytes of effects in one transaction, because a store buffers a whole transaction in
-/// memory. Larger effects are sent outside a transaction, and the applied position is not exact
-/// while they run.
+/// The most bytes of replicated commands in one transaction, because a store buffers a whole
+/// transaction in memory. More are sent outside a transaction, and the saved log position is not
+/// exact while they run.
 const TRANSACTION_BYTES: usize = 4 * MESSAGE_BYTES;
 
-/// Adds the commands that update the applied position to the effects.
+/// Adds the commands that update the saved log position to `effects`, the replicated commands for a
+/// follower's store.
 pub(super) fn marked(effects: Vec<Bytes>, marking: Marking) -> Vec<Bytes> {
     let key = POSITION_KEY.as_bytes();
     let remove = || transaction(&[], &[b"DEL", key]);
@@ -50,12 +51,14 @@ fn length(effects: &[Bytes]) -> usize {
     effects.iter().map(Bytes::len).sum()
 }
 
-/// A command in the applied position's database, between two `SELECT`s.
+/// Wraps a command in two `SELECT`s, so that it runs in the engine's reserved database, which holds
+/// the saved log position.
 pub(super) fn in_own_database(words: &[&[u8]]) -> Bytes {
     within(StoreDatabase::RECORDS, write::strings_reply(words))
 }
 
-/// One transaction with the effects, followed by `change` in the applied position's database.
+/// Builds one transaction of the replicated commands `effects`, followed by the command `change` in
+/// the database that holds the saved log position.
 fn transaction(effects: &[Bytes], change: &[&[u8]]) -> Vec<Bytes> {
     let mut out = Outgoing::default();
     out.push(&Bytes::from_static(MULTI));
@@ -77,10 +80,10 @@ fn transaction(effects: &[Bytes], change: &[&[u8]]) -> Vec<Bytes> {
 }
 
 impl Redis {
-    /// Reads the applied position from the store. A store that has just loaded its files would ask
-    /// for a full resync, so it is first made a primary for a moment. It then asks for a partial
-    /// resync, and accepts nothing more from a previous engine's stream. The store reads all these
-    /// commands at once, so no key expires while it is a primary.
+    /// Reads the saved log position from the store. A store that has just loaded its files would
+    /// ask for a full resync, so it is first made a primary for a moment. It then asks for a
+    /// partial resync, and accepts nothing more from a previous engine's stream. The store reads
+    /// all these commands at once, so no key expires while it is a primary.
     pub(super) fn ask_for_position(&mut self, links: &mut StoreLinks) {
         links.demand(&["REPLICAOF", "NO", "ONE"]);
         ask_to_follow(links);
