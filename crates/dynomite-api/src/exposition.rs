@@ -1,9 +1,9 @@
-//! Converts `OpenMetrics`, as the metrics library writes it, to the text format that every tool
-//! reads.
+//! Converts metrics from `OpenMetrics`, which the metrics library writes, to Prometheus' older text
+//! format, which every tool reads.
 //!
-//! `OpenMetrics` describes a counter as `requests` and counts it as `requests_total`. The older
-//! format uses `requests_total` for both. Without the conversion, a linter for the older format
-//! finds counters without a description.
+//! For a counter, `OpenMetrics` uses the name `requests` in the `HELP` and `TYPE` lines, and
+//! `requests_total` in the samples. The older format uses `requests_total` everywhere. Without the
+//! conversion, a linter for the older format reports counters without a description.
 
 /// The content type of the output of [`classic`].
 pub const MEDIA_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";

@@ -10,14 +10,15 @@
 //! a replica has no such account (Netflix engine) -> the replica that accepted the last write
 //! ```
 //!
-//! An *account* is a node's saved record of which writes its files hold. Files are *flawed* if they
-//! may miss writes in the middle, for example after a corrupt file was repaired. Intact files are
-//! preferred to flawed files if they seem to contain as many writes.
+//! An *account* is a node's saved record of which writes its files hold. A *history* is one
+//! replicated log, identified by its first election. Files are *flawed* if they may miss writes in
+//! the middle, for example after a corrupt file was repaired. Intact files are preferred to flawed
+//! files if they seem to contain as many writes.
 //!
-//! A follower's position is the applied position that is stored in its files. Without an applied
-//! position, timestamps help. The account is saved only once a second, so a replica that was killed
-//! has more writes than its account lists. Its connections were open until it stopped, so it is
-//! assumed to have received every write that was sent on them until then.
+//! A follower stores the position of its last applied log entry in its files. For a replica without
+//! that position, timestamps help. A node saves its account only once a second, so a replica that
+//! was killed has more writes than its account lists. Its connections were open until it stopped.
+//! So this module assumes that it received every write that was sent on them until then.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,15 +32,16 @@ use crate::contract::{
 
 /// How far the synchronised clocks of two machines may differ.
 const CLOCK_SKEW_MARGIN: SignedDuration = SignedDuration::from_secs(1);
-/// Older sidecars record times only to the minute. Replicas whose times are this close count as
-/// having stopped together.
+/// Two replicas count as having stopped together if their imprecise stop times are this close.
+/// Older sidecars record times only to the minute.
 const COARSE_TIMESTAMP_MARGIN: SignedDuration = SignedDuration::from_mins(2);
-/// A crashed follower may miss writes that it confirmed on receipt, while its leader's files have
-/// them. So the follower's timestamps count as this much earlier, which is more than the age of the
-/// leader's last saved account. A follower that really outlived its leader by more than half a
-/// second usually still wins, because it has a later term.
+/// How much earlier the timestamps of a crashed follower count, so that its leader wins a close
+/// comparison. The follower may have lost writes that it had confirmed on receipt, while the
+/// leader's files have them. The margin exceeds the interval at which the leader saves its record
+/// of writes. A follower that outlived its leader by more than half a second usually still wins,
+/// because it has a later term.
 const CRASHED_FOLLOWER_MARGIN: SignedDuration = SignedDuration::from_secs(2);
-/// Clock differences are corrected in steps of this many seconds.
+/// A node's clock skew is rounded to a multiple of this many seconds before it is corrected.
 const CLOCK_SKEW_ROUNDING_SECONDS: i64 = 10;
 
 /// The state of the data on a replica's volume. All times are converted to the clock of the process
@@ -48,31 +50,31 @@ const CLOCK_SKEW_ROUNDING_SECONDS: i64 = 10;
 pub struct Volume<'a> {
     /// The replica's name.
     pub node: &'a str,
-    /// Since when the data had been proven; `None` if that was not recorded.
+    /// When the data got its proof; `None` if that was not recorded.
     pub since: Option<Timestamp>,
-    /// When the node last saved its account (its record of received writes).
+    /// When the node last saved its record of received writes.
     pub noted: Timestamp,
     /// The time of the last write that the files may contain.
     pub until: Timestamp,
     /// Whether `until` is exact to the second. Older sidecars record whole minutes.
     pub exact: bool,
-    /// Whether the node shut down cleanly. Its account then lists all of its writes.
+    /// Whether the node shut down cleanly. `received` then lists all of its writes.
     pub complete: bool,
-    /// The numbered writes that its account lists.
+    /// The sequence numbers of the writes that the node had received at the time `noted`.
     pub received: Option<&'a Received>,
-    /// The log position that is stored in its files.
+    /// The position of the last applied log entry, as stored in the node's files.
     pub applied_position: Option<&'a AppliedPosition>,
     /// The number of keys in its store.
     pub keys: u64,
-    /// Whether the files may miss writes from before their log position.
+    /// Whether the files may miss older writes in the middle, and not only the latest writes.
     pub is_flawed: bool,
 }
 
 impl<'a> Volume<'a> {
-    /// Reads a report that was fetched at `now`.
+    /// Extracts the state of a node's data from its report, which was fetched at `now`.
     pub fn of(node: &'a str, report: &'a NodeReport, now: Timestamp) -> Option<Self> {
-        // A store that is still replicating from a donor may hold half of a copy instead of the
-        // data of its files.
+        // Skip a store that is still replicating from a donor, because it may hold half of a copy
+        // instead of the data of its files.
         let store = report.store.as_ref();
         let store = store.filter(|store| store.role == StoreRole::Primary)?;
         let lag = clock_lag(report, now);
@@ -80,8 +82,10 @@ impl<'a> Volume<'a> {
         let applied_position = applied_position(report);
         let is_flawed = report.unproven.as_ref().is_some_and(|it| it.is_flawed);
         let Some(account) = account(report) else {
-            // There is no account in two cases: the oldest release records only the last minute of
-            // serving, and a copy may have reached the files before its first account was saved.
+            // The node has no record of its received writes, so use an approximate time. This
+            // happens in two cases. The oldest release records only the last minute in which it
+            // served. And a node may stop after it has saved a donor's copy, but before it has
+            // saved its first record.
             let unproven = report
                 .unproven
                 .as_ref()
@@ -114,7 +118,8 @@ impl<'a> Volume<'a> {
         })
     }
 
-    /// The writes of the volume, by coordinator.
+    /// The sequence numbers of the volume's writes, for each engine that received writes from
+    /// clients.
     fn sources(&self) -> &'a BTreeMap<String, Source> {
         static NONE: BTreeMap<String, Source> = BTreeMap::new();
         self.received.map_or(&NONE, Received::sources)
@@ -125,7 +130,8 @@ impl<'a> Volume<'a> {
         let Some(applied_position) = self.exact_position() else {
             return noted;
         };
-        // Only the account records how many writes the replica acknowledged without a majority.
+        // Take `unconfirmed` from the record of received writes, because only that record says how
+        // many writes the replica acknowledged without a majority.
         let same = noted.filter(|it| it.term == applied_position.position.term);
         Some(OrderPosition {
             unconfirmed: same.map_or(0, |it| it.unconfirmed),
@@ -138,8 +144,9 @@ impl<'a> Volume<'a> {
             .filter(|it| it.bound() == Bound::Exact)
     }
 
-    /// Adjusts one of this volume's times by [`CRASHED_FOLLOWER_MARGIN`], for the comparison with files
-    /// that have no log position, such as a leader's.
+    /// Moves a time back by [`CRASHED_FOLLOWER_MARGIN`] if this volume belongs to a crashed
+    /// follower. Used to compare the volume with files that have no log position, such as a
+    /// leader's.
     fn with_handicap(&self, time: Timestamp) -> Timestamp {
         let is_crashed_follower = self.exact_position().is_some() && !self.complete;
         time.checked_sub(CRASHED_FOLLOWER_MARGIN)
@@ -148,13 +155,13 @@ impl<'a> Volume<'a> {
             .unwrap_or(time)
     }
 
-    /// The applied position of a replica that was part of a durable ring.
+    /// The log position in the files, if the replica belonged to a ring with `durability: Disk`.
     fn durable_position(&self) -> Option<&'a AppliedPosition> {
         self.applied_position
             .filter(|it| it.claim.is_some() && it.position.history != 0)
     }
 
-    /// Whether the files have every write that their replica has confirmed.
+    /// Whether the files have every write that the replica has confirmed to have on disk.
     pub fn has_all_confirmed(&self) -> bool {
         !self.is_flawed
             && self
@@ -162,8 +169,8 @@ impl<'a> Volume<'a> {
                 .is_some_and(AppliedPosition::has_all_confirmed)
     }
 
-    /// Whether both volumes have log positions from the same history of a durable ring, so that the
-    /// positions can be compared.
+    /// Whether both volumes have positions in the same replicated log of a ring with `durability:
+    /// Disk`. Only then can the positions be compared.
     pub fn is_ranked_with(&self, other: &Self) -> bool {
         let both = self.durable_position().zip(other.durable_position());
         both.is_some_and(|(own, other)| own.position.history == other.position.history)
@@ -193,8 +200,8 @@ pub fn ended_empty(report: &NodeReport) -> bool {
         || account(report).is_some_and(|account| account.since.is_some() && account.keys == 0)
 }
 
-/// Whether a node has lost its data, while one of `replicas` still has keys. Its account then
-/// describes files that are gone.
+/// Whether a node has lost its data, while one of `replicas` still has keys. The node's record of
+/// received writes then describes files that are gone.
 pub fn was_emptied<'a>(
     report: &NodeReport,
     mut replicas: impl Iterator<Item = &'a NodeReport>,
@@ -210,7 +217,7 @@ pub fn clock_lag(report: &NodeReport, now: Timestamp) -> SignedDuration {
     SignedDuration::from_secs(lag / CLOCK_SKEW_ROUNDING_SECONDS * CLOCK_SKEW_ROUNDING_SECONDS)
 }
 
-/// The replica that the others should copy.
+/// The replica with the freshest data, which the other replicas should copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Freshest<'a> {
     /// Its name.
@@ -238,8 +245,9 @@ pub fn freshest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
         return Some(best);
     };
     let sound: Vec<_> = volumes.iter().filter(|it| !it.is_flawed).cloned().collect();
-    // Every quorum write is on some replica of an intact majority, unless that majority was down
-    // while the flawed replica still accepted writes.
+    // The best replica's files may have gaps, so prefer an intact replica that has as much. If the
+    // intact replicas are a majority, they have every quorum write, unless they were down while the
+    // replica with the gaps still accepted writes.
     let is_majority = 2 * sound.len() > volumes.len();
     let has_as_much = |own: &Volume<'_>| {
         is_majority && flawed.until.duration_since(own.until) <= CRASHED_FOLLOWER_MARGIN
@@ -249,13 +257,14 @@ pub fn freshest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
     other.or(Some(best))
 }
 
-/// Whether `own` has every write of `other`, as far as their positions are exact.
+/// Whether `own` is known to have every write of `other`. False if the list of `other`'s writes is
+/// not exact.
 fn has_all_writes_of(own: &Volume<'_>, other: &Volume<'_>) -> bool {
     let is_exact = other.complete || other.exact_position().is_some();
     match in_one_history(&[own, other]).as_deref() {
         Some([(_, at), (_, theirs)]) => {
-            // The first entry of a term contains no write, so a replica that misses only that entry
-            // misses no data.
+            // Ignore a missing last entry if it is the first of a new term, because that entry
+            // contains no write.
             let lacks_election = theirs.term > at.term && theirs.last == at.last + 1;
             is_exact && (at.lags(theirs) == 0 || lacks_election)
         }
@@ -280,8 +289,8 @@ fn furthest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
     if let Some(placed) = in_one_history(&current) {
         return highest(&placed);
     }
-    // Coordinators' write numbers do not cover the entries of a leader's log, so compare them only
-    // if no replica has such entries.
+    // Compare the writes' sequence numbers only if no replica has entries from a leader's log.
+    // Those numbers cover only leaderless writes.
     let is_numbered = |volume: &&Volume<'_>| {
         volume.received.is_some() && volume.position().is_none_or(|at| at.last.0 == 0)
     };
@@ -300,7 +309,8 @@ fn furthest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
     let last = current
         .iter()
         .max_by_key(|volume| (volume.until, volume.exact))?;
-    // Among replicas that stopped together, the replica with the most keys has lost least.
+    // Among replicas that stopped at about the same time, choose the one with the most keys,
+    // because it has lost least.
     let together = |own: &&&Volume<'a>| {
         let both_exact = own.exact && last.exact;
         own.node == last.node
@@ -314,9 +324,9 @@ fn furthest<'a>(volumes: &[Volume<'a>]) -> Option<Freshest<'a>> {
     })
 }
 
-/// The best volume of a durable ring. A volume without an applied position holds an unfinished
-/// copy, and is skipped. `None` unless some volume has every write that it confirmed, because
-/// otherwise the stores may not have synced to disk yet.
+/// The freshest volume of a ring with `durability: Disk`. A volume without a log position is
+/// skipped, because it holds an unfinished copy. Returns `None` unless some volume has every write
+/// that it confirmed. Otherwise the stores may not have been syncing to disk yet.
 fn best_ranked<'v, 'a>(volumes: &[&'v Volume<'a>]) -> Option<&'v Volume<'a>> {
     let has_synced = |it: &&&Volume<'_>| {
         it.applied_position
@@ -324,9 +334,9 @@ fn best_ranked<'v, 'a>(volumes: &[&'v Volume<'a>]) -> Option<&'v Volume<'a>> {
     };
     let whole = volumes.iter().find(has_synced)?;
     let is_related = |it: &&Volume<'_>| it.history().is_none() || it.history() == whole.history();
-    // Every acknowledged write is on a follower's disk. So prefer a follower to the former leader
-    // if the followers can elect a leader among themselves: then only the former leader needs a
-    // full copy.
+    // Prefer a follower to the former leader if the followers can elect a leader among themselves.
+    // Then only the former leader needs a full copy. This is safe, because every acknowledged write
+    // is on some follower's disk.
     let can_resume = |it: &Volume<'_>| it.has_all_confirmed() && it.exact_position().is_some();
     let has_led = |it: &Volume<'_>| {
         it.applied_position
@@ -357,7 +367,8 @@ fn best_ranked<'v, 'a>(volumes: &[&'v Volume<'a>]) -> Option<&'v Volume<'a>> {
 
 type Placed<'v, 'a> = (&'v Volume<'a>, OrderPosition);
 
-/// The volumes with their positions, if all positions can be compared.
+/// The volumes with their log positions, if all positions are in the same replicated log and so can
+/// be compared.
 fn in_one_history<'v, 'a>(volumes: &[&'v Volume<'a>]) -> Option<Vec<Placed<'v, 'a>>> {
     let history = volumes.first()?.position()?.history;
     let placed = volumes.iter().map(|volume| {
@@ -378,7 +389,8 @@ fn highest<'a>(placed: &[Placed<'_, 'a>]) -> Option<Freshest<'a>> {
             Reverse(own.node),
         )
     })?;
-    // Replicas with the same last term have the same unconfirmed entries.
+    // Count the lost writes once per term, because replicas with the same last term have the same
+    // uncommitted entries.
     let mut missing = BTreeMap::new();
     for (_, other) in placed {
         let most = missing.entry(other.term).or_insert(0);
@@ -393,16 +405,18 @@ fn highest<'a>(placed: &[Placed<'_, 'a>]) -> Option<Freshest<'a>> {
     })
 }
 
-/// Whether `own` has every entry from an elected leader that `other` has recorded.
+/// Whether `own` has all log entries that `other` has recorded, counting only entries from elected
+/// leaders.
 fn has_as_much((own, at): &Placed<'_, '_>, (other, other_at): &Placed<'_, '_>) -> bool {
-    // `in_sync` alone is not enough: a replica also reports it while it leads without an election,
-    // or in an outdated term.
+    // Also check the term, because a replica reports `in_sync` even while it leads without an
+    // election, or in an outdated term.
     let was_fed = at.in_sync && at.term.is_elected() && at.term >= other_at.elected.term;
     (at.elected, at.last) >= (other_at.elected, other_at.last)
         || (was_fed && !own.complete && other.with_handicap(other.noted) <= own.until)
 }
 
-/// How many acknowledged entries of `other` the freshest replica may lack.
+/// How many writes that `other` acknowledged without a majority may be missing from the freshest
+/// replica.
 fn lacks_entries(freshest: &OrderPosition, other: &OrderPosition) -> u64 {
     if other.term == freshest.term {
         0
@@ -411,14 +425,15 @@ fn lacks_entries(freshest: &OrderPosition, other: &OrderPosition) -> u64 {
     }
 }
 
-/// The volumes that no other volume supersedes.
+/// The volumes that are still candidates. A volume is left out if another replica got its proof
+/// after this one had stopped.
 fn current<'v, 'a>(volumes: &'v [Volume<'a>]) -> Vec<&'v Volume<'a>> {
     let is_replaced = |own: &Volume<'_>| volumes.iter().any(|other| replaces(other, own));
     volumes.iter().filter(|own| !is_replaced(own)).collect()
 }
 
-/// The other replicas that are not superseded, each with the number of its writes that `own` is
-/// missing.
+/// For each other replica, how many of its writes `own` is missing. Replicas whose data is outdated
+/// by a later proof are left out.
 pub fn missing_from<'a>(own: &Volume<'a>, volumes: &[Volume<'a>]) -> Vec<(&'a str, u64)> {
     let others = current(volumes)
         .into_iter()
@@ -430,9 +445,9 @@ pub fn missing_from<'a>(own: &Volume<'a>, volumes: &[Volume<'a>]) -> Vec<(&'a st
     others.map(|other| (other.node, missing(other))).collect()
 }
 
-/// Whether the data of `other` was proven after `own` had stopped. That data was copied from a
-/// serving replica or explicitly accepted, so any writes that only `own` has were already accepted
-/// as lost.
+/// Whether `other` got its proof after `own` had stopped, which makes the data of `own` obsolete.
+/// `other` then copied a serving replica, or its data was explicitly accepted. In both cases, the
+/// writes that only `own` has were already accepted as lost.
 fn replaces(other: &Volume<'_>, own: &Volume<'_>) -> bool {
     let unsure = if own.exact {
         CLOCK_SKEW_MARGIN
@@ -440,7 +455,8 @@ fn replaces(other: &Volume<'_>, own: &Volume<'_>) -> bool {
         COARSE_TIMESTAMP_MARGIN
     };
     let after = |since: Timestamp| since.duration_since(own.until) > unsure;
-    // Log positions of the same history are compared directly, so timestamps do not decide.
+    // Ignore the timestamps if both volumes have positions in the same log, because the positions
+    // can be compared directly.
     let has_position = own.applied_position.is_some()
         && own.history().is_some()
         && own.history() == other.history();
@@ -472,13 +488,15 @@ fn lacks(own: &Volume<'_>, all: &[&Volume<'_>]) -> u64 {
     count.fold(0, u64::saturating_add)
 }
 
-/// Whether `own` was still receiving this coordinator's writes when `other` saved its account.
+/// Whether `own` was still receiving writes from one engine when `other` saved its record of
+/// received writes. `held` is what `own` has recorded of that engine.
 fn went_on(own: &Volume<'_>, held: &Source, other: &Volume<'_>) -> bool {
     !own.complete && held.closed_seconds.is_none() && other.noted <= own.until
 }
 
-/// Whether `own` may have received this coordinator's writes, and has since dropped the coordinator
-/// from its account because the connection closed long ago.
+/// Whether `own` may have received the writes of `source` although its record does not list them. A
+/// node drops a sending engine from its record once their connection has been closed for a long
+/// time.
 fn may_be_forgotten(own: &Volume<'_>, other: &Volume<'_>, source: &Source) -> bool {
     let closed = i64::try_from(source.closed_seconds.unwrap_or(0)).unwrap_or(i64::MAX);
     let later = own.until.duration_since(other.noted).as_secs();
@@ -498,8 +516,8 @@ mod tests {
         Timestamp::from_second(1_000_000 + second).expect("in range")
     }
 
-    /// A connected coordinator from which all writes up to `last` were received, except the
-    /// `missing` ranges.
+    /// The record of one sending engine that is still connected. All its writes up to number `last`
+    /// have arrived, except the `missing` ranges.
     fn source(last: u64, missing: &[(u64, u64)]) -> Source {
         Source {
             last,
@@ -551,7 +569,7 @@ mod tests {
             // Neither replica has all writes: a misses four, and b two.
             (&all, &other, ("b", Basis::FewestMissing(2))),
         ] {
-            // Timestamps do not decide here, because they differ by less than the allowed clock
+            // The timestamps do not decide here, because they differ by less than the allowed clock
             // skew.
             let volumes = [volume("a", 100, Some(a)), volume("b", 100, Some(b))];
             assert_eq!(found(&volumes), expected, "{a:?} {b:?}");
@@ -562,8 +580,8 @@ mod tests {
 
     #[test]
     fn a_replica_that_was_killed_has_more_than_its_account_says() {
-        // The first replica shut down cleanly at 100. The second saved its account at 99, and was
-        // killed at 102.
+        // The first replica shut down cleanly at second 100. The second replica last recorded its
+        // writes at second 99, and was killed at 102.
         let (first, second) = (
             received(&[("x", source(90, &[]))]),
             received(&[("x", source(80, &[]))]),
@@ -590,8 +608,8 @@ mod tests {
 
     #[test]
     fn data_that_was_proven_later_replaces_what_had_ended() {
-        // After all replicas were down, the first one's data was accepted. It then received three
-        // writes from restarted engines.
+        // After all replicas were down, the first replica was allowed to serve its data as it was.
+        // It then received three writes from restarted engines.
         let (new, old) = (
             received(&[("new", source(3, &[]))]),
             received(&[("old", source(999, &[]))]),
@@ -631,7 +649,8 @@ mod tests {
             ([with("a", 60, false, 9), with("b", 120, false, 5)], "a"),
             ([with("a", 60, false, 9), with("b", 240, false, 5)], "b"),
             ([with("a", 60, false, 9), with("b", 100, true, 5)], "a"),
-            // If only one replica has an account, there is nothing to compare it with.
+            // The last write decides here too, because only one replica has recorded its writes'
+            // sequence numbers.
             (
                 [volume("a", 100, Some(&some)), with("b", 300, true, 5)],
                 "b",
@@ -642,8 +661,8 @@ mod tests {
         assert_eq!(freshest(&[]), None);
     }
 
-    /// An in-sync replica with entries of an elected term, and `alone` more that it wrote without an
-    /// election. The last two entries are unconfirmed.
+    /// The record of an in-sync replica. It has log entries from an elected leader, followed by
+    /// `alone` entries that it wrote without an election. The last two entries are not committed.
     fn placed(history: u64, counter: u64, number: u64, alone: u64) -> Received {
         let term = Term { counter, leader: 1 };
         let mut received = Received::default();
@@ -667,10 +686,11 @@ mod tests {
         let best = placed(1, 2, 50, 0);
         for (other, complete, expected) in [
             (placed(1, 2, 40, 0), true, ("a", Basis::AllWrites)),
-            // A replica that was killed later has received the entries that its account does not
-            // list.
+            // `b` wins if it was killed later, because it has then received more entries than it
+            // has recorded.
             (placed(1, 2, 40, 0), false, ("b", Basis::AllWrites)),
-            // A deposed leader, and a replica that kept accepting writes without an election.
+            // `b` loses if it is a deposed leader, or if it kept accepting writes without an
+            // election.
             (placed(1, 1, 90, 0), false, ("a", Basis::FewestMissing(2))),
             (placed(1, 2, 40, 60), false, ("a", Basis::FewestMissing(2))),
             (placed(7, 1, 3, 0), true, ("b", Basis::LastWrite)),
@@ -779,8 +799,9 @@ mod tests {
     #[test]
     fn flawed_files_serve_only_if_the_others_may_lack_writes() {
         let (own, elected) = (placed(1, 2, 50, 0), placed(1, 3, 51, 0));
-        // Each case: the flawed replica's position, the number of intact replicas, their last
-        // entry, when they stopped, and the winner.
+        // Each case has: the log position of the replica whose files may have gaps, the number of
+        // intact replicas, their last entry, the time at which they stopped, and the expected
+        // winner.
         for (flawed, sound, last, until, expected) in [
             (&own, 1, 50, 90, "b"),
             (&elected, 1, 50, 90, "b"),
@@ -823,14 +844,16 @@ mod tests {
         }
     }
 
-    /// When and how the replicas of a token stop, and how many writes arrive meanwhile.
+    /// A random scenario: when and how the replicas of a token stop, and how many writes arrive
+    /// meanwhile.
     #[derive(Clone, Debug)]
     struct Life {
         /// For each replica: after how many seconds it stops, and whether it shuts down cleanly.
         ends: [(i64, bool); 3],
         /// Writes in a second.
         writes: u64,
-        /// For each replica: the tenth of a second in which it saves its account.
+        /// For each replica that is killed: how many tenths of a second before its end it last
+        /// recorded its writes.
         phase: [i64; 3],
     }
 
@@ -845,7 +868,8 @@ mod tests {
     }
 
     proptest! {
-        /// Every running replica gets each write, so the replica that stops last has all of them.
+        /// Tests that the replica that stops last is chosen. It has all writes, because every
+        /// running replica gets each write.
         #[test]
         fn the_last_to_end_is_found_however_the_others_ended(life in lives()) {
             let tenth = |tenths: i64| Timestamp::from_millisecond(1_000_000_000 + tenths * 100);
@@ -853,7 +877,8 @@ mod tests {
             let given = |tenths: i64| u64::try_from(tenths).unwrap_or(0) * life.writes;
             let noted: Vec<(i64, Received)> = life.ends.iter().zip(life.phase).map(|((end, in_order), phase)| {
                 let end = end * 10;
-                // A replica that is killed saved its account at some time during its last second.
+                // A replica that is killed last recorded its writes at some time during its last
+                // second.
                 let at = if *in_order { end } else { end - phase };
                 (at, received(&[("x", source(given(at), &[]))]))
             }).collect();
@@ -875,7 +900,8 @@ mod tests {
             prop_assert_eq!((Some(chosen.until), basis), (last, Basis::AllWrites));
         }
 
-        /// The chosen replica lacks no more writes than any other replica.
+        /// Tests that the chosen replica misses no more writes than any other, in whatever order
+        /// the replicas are listed.
         #[test]
         fn the_order_of_replicas_does_not_matter_and_nobody_lacks_less(
             sets in prop::collection::vec(prop::collection::btree_set(1_u64..20, 0..20), 1..4),

@@ -1,5 +1,5 @@
-//! The data formats of this project: the custom resources that users write, and the contract
-//! between operator and sidecar.
+//! Defines this project's data formats: the custom resources that users write, and the messages
+//! between the operator and the sidecars.
 //!
 //! The files, in reading order:
 //!
@@ -19,7 +19,8 @@
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
-// Doc comments here become the descriptions in the schema, and explain the contract to other tools.
+// Require doc comments, because they become the descriptions in the CRDs, and explain the sidecar's
+// API to other tools.
 #![warn(missing_docs)]
 
 pub mod annotations;

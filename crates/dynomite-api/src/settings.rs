@@ -1,4 +1,5 @@
-//! Further settings of store and engine: which ones users may set, and why the others are refused.
+//! Checks the free-form settings of the store and the engine: which ones users may set, and why the
+//! others are refused.
 //!
 //! An invalid setting keeps a new pod from starting. So the schema, the operator and the sidecar
 //! all check settings against these tables.
@@ -18,10 +19,11 @@ pub use listed::check_listed;
 pub use replication_buffers::{backlog_bytes, replica_buffer_bytes};
 pub use store_keys::{STORE_OWNED, STORE_OWNED_PREFIXES, Treatment, treatment};
 
-/// In a node's features: the engine in the sidecar's image enforces the store's limits for clients.
+/// The feature name that a sidecar reports if the engine in its image enforces client limits, such
+/// as `maxclients`, in place of the store.
 pub const FEATURE_CLIENT_LIMITS: &str = "ClientLimits";
 
-/// The longest value of a further setting, bytes.
+/// The longest value of a free-form setting, in bytes.
 pub const VALUE_LIMIT: usize = 1024;
 
 /// The part of the spec that holds the store's settings.
@@ -32,15 +34,16 @@ const ENGINE: &str = "dynomite";
 /// The store setting that says when to write RDB snapshots.
 const SAVE: &str = "save";
 
-/// Settings that take several arguments. Any other value is one argument, blanks included.
+/// The store settings that take several arguments. The value of any other setting is one argument,
+/// even if it has spaces.
 const SEVERAL_ARGUMENTS: &[&str] = &[
     BUFFER_LIMIT,
     "latency-tracking-info-percentiles",
     "oom-score-adj-values",
 ];
 
-/// Keys of `dynomite.yml` that the sidecar or another field of the resource decides, each with the
-/// reason.
+/// The keys of `dynomite.yml` that users may not set, each with the reason. The sidecar or another
+/// field of the resource decides them.
 pub const ENGINE_OWNED: &[(&str, &str)] = &[
     ("data_store", "spec.store.kind decides it"),
     ("datacenter", "spec.datacenter decides it"),
@@ -167,7 +170,8 @@ pub enum SettingError {
         /// The ring's kind of store.
         kind: StoreKind,
     },
-    /// Its value is of the wrong kind. No error repeats a value, which may hold a password.
+    /// The value has the wrong type or format. The error does not repeat the value, because it may
+    /// be a password.
     #[error("{file} setting {key:?} cannot have this value: give {want}")]
     Value {
         /// The part of the spec that holds it.
@@ -179,11 +183,11 @@ pub enum SettingError {
     },
 }
 
-/// The arguments of each line that a further setting becomes in the store's configuration. The
-/// store itself may still refuse them.
+/// Converts a user's setting to lines of the store's configuration file, and returns the arguments
+/// of each line. The store itself may still refuse them.
 ///
 /// # Errors
-/// When the operator owns the setting, or its name or value is invalid.
+/// If users may not set the setting, or its name or value is invalid.
 pub fn store_lines(
     name: &str,
     value: &str,
@@ -218,7 +222,8 @@ pub fn store_lines(
         return Err(wrong(STORE, name, "at least one argument"));
     }
     if lower == BUFFER_LIMIT {
-        // Stores before Redis 7 read only one class per line.
+        // Write one line for each client class, because stores before Redis 7 read only one class
+        // per line.
         return Ok(arguments.chunks(4).map(<[String]>::to_vec).collect());
     }
     Ok(vec![arguments])
@@ -235,7 +240,8 @@ fn store_owner(name: &str, persistence: Persistence) -> Option<&'static str> {
     }
 }
 
-/// One line for each rule, because stores before Redis 7 read only one rule per line.
+/// Splits the value of `save` into one line per rule, because stores before Redis 7 read only one
+/// rule per line.
 fn save_lines(rules: &str) -> Result<Vec<Vec<String>>, SettingError> {
     let numbers = words(rules);
     let digits = |text: &String| text.parse::<u32>().is_ok_and(|number| number > 0);
@@ -253,7 +259,7 @@ fn words(value: &str) -> Vec<String> {
     value.split_whitespace().map(str::to_owned).collect()
 }
 
-/// The value of a further key of `dynomite.yml`.
+/// The parsed value of a user's setting for `dynomite.yml`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EngineValue<'a> {
     /// A whole number.
@@ -264,10 +270,10 @@ pub enum EngineValue<'a> {
     Text(&'a str),
 }
 
-/// The value of a further setting in `dynomite.yml`. The engine itself may still refuse it.
+/// Parses the value of a user's setting for `dynomite.yml`. The engine itself may still refuse it.
 ///
 /// # Errors
-/// When the operator owns the setting, no engine knows it, or its value has the wrong type.
+/// If users may not set the setting, no engine knows it, or its value has the wrong type.
 pub fn engine_value<'a>(key: &str, text: &'a str) -> Result<EngineValue<'a>, SettingError> {
     if let Some((_, instead)) = ENGINE_OWNED.iter().find(|(owned, _)| *owned == key) {
         return Err(SettingError::Owned {
@@ -339,7 +345,8 @@ fn wrong(file: &'static str, key: &str, want: &str) -> SettingError {
 mod tests {
     use super::*;
 
-    /// The schema compares keys in lower case. A key in both engine tables could never be set.
+    /// Tests that the tables are in lower case, because the schema compares keys that way. Also
+    /// tests that no engine setting is both allowed and refused.
     #[test]
     fn tables_are_in_lower_case_and_do_not_overlap() {
         let tables = [STORE_OWNED, STORE_OWNED_PREFIXES, ENGINE_OWNED];

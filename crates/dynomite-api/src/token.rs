@@ -1,4 +1,5 @@
-//! A position on the ring, and the formula that spreads the nodes of a rack over it.
+//! Defines a token, which is a position on the hash ring, and the formula that spreads a rack's
+//! nodes evenly over that ring.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,10 +13,12 @@ use serde::{Deserialize, Serialize};
 #[serde(transparent)]
 pub struct Token(pub u32);
 
-/// The size of the token space that the formula divides, `2^32 - 1`, as in Dynomite-manager.
+/// The size of the token space that the formula divides. It is `2^32 - 1`, as in Netflix's sidecar,
+/// Dynomite-manager.
 const SPACE: u64 = u32::MAX as u64;
 
-/// Where Dynomite-manager begins its rings: the absolute Java hash of "etimonyD".
+/// The first node's token. Dynomite-manager uses this value, the absolute Java hash code of
+/// "etimonyD".
 const OFFSET: u64 = 1_383_429_731;
 
 /// Why a text is not a token.
@@ -29,10 +32,9 @@ pub struct TokenError {
 impl Token {
     /// The token of node `index` in a rack of `nodes`, spread evenly.
     ///
-    /// This is Dynomite-manager's formula
-    /// `(floor((2^32-1) / nodes) * index + 1383429731) mod (2^32-1)`, so a ring
-    /// that it ran can move over with its data. Returns `None` when `nodes` is
-    /// zero or `index` is not below it.
+    /// The formula is `(floor((2^32-1) / nodes) * index + 1383429731) mod (2^32-1)`. Netflix's
+    /// sidecar (Dynomite-manager) uses the same one, so its rings can migrate to this operator with
+    /// their data. Returns `None` when `nodes` is zero or `index` is not below `nodes`.
     pub fn evenly_spread(index: u32, nodes: u32) -> Option<Self> {
         if index >= nodes {
             return None;
@@ -82,7 +84,8 @@ impl schemars::JsonSchema for Token {
 mod tests {
     use super::*;
 
-    /// Values of Dynomite-manager itself, for rings of 1, 2, 3, 4 and 6.
+    /// Tests the formula against the tokens that Netflix's sidecar (Dynomite-manager) computes for
+    /// racks of 1, 2, 3, 4 and 6 nodes.
     #[test]
     fn formula_gives_the_tokens_of_dynomite_manager() {
         let table: &[(u32, &[u32])] = &[

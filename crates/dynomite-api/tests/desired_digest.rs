@@ -1,11 +1,13 @@
-//! The JSON and the digest of a desired document must stay as the sidecars of commit d68b99e
-//! compute them.
+//! Tests that a node's configuration (its desired document) keeps the JSON and the digest that the
+//! older sidecars of commit d68b99e compute.
 //!
-//! With another digest, the operator would send such a sidecar the same document for ever.
+//! The operator resends the document until the sidecar reports the same digest. So if the digests
+//! differed, it would resend the document for ever.
 
 use dynomite_api::contract::{DesiredMark, DesiredWriteOrder, LastRun, NodeDesired, RunStatus};
 
-/// A document with every top-level field that d68b99e knows, in the order in which it writes them.
+/// A document with every top-level field that those sidecars know, in the order in which they write
+/// the fields.
 const DOCUMENT: &str = include_str!("desired-document.json");
 const DIGEST: &str = "ec490f77a75a1f57d8590915f0bbaa57";
 

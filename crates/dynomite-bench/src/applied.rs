@@ -1,6 +1,6 @@
-//! Waits until all stores of a candidate (a setup under test) have applied its writes. A server may
-//! reply before its replicas have applied a write, and their work is part of the cost of that
-//! write.
+//! Waits until all stores of a benchmarked setup have applied its writes. A server may reply before
+//! its replicas have applied a write. The benchmark must wait for the replicas, because their work
+//! is part of the write's cost.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use dynomite_rig::{Connection, Reply, WAIT_TIMEOUT};
 
-/// The poll interval. That of `eventually` is too long: it would add much to a short measurement.
+/// The interval at which the stores are polled. The test helper `eventually` polls too slowly, and
+/// would distort a short measurement.
 const POLL_INTERVAL: Duration = Duration::from_micros(200);
 
 /// A group of stores that replicate the same keys.

@@ -1,5 +1,5 @@
-//! A *candidate* is one of the setups that a benchmark compares, such as a bare store or a ring.
-//! Each candidate has its own stores.
+//! Starts the *candidates*: the setups that a benchmark compares, such as a plain Redis server or a
+//! ring. Each candidate has its own stores.
 
 use std::any::Any;
 use std::fs;
@@ -29,7 +29,8 @@ pub const ONE_NODE: &str = "one node";
 pub const THREE_RACKS: &str = "three racks";
 pub const PRIMARY: &str = "primary";
 
-/// See [`Replicas::marker`].
+/// The key that is written after a load, to detect when all replicas have applied the load. See
+/// [`Replicas::marker`].
 const MARKER: &str = "applied";
 
 /// The one-way network latency between distant racks.
@@ -40,23 +41,24 @@ pub struct Candidate {
     pub name: &'static str,
     /// Where clients connect.
     pub address: SocketAddr,
-    /// More nodes for clients. A uniform load spreads its connections over these addresses and
-    /// `address`.
+    /// The addresses of further nodes that accept clients. A `UniformLoad` spreads its connections
+    /// over these addresses and `address`.
     pub further_addresses: Vec<SocketAddr>,
     /// The peer ports. Bytes received on them count as traffic between racks.
     peer_addresses: Vec<SocketAddr>,
     pub protocol: Protocol,
-    /// The processes between clients and stores. The process at `address` comes first.
+    /// The processes between clients and stores. The process that listens at `address` comes first.
     pub proxies: Vec<Pid>,
     pub stores: Vec<Pid>,
-    /// What clients need, if the candidate requires TLS and a password.
+    /// The CA and the password that clients need, if this setup requires TLS and a password.
     pub credentials: Option<Rc<Credentials>>,
-    /// The databases that the connections of a uniform load select, round robin.
+    /// The database numbers that the connections of a `UniformLoad` select, round robin.
     pub databases: &'static [u8],
-    /// Connects to all stores that replicate.
+    /// Opens connections to all replicated stores, so that a benchmark can wait until they have
+    /// applied its writes.
     pub replicas: Rc<dyn Fn() -> Vec<Replicas>>,
-    /// Owns the processes and directories, which are killed and removed when the candidate is
-    /// dropped.
+    /// Owns the setup's processes and directories. Dropping it kills the processes and removes the
+    /// directories.
     _running: Rc<dyn Any>,
 }
 
@@ -108,7 +110,8 @@ impl Candidate {
         Self::single(BARE, store.address(), None, program, store, dir)
     }
 
-    /// A primary with two replicas. With credentials, the stores also keep append-only files.
+    /// Starts a Redis primary with two replicas. With credentials, the stores also keep append-only
+    /// files.
     pub fn primary(
         program: &Path,
         credentials: Option<&Rc<Credentials>>,
@@ -162,7 +165,7 @@ impl Candidate {
 
     pub fn ring(name: &'static str, engine: &Engine, store: &Path, shape: Shape) -> Self {
         let ring = Rc::new(Ring::start(engine, store, shape));
-        // A ring of memcached has no leader.
+        // Connect to a follower, except with memcached, whose rings have no leaders.
         let candidate = if is_memcached(store) {
             Self::at_rack(name, &ring, 0)
         } else {
@@ -171,7 +174,8 @@ impl Candidate {
         candidate.once_writable(store)
     }
 
-    /// With several racks, clients connect to a follower, which is the slower case.
+    /// A setup whose clients connect to a follower of the ring, which is the slower case. A ring of
+    /// one rack has no follower, so they connect to its only node.
     pub fn at_follower(name: &'static str, ring: &Rc<Ring>) -> Self {
         let leader = ring.leader();
         Self::at_rack(
@@ -185,7 +189,7 @@ impl Candidate {
         Self::of_nodes(name, ring, &[vec![rack], ring.racks_without(rack)].concat())
     }
 
-    /// Clients are spread over all nodes, as a Service spreads them.
+    /// A setup whose clients are spread over all nodes of the ring, as a Service spreads them.
     pub fn at_all_nodes(name: &'static str, ring: &Rc<Ring>) -> Self {
         let nodes = ring.nodes();
         Self {
@@ -203,7 +207,7 @@ impl Candidate {
         }
     }
 
-    /// Clients connect to the first of the nodes.
+    /// A setup of these nodes of a ring. Clients connect to the first node.
     fn of_nodes(name: &'static str, ring: &Rc<Ring>, nodes: &[usize]) -> Self {
         let shared = Rc::clone(ring);
         let replicas = move || {
@@ -228,7 +232,8 @@ impl Candidate {
         }
     }
 
-    /// One node of Netflix's engine. A `Ring` needs settings and reports that only our engine has.
+    /// Starts one node with Netflix's engine. It cannot use `Ring`, which needs settings and
+    /// reports that only our engine has.
     pub fn netflix(engine: &Path, program: &Path) -> Self {
         let dir = Dir::fresh();
         let store = Store::start(program, &dir, "r0");
@@ -243,7 +248,7 @@ impl Candidate {
         )
     }
 
-    /// twemproxy with its default settings.
+    /// Starts nutcracker (twemproxy) with its default settings, in front of one store.
     pub fn nutcracker(nutcracker: &Nutcracker, program: &Path) -> Self {
         let (dir, Addresses { clients, admin, .. }) = (Dir::fresh(), Addresses::unused());
         let store = Store::start(program, &dir, "store");
@@ -316,7 +321,7 @@ impl Candidate {
             .map(|it| connect(*it, self.credentials.as_deref()))
     }
 
-    /// The same candidate, with clients that log in with these credentials.
+    /// The same setup, with clients that log in with these credentials.
     pub fn requiring(self, credentials: Option<&Rc<Credentials>>) -> Self {
         Self {
             credentials: credentials.cloned(),
@@ -370,8 +375,8 @@ fn connect(address: SocketAddr, credentials: Option<&Credentials>) -> Connection
     }
 }
 
-/// Rotates the candidates, so that each round begins with a different candidate. Background work
-/// left by one load can slow down the next load, and must not always hit the same candidate.
+/// Rotates the setups under test, so that each round begins with a different one. Background work
+/// from one load can slow down the next load, and that must not always hit the same setup.
 pub fn rotated<T>(mut candidates: Vec<T>, round: u32) -> Vec<T> {
     let first = round as usize % candidates.len();
     candidates.rotate_left(first);

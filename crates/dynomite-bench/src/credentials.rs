@@ -1,4 +1,4 @@
-//! TLS and a password, for rings and for bare stores.
+//! Sets up TLS and a password, for rings and for plain Redis servers.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ impl Credentials {
         Self(Authority::new("ca"))
     }
 
-    /// Clients and peers may use TLS, and need no password.
+    /// Makes a ring offer TLS to clients and peers, without requiring TLS or a password.
     pub fn offer_at(&self, ring: &Ring) {
         ring.secure(&self.file(false));
     }

@@ -1,4 +1,4 @@
-//! The CPUs of this machine: their number, their load, and pinning processes to them.
+//! Reads the number and the load of this machine's CPUs, and pins processes to them.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -46,7 +46,7 @@ pub fn stay_on(processors: &[usize]) {
 pub fn move_to(processors: &[usize], process: Pid) {
     for thread in usage::threads(process) {
         let moved = sched_setaffinity(Some(thread), &set_of(processors));
-        // The thread may have exited since it was listed.
+        // Allow `ESRCH`, because the thread may have exited since it was listed.
         assert!(matches!(moved, Ok(()) | Err(Errno::SRCH)), "{moved:?}");
     }
 }

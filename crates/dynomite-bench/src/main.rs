@@ -1,4 +1,4 @@
-//! The benchmarks. Each compares the project with a baseline, and most write a section of
+//! Runs the benchmarks. Each compares the project with a baseline, and most write a section of
 //! `docs/reference/performance.md`. `cargo xtask bench` builds and starts this program.
 //!
 //! - `writes`, `durability`, `power_cut`, `order`, `protocols`, `search`, `slow_leader`, `engine`, `stores`, `datacenters`, `rescale`, `snapshot`, `archive`: benchmarks on loopback
@@ -7,8 +7,8 @@
 //! - `uniform_load`, `redis_benchmark`: the clients; `applied`: waits for the replicas
 //! - `machine`: the CPUs; `samples`, `page`: the results
 //!
-//! The program has no tests, so that a test run need not compile it. Like `dynomite-rig`, it panics
-//! when a request fails.
+//! The program has no tests, so that a test run need not compile it. It panics when a request
+//! fails, like the test helpers in `dynomite-rig` that it uses.
 
 mod applied;
 mod archive;
@@ -89,21 +89,21 @@ enum Benchmark {
     /// Measures how long writes fail after a power cut of a ring with `durability: Disk`, and how
     /// long loading the files takes.
     PowerCut(power_cut::PowerCutOptions),
-    /// Compares the mode with leaders (one order) with the classical mode and an older release:
-    /// throughput, CPU time and latency. Also measures a failover.
+    /// Compares the mode with leaders against the leaderless mode and an older release: throughput,
+    /// CPU time and latency. Also measures a failover.
     Order(order::OrderOptions),
     /// Compares this engine with an older release: CPU time in RESP2 and RESP3, and write latency
     /// during vector searches.
     Protocols(protocols::ProtocolsOptions),
-    /// Compares a ring with a bare store: the throughput of a small query of the Search module, and
-    /// write latency during those queries.
+    /// Compares a ring with a plain Redis server: the throughput of a small query of the Search
+    /// module, and write latency during those queries.
     Search(search::SearchOptions),
     /// Makes a leader's engine, store, disk or network twenty times slower, and measures how soon
     /// clients in other racks regain half of their throughput. Also counts the elections of a
     /// healthy ring under a saturating load.
     SlowLeader(slow_leader::SlowLeaderOptions),
-    /// Compares the engine with nutcracker, a bare store and Netflix's engine: CPU time,
-    /// throughput, and memory with idle clients.
+    /// Compares the engine with nutcracker (twemproxy), a plain Redis server and Netflix's engine:
+    /// CPU time, throughput, and memory with idle clients.
     Engine(engine::EngineOptions),
     /// Compares each kind of store with and without the engine, and memcached also behind
     /// nutcracker: throughput and CPU time.
@@ -111,17 +111,17 @@ enum Benchmark {
     /// Compares two linked datacenters with a ring that has no remote datacenter: latency, CPU
     /// time, replication lag, catch-up speed, and how long a switchover delays writes.
     Datacenters(datacenters::DatacentersOptions),
-    /// Compares moving a range of keys (resharding) with a bare `REPLICAOF`: its duration, how long
-    /// it blocks the range, the latency of other writes, and the memory of the engines.
+    /// Compares the migration of a key range (resharding) with a plain `REPLICAOF`: its duration,
+    /// how long it blocks the range, the latency of other writes, and the memory of the engines.
     Rescale(rescale::RescaleOptions),
     /// Compares backups and restores with `redis-cli --rdb`, a plain upload, and a store that
     /// starts from an RDB file.
     Snapshot(snapshot::SnapshotOptions),
-    /// Compares writes with and without archiving of the log: throughput, CPU time, memory and
-    /// archive lag. Also compares a replay of the archive with a bare store.
+    /// Compares writes with and without archiving for point-in-time recovery: throughput, CPU time,
+    /// memory and archive lag. Also compares a replay of the archive with a plain Redis server.
     Archive(archive::ArchiveOptions),
-    /// On Kubernetes: compares warm-ups with a bare `REPLICAOF`, and measures how soon a dead node
-    /// leaves the endpoints, and the cost of a rolling restart.
+    /// On Kubernetes: compares warm-ups with a plain `REPLICAOF`. Also measures how soon a dead
+    /// node leaves the Service's endpoints, and the cost of a rolling restart.
     Operator(cluster::warm_up::OperatorOptions),
     /// On Kubernetes: measures the CPU time of a ring without clients.
     Idle,

@@ -1,5 +1,5 @@
-//! Compares the mode with leaders (one order) with the classical mode and with an older release, on
-//! loopback.
+//! Compares the mode with leaders against the leaderless (classical) mode and an older release. All
+//! processes run on this machine.
 
 use std::rc::Rc;
 
@@ -16,7 +16,7 @@ use crate::uniform_load::Workload;
 use crate::writes::failover;
 use crate::{Common, programs};
 
-/// The commit of the first release, which has only the classical mode.
+/// The commit of the first release, which has only the leaderless mode.
 const FIRST_RELEASE: &str = "d68b99e";
 const MODES: [&str; 3] = ["earlier", "classical", "ordered"];
 /// The commands to measure at each consistency level. `SET` at `DC_QUORUM` is missing because
@@ -29,7 +29,7 @@ const LEVELS: [(&str, &[&str]); 2] = [
 #[derive(clap::Args)]
 pub struct OrderOptions {
     /// The older commit to compare with. Its ring has leaders too, unless it is the first release,
-    /// which has only the classical mode.
+    /// which has only the leaderless mode.
     #[arg(long, value_name = "COMMIT", default_value = FIRST_RELEASE)]
     from: String,
     /// The number of requests in a measurement without pipelining. Pipelined measurements send four
@@ -50,8 +50,8 @@ fn rows(requests: u32) -> Vec<Row> {
     for (level, commands) in LEVELS {
         for command in commands {
             let load = |pipeline| Workload::new(command, 100, pipeline);
-            // The row with distant racks measures latency, so it uses only three clients, which do
-            // not saturate the CPUs.
+            // Use only three clients when the racks have network latency between them. That row
+            // measures latency, so the clients must not saturate the CPUs.
             let kinds = [
                 (false, load(1), requests),
                 (false, load(16), requests * 4),
@@ -90,7 +90,8 @@ pub fn run(OrderOptions { from, requests }: &OrderOptions, common: &Common) -> R
                     shape
                 };
                 let ring = Rc::new(Ring::start(engine, &store, shape));
-                // Turn off the stores' AOF, because its cost would hide that of the engines' logs.
+                // Turn off the stores' AOF, because its cost would hide the cost of the engines'
+                // replicated log.
                 ring.configure_stores("appendonly", "no");
                 ring.set_level(&level.to_lowercase());
                 let node = if has_order {
@@ -99,7 +100,8 @@ pub fn run(OrderOptions { from, requests }: &OrderOptions, common: &Common) -> R
                     Candidate::at_rack(mode, &ring, 0)
                 };
                 if !is_far {
-                    // A `GET` needs keys. At the default size, this writes 95 % of them.
+                    // Write the keys first, so that `GET` finds values. With the default number of
+                    // requests, these random writes cover 95 % of the keys.
                     benchmark.run(node.address, Workload::new("SET", 100, 16), requests * 10);
                 }
                 let own = rows.iter().enumerate();

@@ -6,8 +6,8 @@ use std::fs;
 use anyhow::{Context as _, Result};
 use workshop::{filesystem, workspace};
 
-/// `docs/reference/performance.md`. It has the results that users ask for; a benchmark prints its
-/// other results. A run with `--quick` only prints, and writes nothing.
+/// The page `docs/reference/performance.md`, into which benchmarks write the results that matter to
+/// users. A benchmark only prints its other results. A run with `--quick` does not change the page.
 #[derive(Clone, Copy)]
 pub struct Page {
     is_written: bool,
@@ -18,13 +18,14 @@ impl Page {
         Self { is_written }
     }
 
-    /// Turns off writing if `is_other` is true, which means that the run's settings differ from
+    /// Stops writing to the page if `is_other` is true. Pass true if the run's settings differ from
     /// those that the page describes.
     pub fn unless(self, is_other: bool) -> Self {
         Self::new(self.is_written && !is_other)
     }
 
-    /// Prints text, and puts it between the two comments that mark a section.
+    /// Prints `content`, and writes it to the page between the comments `<!-- begin SECTION -->`
+    /// and `<!-- end SECTION -->`.
     pub fn publish(self, section: &str, content: &str) -> Result<()> {
         println!("\n{content}");
         if !self.is_written {

@@ -1,4 +1,5 @@
-//! Measures how soon a ring with `Disk` accepts writes again after a power cut of all its nodes.
+//! Measures how soon a ring with `durability: Disk` accepts writes again after a power cut of all
+//! its nodes.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,8 +19,8 @@ const ALL: [usize; 3] = [0, 1, 2];
 const VALUE_BYTES: usize = 1 << 10;
 const BATCH: u64 = 512;
 const WRITERS: usize = 12;
-/// How many polls of `wait_until`, a tenth of a second each, pass before the power cut. An idle
-/// store has recorded its last applied log position by then.
+/// The delay before the power cut, in polls of `wait_until` (a tenth of a second each). It is long
+/// enough for an idle store to save the position of its last applied log entry.
 const SETTLE_DELAY_POLLS: u32 = 25;
 
 #[derive(clap::Args)]

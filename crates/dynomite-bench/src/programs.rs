@@ -1,4 +1,4 @@
-//! The programs that benchmarks start. Each is built or fetched when a benchmark asks for it.
+//! Builds or downloads the programs that a benchmark needs, when the benchmark asks for them.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs};
@@ -30,7 +30,7 @@ pub fn engine_program(common: &Common) -> Result<PathBuf> {
     build(common, "dynomite-server", "dynomite")
 }
 
-/// The programs of a node with a real sidecar.
+/// The sidecar, the engine and the store, for benchmarks that run complete nodes.
 pub fn of_node(common: &Common) -> Result<Programs> {
     let built = || build(common, "dynomite-sidecar-bin", "dynomite-sidecar");
     Ok(Programs {
@@ -83,7 +83,7 @@ pub fn store(name: Name, program: &str) -> Result<PathBuf> {
     image::server(name, program, &mut Stages::new())
 }
 
-/// The store of the example ring in the README.
+/// The default store: Valkey 8, as in the README's example ring.
 pub fn default_store() -> Result<PathBuf> {
     store(Name::Valkey8, "valkey-server")
 }

@@ -23,8 +23,8 @@ const EARLIER: &str = "earlier";
 const PRESENT: &str = "present";
 const KEYS: u32 = 1000;
 
-/// In RESP3, the store itself produces the reply to the last command. For the other commands, the
-/// engine produces the RESP3 reply.
+/// The commands that are measured. In RESP3, the store itself produces the reply to `HKEYS`. For
+/// the other commands, the engine produces the RESP3 reply.
 const COMMANDS: [&str; 4] = [
     "SET",
     "GET",
@@ -121,8 +121,8 @@ fn request_costs(
     let row = |(at, (protocol, _, load)): (usize, &(u8, _, Workload))| {
         let median = |figure: fn(&[f64; 2]) -> f64| samples.median(at, PRESENT, figure).unwrap();
         let (name, pipeline) = (load.command.split(' ').next().unwrap(), load.pipeline);
-        // The machine's speed drifts, so the ratio is computed within each round, before the median
-        // is taken.
+        // Compute the ratio within each round before taking the median, because the machine's speed
+        // drifts between rounds.
         format!(
             "`{name}`, RESP{protocol}, P={pipeline} | {:.2} | {:.2} | {:.2}",
             median(|it| it[0]),

@@ -1,4 +1,4 @@
-//! Loads from Redis' own `redis-benchmark`.
+//! Generates load with Redis' own `redis-benchmark`.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -20,8 +20,9 @@ pub struct RedisBenchmark {
 }
 
 impl RedisBenchmark {
-    /// `redis` is a wrapper script that runs the server with the libraries of its container image.
-    /// This function writes the same kind of script for `redis-benchmark`.
+    /// Uses the `redis-benchmark` from the same container image as the server `redis`. That server
+    /// is a wrapper script which sets up the image's libraries, and this function writes a similar
+    /// script for `redis-benchmark`.
     pub fn beside(redis: &Path, keys: u32) -> Result<Self> {
         let text = filesystem::read_text(redis)?.replace("/redis-server'", "/redis-benchmark'");
         let program = redis.with_file_name("redis-benchmark");
@@ -40,7 +41,7 @@ impl RedisBenchmark {
         }
     }
 
-    /// Only the `redis-benchmark` of Redis 7 or later has this option.
+    /// The same benchmark in RESP3. It needs the `redis-benchmark` of Redis 7 or later.
     pub fn with_resp3(&self) -> Self {
         Self {
             flags: &["-3"],
@@ -64,7 +65,8 @@ impl RedisBenchmark {
         self.run_with_latencies(address, load, requests).0
     }
 
-    /// The latencies are the 50th and the 99th percentile, in milliseconds.
+    /// Runs a load, and also returns the 50th and the 99th percentile of its latency, in
+    /// milliseconds.
     pub fn run_with_latencies(
         &self,
         address: SocketAddr,
@@ -84,7 +86,8 @@ impl RedisBenchmark {
         );
         let mut program = Command::new(&self.program);
         program.args(arguments.split(' ')).args(self.flags);
-        // A command without arguments selects one of the built-in tests of `redis-benchmark`.
+        // Pass a command without arguments with `-t`, which selects a built-in test of
+        // `redis-benchmark`.
         let choice = (!command.contains(' ')).then_some("-t");
         program.args(choice).args(command.split(' '));
         // Hide stderr, where `redis-benchmark` warns about every proxy that refuses `CONFIG`.

@@ -1,5 +1,5 @@
-//! Compares moving a range of keys to other nodes, as in a rescale, with a bare `REPLICAOF`, on
-//! loopback.
+//! Compares the migration of a key range to other nodes, as in a rescale, with a plain `REPLICAOF`.
+//! All processes run on this machine.
 
 use std::path::Path;
 use std::thread;
@@ -17,7 +17,7 @@ use crate::samples::{Percentiles, median};
 use crate::{Common, programs};
 
 const RACKS: usize = 3;
-/// The length of the load before a move.
+/// How long clients write before the migration starts. This gives the baseline for their latency.
 const MOVE_DELAY: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args)]
@@ -31,8 +31,8 @@ pub struct RescaleOptions {
     /// The clients' writes per second. Half of them go to the range that moves.
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(2..))]
     writes: u32,
-    /// The rate limit of the second move in each round, in MiB per second. The first move has no
-    /// limit.
+    /// The bandwidth limit in MiB per second. Each round migrates the keys twice: first without a
+    /// limit, and then with this limit.
     #[arg(long, default_value_t = 64)]
     limit: u64,
     /// Thousands of elements in each large collection.
@@ -40,7 +40,8 @@ pub struct RescaleOptions {
     thousands: u32,
 }
 
-/// `bare` and `moved` are seconds, and the other times milliseconds.
+/// The results of one key migration. `bare` (the time of a plain `REPLICAOF`) and `moved` (the time
+/// of the migration) are in seconds. The other times are in milliseconds.
 struct MoveFigures {
     bare: f64,
     moved: f64,
@@ -131,7 +132,8 @@ fn move_range(
     }
 }
 
-/// Moves large collections while a client edits them. Returns the result as sentences for printing.
+/// Migrates large lists, hashes, sorted sets and streams while a client edits them. Returns the
+/// result as text for printing.
 fn move_collections(mut groups: Groups, thousands: u32) -> String {
     let collections = BusyCollections::fill(&groups, thousands);
     let mut stores = [OLD, NEW].map(|it| groups.store(it));
@@ -144,7 +146,8 @@ fn move_collections(mut groups: Groups, thousands: u32) -> String {
     let resident = engine_mebibytes(&groups, "VmRSS");
     let moved = collections.move_while_edited(&mut groups).as_secs_f64();
     let number = |entry: &Reply, at: usize| entry.list()[at].text().parse::<u64>().unwrap();
-    // The slow log contains only commands that take 10 ms or more.
+    // Look up the slowest command's name in the slow log. It may be missing, because the log has
+    // only commands that take 10 ms or more.
     let logs = stores
         .each_mut()
         .map(|it| it.ask(&["SLOWLOG", "GET", "128"]));
@@ -171,8 +174,8 @@ fn move_collections(mut groups: Groups, thousands: u32) -> String {
     )
 }
 
-/// The baseline: the time from a primary's single fork until its replicas, one for each rack, have
-/// loaded its data.
+/// Measures the baseline: a plain Redis primary forks once, and sends its data to one replica for
+/// each rack. Returns the time from the fork until all replicas have loaded the data.
 fn replicate(program: &Path, keys: usize, bytes: usize) -> Duration {
     let dir = Dir::fresh();
     let store = Store::start(program, &dir, "primary");
@@ -181,7 +184,8 @@ fn replicate(program: &Path, keys: usize, bytes: usize) -> Duration {
     primary.expect("CONFIG SET repl-diskless-sync-delay 1000", "+OK");
     let replicas: [_; RACKS] =
         std::array::from_fn(|it| Store::start(program, &dir, &format!("replica{it}")));
-    // The replicas load without a disk, because the stores of the ring write no files either.
+    // Load the replicas without a disk, for a fair comparison: the stores of the ring write no
+    // files either.
     let follow = format!(
         "CONFIG SET repl-diskless-load on-empty-db; REPLICAOF 127.0.0.1 {}",
         store.port

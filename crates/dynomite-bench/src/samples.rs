@@ -1,4 +1,4 @@
-//! The results of rounds, and their statistics.
+//! Collects the results of a benchmark's rounds, and computes medians and percentiles.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +9,7 @@ pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     values[(values.len() - 1) / 2].midpoint(values[values.len() / 2])
 }
 
-/// The results of all rounds, by the row of a table and the name of a candidate.
+/// The results of all rounds, for each table row and each benchmarked setup.
 pub struct Samples<T>(BTreeMap<(usize, &'static str), Vec<T>>);
 
 impl<T> Samples<T> {
@@ -21,7 +21,7 @@ impl<T> Samples<T> {
         self.0.entry((row, candidate)).or_default().push(sample);
     }
 
-    /// `None` if the candidate has not run this row's load.
+    /// The median of one metric over all rounds; `None` if this setup has not run this row's load.
     pub fn median(
         &self,
         row: usize,
@@ -37,7 +37,7 @@ impl<T> Samples<T> {
     }
 }
 
-/// The percentiles of times, in milliseconds.
+/// The percentiles of a set of durations, in milliseconds.
 #[derive(Clone, Copy, Default)]
 pub struct Percentiles {
     pub count: f64,

@@ -1,4 +1,5 @@
-//! What a ring adds to a small query of `RediSearch`, and what such queries cost other clients.
+//! Measures the overhead that a ring adds to a small `RediSearch` query, and how much such queries
+//! delay other clients' writes.
 
 use std::path::PathBuf;
 use std::rc::Rc;

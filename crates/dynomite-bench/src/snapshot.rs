@@ -24,7 +24,8 @@ pub struct SnapshotOptions {
     /// The amount of data in the store, in MiB.
     #[arg(long, default_value_t = 1024)]
     mebibytes: u64,
-    /// `cargo xtask bench` starts the S3 server, and sets these variables.
+    /// The URL of the S3 server. `cargo xtask bench` starts that server, and sets this and the
+    /// following environment variables.
     #[arg(long, hide = true, env = "DYNOMITE_SERVICE_SEAWEEDFS")]
     endpoint: String,
     #[arg(long, hide = true, env = "DYNOMITE_SERVICE_SEAWEEDFS_FILER")]

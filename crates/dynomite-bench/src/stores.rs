@@ -38,8 +38,8 @@ pub fn run(options: &StoresOptions, common: &Common) -> Result<()> {
     let (rounds, time) = (common.rounds_or(5), Duration::from_millis(options.millis));
     for _ in 0..rounds {
         for (_, store, samples) in &mut kinds {
-            // Each load runs on all candidates before the next load starts, so that noise affects
-            // all candidates equally.
+            // Run each load on all setups before the next load starts, so that noise affects all
+            // setups equally.
             let mut run = |candidates: &[Candidate], commands: &[&str]| {
                 let loads = LOADS.into_iter().enumerate();
                 for (row, (command, pipeline)) in loads.filter(|(_, it)| commands.contains(&it.0)) {
@@ -60,7 +60,8 @@ pub fn run(options: &StoresOptions, common: &Common) -> Result<()> {
                 candidates.push(ring(THREE_RACKS, Shape::THREE_AT_ONE));
             }
             run(&candidates, &["SET", "GET"]);
-            // Only one ring with leaders runs at a time. `bench writes` measures a quorum `SET`.
+            // Stop the other setups first, so that only one ring with leaders runs at a time.
+            // Measure only `GET`, because `bench writes` covers a quorum `SET`.
             drop(candidates);
             if !is_memcached(store) {
                 run(&[ring(THREE_RACKS, Shape::THREE_AT_QUORUM)], &["GET"]);
@@ -100,7 +101,7 @@ pub fn run(options: &StoresOptions, common: &Common) -> Result<()> {
     Ok(())
 }
 
-/// The load must count exactly the requests that its store has served.
+/// Checks that the load generator counts exactly the requests that the store has served.
 fn check_counting(bare: &Candidate) {
     let run =
         |command, time| UniformLoad::connect(bare, Workload::new(command, BYTES, 16)).run(time);

@@ -1,5 +1,4 @@
-//! A load generator that sends the same load in the Redis protocol or the memcached protocol, and
-//! checks every reply.
+//! Generates the same load in the Redis protocol or the memcached protocol, and checks every reply.
 //!
 //! Each connection repeats a few prepared pipelines, so the client is fast even in an unoptimised
 //! build.
@@ -18,20 +17,22 @@ use crate::candidate::{Candidate, Cost, Served};
 
 pub const CONNECTIONS: u32 = 48;
 
-/// The command of a load whose clients write a key, wait for the reply, and then read the new value.
+/// A pseudo-command for a load whose clients write a key, wait for the reply, and then read the new
+/// value.
 pub const SET_THEN_GET: &str = "SET, GET";
 
-/// The command of a load that reads keys which do not exist.
+/// A pseudo-command for a load that reads keys which do not exist.
 pub const MISS: &str = "GET, missing";
 
-/// The command of a load whose clients send nine reads for each write.
+/// A pseudo-command for a load whose clients send nine reads for each write.
 pub const MOSTLY_GET: &str = "9 GET, SET";
 
 /// In a ring of many nodes, each client cycles through this many sets of keys, so that its requests
 /// go to different nodes.
 const KEY_SETS: u32 = 16;
 
-/// `WAIT 1 0`. It has no timeout, so its reply is 1 or 2, and never 0.
+/// The command `WAIT 1 0` in RESP. It has no timeout, so with two replicas its reply is 1 or 2, and
+/// never 0.
 pub const WAIT: &str = "*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -72,18 +73,19 @@ impl fmt::Display for Workload {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
     Redis,
-    /// Each pipeline of writes ends with [`WAIT`].
+    /// The Redis protocol, with [`WAIT`] at the end of each pipeline of writes.
     RedisWithWait,
     Memcached,
 }
 
 impl Protocol {
-    /// A request and its reply.
+    /// The text of a request in this protocol, and the reply that is expected.
     pub fn exchange(self, command: &str, key: u32, bytes: usize) -> (String, String) {
         self.exchange_of(command, key, &"x".repeat(bytes))
     }
 
-    /// The reply to `INCR` varies, and is left empty.
+    /// Like [`Self::exchange`], with a given value. The expected reply to `INCR` is left empty,
+    /// because it varies.
     fn exchange_of(self, command: &str, key: u32, value: &str) -> (String, String) {
         let (key, bytes) = (format!("key:{key:012}"), value.len());
         match (self, command) {
@@ -199,7 +201,8 @@ pub struct UniformLoad {
 }
 
 impl UniformLoad {
-    /// Writes the load's keys, warms the candidate up, and measures for at least `time`.
+    /// Writes the keys that the load reads, runs the load unmeasured for `warm_up`, and then
+    /// measures it for at least `time`.
     pub fn measure(
         candidate: &Candidate,
         workload: Workload,
@@ -234,8 +237,8 @@ impl UniformLoad {
         cost
     }
 
-    /// Returns the connections to the pool, in an order that gives each connection the same
-    /// database in the next load.
+    /// Returns the connections to the pool. They go back in reverse order, so that the next load
+    /// assigns each connection the same database again.
     fn give_back(self, pool: &mut Vec<Connection>) {
         pool.extend(self.clients.into_iter().rev().map(|it| it.stream));
     }
@@ -258,7 +261,8 @@ impl UniformLoad {
             writes.give_back(pool);
         }
         let mut load = Self::from_pool(candidate, workload, pool);
-        // Half of the clients go one pipeline ahead, so that some clients read while others write.
+        // Send half of the clients one pipeline ahead, so that some clients read while others
+        // write.
         for client in load.clients.iter_mut().step_by(2) {
             if workload.command == SET_THEN_GET {
                 client.send().and_then(|()| client.receive()).unwrap();
@@ -268,7 +272,8 @@ impl UniformLoad {
         load
     }
 
-    /// A `GET` load needs the keys of an earlier `SET` load with the same sizes.
+    /// Opens the connections for a load. A `GET` load needs the keys that an earlier `SET` load
+    /// with the same sizes has written.
     pub fn connect(candidate: &Candidate, workload: Workload) -> Self {
         Self::from_pool(candidate, workload, &mut Vec::new())
     }
@@ -282,7 +287,7 @@ impl UniformLoad {
             bytes,
         } = workload;
         let steps: &[_] = match command {
-            // The value changes, so that a stale read fails.
+            // Alternate between two values, so that a stale read fails the check of the reply.
             SET_THEN_GET => &[("SET", "x"), ("GET", "x"), ("SET", "y"), ("GET", "y")],
             MOSTLY_GET => &[&[("GET", "x"); 9][..], &[("SET", "x")]].concat(),
             _ => &[(command, "x")],
@@ -303,7 +308,8 @@ impl UniformLoad {
                     Pipeline::new(candidate.protocol, command, keys, &letter.repeat(bytes))
                 }));
             }
-            // Otherwise all clients would write at the same moment.
+            // Start each client at a different step of the sequence, because otherwise all clients
+            // would write at the same moment.
             if command == MOSTLY_GET {
                 pipelines.rotate_left(client as usize % steps.len());
             }
@@ -318,7 +324,7 @@ impl UniformLoad {
         }
     }
 
-    /// Runs for at least this time.
+    /// Runs the load for at least `time`.
     pub fn run(&mut self, time: Duration) -> Served {
         let used = || usage::seconds_of_thread(gettid()).unwrap();
         let (before, began, mut requests) = (used(), Instant::now(), 0);

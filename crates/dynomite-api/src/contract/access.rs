@@ -1,14 +1,15 @@
-//! Access control of a node: the part of its desired document that holds password hashes and keys.
+//! Defines a node's access control: the password hashes, keys and TLS settings that the operator
+//! sends to the sidecar.
 
 use dynomite_protocol::access::ClientTls;
 use dynomite_protocol::hidden::{Hidden, revealed, revealed_if_any};
 use serde::{Deserialize, Serialize};
 
-/// The users and keys of a node. The default is a node that is open to all.
+/// The users, keys and TLS settings of a node. By default, a node needs neither a password nor TLS.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct NodeAccess {
-    /// Identifies this content without revealing it; empty for a node without authentication and
+    /// An id of these settings that reveals no secret; empty for a node without authentication and
     /// TLS.
     pub id: String,
     /// The users, as in an `aclfile` of Redis, with hashes for passwords.
@@ -23,10 +24,10 @@ pub struct NodeAccess {
     pub peer_tls_required: bool,
     /// The CAs of other datacenters, PEM. The ring's own CA is always trusted.
     pub peer_authorities: String,
-    /// Netflix's own encryption between peers.
+    /// The settings for the peer encryption of Netflix's engine, if the ring uses it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub netflix: Option<NetflixEncryption>,
-    /// The SHA-256 of the token for `/metrics`; absent if none is needed.
+    /// The SHA-256 of the bearer token for `/metrics`; absent if that route needs no token.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(serialize_with = "revealed_if_any")]
     pub metrics_token: Option<Hidden>,
@@ -38,7 +39,8 @@ pub struct NodeAccess {
 }
 
 impl NodeAccess {
-    /// Whether users or TLS are configured. Only an engine that reads an access file supports them.
+    /// Whether users or TLS are configured. The engine must then be able to read these settings
+    /// from an access file.
     pub fn needs_access_file(&self) -> bool {
         !self.users.reveal().is_empty() || self.clients.is_some() || self.peer_tls_required
     }
@@ -51,28 +53,29 @@ impl NodeAccess {
     }
 }
 
-/// Netflix's own encryption between peers. An engine reads it when it starts.
+/// The settings for the peer encryption of Netflix's engine. An engine reads them when it starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NetflixEncryption {
-    /// Which links are encrypted.
+    /// Which connections between peers are encrypted.
     pub scope: NetflixScope,
     /// The RSA key that all nodes share, PEM.
     #[serde(serialize_with = "revealed")]
     pub key: Hidden,
 }
 
-/// The value of `secure_server_option`.
+/// Which connections between peers are encrypted: the value of `secure_server_option` in
+/// `dynomite.yml`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "crd", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum NetflixScope {
-    /// Links between datacenters.
+    /// Connections between datacenters.
     #[default]
     Datacenter,
-    /// Links between racks.
+    /// Connections between racks.
     Rack,
-    /// All links.
+    /// All connections.
     All,
 }
 

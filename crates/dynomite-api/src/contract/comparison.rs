@@ -1,5 +1,5 @@
-//! Anti-entropy: the comparison of a token's replicas, key by key. This module has the operator's
-//! instruction, the requests between nodes, and the results.
+//! Defines the messages of anti-entropy, which compares a token's replicas key by key: the
+//! operator's instruction, the requests between nodes, and the results.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -9,57 +9,63 @@ use super::{Donor, Term};
 /// The most keys in one [`CompareQuestion`].
 pub const COMPARE_KEYS_MAX: usize = 256;
 
-/// The most keys in one request to repair. Each key may cost a request to the other replicas and a
-/// copy of a value.
+/// The most keys in one request to repair differing keys. The limit is low because each key may
+/// cost a request to the other replicas and a copy of its value.
 pub const COMPARE_REPAIR_MAX: usize = 16;
 
 /// The largest body of a [`CompareQuestion`], in bytes of JSON.
 pub const COMPARE_BODY_MAX: usize = 4 << 20;
 
-/// The largest answer in bytes, and the largest [`ValueDetail::weight`] of a key that can be
-/// repaired individually. The limit exists because a store dumps and restores a value in one step.
+/// The size limit in bytes for the answer to a [`CompareQuestion`]. A key whose
+/// [`ValueDetail::weight`] exceeds it cannot be repaired individually. The limit exists because a
+/// store dumps and restores a value in one step.
 pub const COMPARE_VALUE_MAX: usize = 8 << 20;
 
-/// Lua that defines `digest(key)` and `expiry(key)` for small keys. Every release computes the same
-/// digests with it, so it must not change.
+/// A Lua script that defines `digest(key)` and `expiry(key)` for keys with small values. It must
+/// not change, because sidecars of different releases must compute the same digests.
 pub const DIGEST_SCRIPT: &str = include_str!("digest.lua");
 
-/// Tells the replicas of a token to compare their data. The leader compares all keys, and each
-/// replica repairs its own store.
+/// Tells the replicas of a token to compare their data. One replica leads the comparison and
+/// compares all keys. Each replica repairs the wrong keys in its own store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CompareOrder {
-    /// The pod this is for.
+    /// The UID of the pod that this instruction is for.
     pub pod_uid: String,
     /// The sequence number of this comparison for this token.
     pub round: u64,
-    /// Identifies the incarnations of the replicas. When they change, another comparison is due.
+    /// A digest of the replicas' state, such as their pods, processes and proofs. When it changes,
+    /// the operator starts another comparison.
     pub basis: String,
-    /// The node that compares.
+    /// The name of the node that leads the comparison.
     pub leader: String,
     /// All replicas of the token, including this node. If no value has a majority, the value of the
     /// replica that comes first in this list wins.
     pub replicas: Vec<Donor>,
     /// Whether differences are repaired, or only reported.
     pub repair: bool,
-    /// Present when no replica serves: the leader then only fetches the values that it is missing.
+    /// Present when no replica serves, and the node that leads the comparison is about to serve.
+    /// That node then only fetches the values that it is missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub merge: Option<Merge>,
 }
 
-/// How the replica that is about to serve merges values from the other replicas.
+/// The settings of a merge, in which a replica fetches its missing values from the other replicas
+/// before it starts to serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Merge {
-    /// Any group of this many replicas includes a replica with the last acknowledged write of a key.
+    /// How many replicas are enough to decide a key's value. Any set of this many replicas includes
+    /// one that has the key's last acknowledged write.
     pub deciding: usize,
 }
 
-/// A node's report of comparisons.
+/// What a node reports to the operator about the key-by-key comparisons with its replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CompareReport {
-    /// The round of the [`CompareOrder`] that the node has.
+    /// The sequence number ([`CompareOrder::round`]) of the comparison that the node was told to
+    /// run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ordered: Option<u64>,
     /// The comparison that this node led last, or leads now.
@@ -72,24 +78,26 @@ pub struct CompareReport {
     /// How many keys of its own store the node has repaired since its sidecar started.
     #[serde(default)]
     pub repaired_here: u64,
-    /// Whether the node knows [`CompareOrder::merge`].
+    /// Whether the sidecar supports merges ([`CompareOrder::merge`]).
     #[serde(default)]
     pub can_merge: bool,
-    /// The merge that this node led last, or leads now.
+    /// The running or last merge, in which this node fetches its missing values from the other
+    /// replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub merge: Option<CompareRound>,
-    /// Whether a comparison has found the node's current data wrong, and only a full copy from a
-    /// replica can repair it.
+    /// Whether a comparison has found this node's data to be wrong in a way that only a full copy
+    /// from a replica can repair.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub outvoted: bool,
 }
 
-/// One comparison.
+/// The progress or result of one key-by-key comparison of a token's replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CompareRound {
-    /// [`CompareOrder::round`].
+    /// The comparison's sequence number, from [`CompareOrder::round`].
     pub round: u64,
+    /// The digest of the replicas' state for which the comparison ran, from
     /// [`CompareOrder::basis`].
     pub basis: String,
     /// When it began.
@@ -100,7 +108,7 @@ pub struct CompareRound {
     /// Why the comparison was aborted; absent if it was not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub broken: Option<Broken>,
-    /// The counts.
+    /// How many keys were compared, skipped and repaired.
     pub found: CompareTally,
 }
 
@@ -124,16 +132,18 @@ pub struct CompareTally {
     /// The keys that were skipped because they were written during the comparison.
     #[serde(default, skip_serializing_if = "is_default")]
     pub changing: u64,
-    /// The skipped keys with a long name, with huge elements, or of a type that cannot be read.
+    /// The keys that were skipped because of a long name, huge elements, or a type that cannot be
+    /// read.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unreadable: u64,
     /// Keys that differed in the same way when they were checked a second time.
     pub different: u64,
-    /// Values replaced by the winning value, or deleted. Each repaired replica counts.
+    /// Values that were deleted or replaced by the winning value. A key that is repaired on two
+    /// replicas counts twice.
     pub repaired: u64,
     /// Keys that differ and were not repaired.
     pub left: u64,
-    /// Whether the round ended before it had seen all keys, because so many differ.
+    /// Whether the comparison stopped before it had seen all keys, because too many keys differ.
     pub more: bool,
 }
 
@@ -141,15 +151,18 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// A question from one replica to another, as the body of `POST /v1/compare`.
+/// A request from one replica to another during a comparison. It is the body of `POST /v1/compare`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CompareQuestion {
-    /// The round of the [`CompareOrder`], which both replicas must have.
+    /// The comparison's sequence number. Both replicas must have a [`CompareOrder`] with this
+    /// number.
     pub round: u64,
     /// The request.
     pub ask: CompareAsk,
-    /// Whether keys are read in pieces, or else by [`DIGEST_SCRIPT`]. The two give different digests.
+    /// Whether the replica computes a digest by reading the value in pieces. Otherwise it runs
+    /// [`DIGEST_SCRIPT`]. The two methods give different digests, so all replicas must use the same
+    /// one.
     #[serde(default)]
     pub in_pieces: bool,
     /// Whether scans cover all databases that clients can select. Each [`Key`] then includes its
@@ -158,7 +171,7 @@ pub struct CompareQuestion {
     pub all_databases: bool,
 }
 
-/// A request from one replica to another.
+/// What one replica asks another to do during a comparison.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum CompareAsk {
@@ -167,13 +180,14 @@ pub enum CompareAsk {
         /// `0` at first, then the cursor of the last answer.
         cursor: String,
     },
-    /// Get the replica's [`KeyVote`] for each key. If the answer has fewer votes than there are
+    /// Get the replica's state of each key, as a [`KeyVote`]. If the answer covers only the first
     /// keys, ask again for the remaining keys.
     Votes {
         /// The keys.
         keys: Vec<Key>,
-        /// Whether these are the remaining keys of the last question. The replica then continues
-        /// with the next piece of the first key, and the answer is empty until the last piece.
+        /// Whether this request continues the previous one with its remaining keys. The replica
+        /// then reads the next piece of the first key's value. Its answer is empty until it has
+        /// read the last piece.
         #[serde(default)]
         resumes: bool,
     },
@@ -183,23 +197,24 @@ pub enum CompareAsk {
         /// The key that differs.
         key: Key,
     },
-    /// Get the value of a key, if it is unchanged. The answer is the store's `DUMP`, or 409.
+    /// Get the value of a key, as the store's `DUMP`. The answer is HTTP 409 if the key has
+    /// changed.
     Value {
         /// The key.
         key: Key,
-        /// The expected vote.
+        /// The state that the key must still have.
         is: KeyVote,
     },
-    /// Check these keys, and repair each one that does not have the winning value in the replica's
-    /// own store. The answer is a [`Repairs`].
+    /// Repair these keys: the replica checks each key in its own store, and corrects it if it does
+    /// not have the winning value. The answer is a [`Repairs`].
     #[serde(rename = "level")]
     Mend {
-        /// The keys with the replicas' votes, in the order of [`CompareOrder::replicas`].
+        /// Each key with its state on every replica, in the order of [`CompareOrder::replicas`].
         keys: Vec<(Key, Vec<KeyVote>)>,
     },
 }
 
-/// Some keys of a store.
+/// One page of a scan of a store's keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CompareKeys {
@@ -207,52 +222,55 @@ pub struct CompareKeys {
     pub cursor: String,
     /// The keys.
     pub keys: Vec<Key>,
-    /// How many further keys have names that are too long for a message.
+    /// How many keys of this page are left out because their names are too long for a message.
     #[serde(default)]
     pub long_names: u64,
-    /// Whether the replica knows [`CompareQuestion::in_pieces`].
+    /// Whether the replica supports [`CompareQuestion::in_pieces`].
     #[serde(default)]
     pub reads_pieces: bool,
-    /// Whether the replica knows [`CompareQuestion::all_databases`].
+    /// Whether the replica supports [`CompareQuestion::all_databases`].
     #[serde(default)]
     pub knows_databases: bool,
 }
 
-/// A replica's leadership state, as far as it helps to decide which value of a key wins.
+/// A replica's Raft state. A comparison uses it to decide which value of a differing key wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Leadership {
-    /// The term of the last entry in its store; absent while the replica lags or is not in contact
-    /// with a majority.
+    /// The Raft term of the last log entry that the replica's store has applied. Absent while the
+    /// replica lags or is not in contact with a majority.
     pub term: Option<Term>,
-    /// Whether it leads its token.
+    /// Whether the replica is the leader of its token.
     pub leads: bool,
-    /// Whether it has written the key since it began to lead; absent if that is unknown.
+    /// Whether the replica has written the differing key since it became leader; absent if that is
+    /// unknown.
     pub has_written: Option<bool>,
-    /// The term in which the replica started its last comparison that ended with no differences
-    /// left.
+    /// The Raft term in which the replica started its last successful comparison. A comparison is
+    /// successful if no keys differ afterwards.
     pub equal_in: Option<Term>,
 }
 
-/// The result of a request to repair.
+/// The result of a request to repair differing keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Repairs {
     /// Keys repaired.
     pub repaired: u64,
-    /// Keys not repaired: written meanwhile, or refused by the store.
+    /// Keys that were not repaired, because a client wrote them meanwhile or the store refused the
+    /// repair.
     pub left: u64,
     /// Why the last of those keys was not repaired; empty if all keys were repaired.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub why: String,
 }
 
-/// A replica's state of one key.
+/// One replica's state of one key. It counts as a vote when a comparison decides which value wins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum KeyVote {
     /// The key is absent.
     Absent,
-    /// The key is absent, but the store may have evicted it.
+    /// The key is absent, but the store may have evicted it. So the replica does not vote for a
+    /// deletion.
     Abstains,
     /// The key cannot be compared now.
     Unknown,
@@ -272,7 +290,7 @@ pub enum KeyVote {
 }
 
 impl KeyVote {
-    /// The detail of its value, or the default without a value.
+    /// The details of the key's value, or the default if this state has no value.
     pub fn detail(&self) -> ValueDetail {
         match self {
             Self::Value { detail, .. } => *detail,
@@ -287,9 +305,10 @@ impl KeyVote {
 pub struct ValueDetail {
     /// What the digest covers.
     pub coverage: Coverage,
-    /// The bytes of the value, and 32 more for each element.
+    /// The approximate size of the value: its bytes, plus 32 for each element.
     pub weight: usize,
-    /// Present if fields of a hash have a TTL. The value's digest covers which fields have one.
+    /// When the fields of a hash expire; absent if no field has a TTL. The value's digest already
+    /// covers which fields have a TTL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub field_expiry: Option<FieldExpiry>,
 }
@@ -306,7 +325,7 @@ pub enum Coverage {
     /// Only type and length. Another replica may be able to read more of the value; its digest then
     /// has this digest as a prefix.
     Outline,
-    /// Nothing, because the store's records are damaged.
+    /// Nothing, because the value is corrupt in the store.
     Unreadable,
 }
 
@@ -326,7 +345,7 @@ pub struct FieldExpiry {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(pub Vec<u8>);
 
-// Not derived, because `Debug` output ends up in logs.
+// Implement `Debug` by hand to hide the key, because `Debug` output ends up in logs.
 impl std::fmt::Debug for Key {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         super::Hidden::new(&self.0).fmt(f)

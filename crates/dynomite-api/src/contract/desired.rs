@@ -1,8 +1,9 @@
-//! The desired document: what the operator wants of one node, and its digest.
+//! Defines the desired document, which is the configuration that the operator sends to one node's
+//! sidecar, and computes its digest.
 //!
-//! The operator sends a node its document until the node reports the same digest. A sidecar
-//! computes the digest from the fields that it knows. So a new field must be excluded from the
-//! digest, or be absent from documents for older sidecars. Otherwise the digests would never match,
+//! The operator resends the document until the node reports the same digest. A sidecar computes the
+//! digest only from the fields that it knows. So a new field must either be excluded from the
+//! digest, or be left out of documents for older sidecars. Otherwise the digests would never match,
 //! and the operator would resend the document for ever.
 
 use std::collections::BTreeMap;
@@ -20,7 +21,8 @@ use crate::Token;
 /// Further settings by name, as text: values of `dynomite.yml` or of the store.
 pub type SettingsByName = BTreeMap<String, String>;
 
-/// Everything one node has to know, as the operator last decided it.
+/// The desired document: the configuration and the instructions that the operator sends to one
+/// node.
 ///
 /// The node keeps the document on disk and follows it while the operator is down. Some fields are
 /// excluded from its [`digest`](Self::digest).
@@ -32,22 +34,24 @@ pub struct NodeDesired {
     /// `metadata.generation` of the resource that this document comes from. A node rejects a
     /// document from an older generation.
     pub cluster_generation: i64,
-    /// The sequence number of this node's documents. A node accepts only the next number, so an
-    /// operator replica that has lost its lease cannot overwrite the documents of its successor.
+    /// The sequence number of this document among the node's documents. A node accepts only the
+    /// next number. So an operator instance that has lost its leader lease cannot overwrite what
+    /// the new instance has sent.
     pub generation: u64,
     /// The node's identity.
     pub node: NodeIdentity,
     /// Every other node of the ring, in this datacenter and in others.
     pub peers: Vec<Peer>,
-    /// The linked datacenters, which have the same home datacenter as this node. Only a sidecar
-    /// that supports homes gets them.
+    /// How to reach the other datacenters that have the same home as this node. The operator sends
+    /// them only to a sidecar that supports a home.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<super::DatacenterLink>,
     /// The nodes to copy from, best first. They have the same token.
     #[serde(default)]
     pub donors: Vec<Donor>,
-    /// The node starts no copy before this time, which limits the number of parallel copies. It is
-    /// a time and not a flag, so that the node does not wait for ever if the operator is down.
+    /// The node must not start to copy a donor before this time. The operator uses it to limit the
+    /// number of parallel warm-ups. It is a time and not a flag, so that the node does not wait for
+    /// ever if the operator is down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_not_before: Option<jiff::Timestamp>,
     /// Permission to treat the data as proven complete without copying a donor.
@@ -62,56 +66,62 @@ pub struct NodeDesired {
     /// A snapshot to take and upload.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<super::SnapshotOrder>,
-    /// Where the log is archived. Only a sidecar with [`ArchiveOrder::FEATURE`](super::ArchiveOrder::FEATURE) gets it.
+    /// Tells the node to archive its log of writes. The operator sends this field only to a sidecar
+    /// that reports [`ArchiveOrder::FEATURE`](super::ArchiveOrder::FEATURE).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<super::ArchiveOrder>,
-    /// A backup to stage or to load.
+    /// A backup that the node must download, or load into its store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<super::RestoreOrder>,
-    /// A comparison with the other replicas to take part in.
+    /// Tells the node to take part in a key-by-key comparison with the other replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compare: Option<super::CompareOrder>,
     /// Whether the node may get client traffic once its data is proven.
     pub serve: bool,
-    /// Whether other nodes can serve the requests that fail on this node. A partitioned node cannot
-    /// know that itself. Set only after the node has reported `refusesQuorum` or `missesToken`,
-    /// which older sidecars never do.
+    /// Whether other nodes can serve the requests that fail on this node. The operator must say so,
+    /// because a partitioned node cannot know it. The operator sets the flag only after the node
+    /// has reported `refusesQuorum` or `missesToken`, so older sidecars never get it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub majority_elsewhere: bool,
     /// How many replicas must agree.
     pub consistency: ReadWriteConsistency,
     /// The racks of the datacenter that count for a quorum, in alphabetical order; empty means all.
-    /// The other racks get every write, but no request waits for them. The report repeats this
-    /// list.
+    /// The other racks get every write, but no request waits for them. The node echoes this list in
+    /// its report.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub quorum_racks: Vec<String>,
-    /// Whether the writes of a token go through one leader. The report repeats this field.
+    /// Whether the writes of a token go through one leader. The node echoes this field in its
+    /// report.
     #[serde(
         default,
         skip_serializing_if = "super::DesiredWriteOrder::is_classical"
     )]
     pub order: super::DesiredWriteOrder,
-    /// How the node keeps its log. The report repeats this field.
+    /// The settings of the node's replicated log. The node echoes this field in its report.
     #[serde(default, skip_serializing_if = "super::DesiredLog::is_default")]
     pub log: super::DesiredLog,
-    /// The token map and this node's task in a ring that is being rescaled, or has been. Only a
-    /// sidecar with [`Self::FEATURE_RESCALE`] gets this field. Once a node has received it, the
-    /// node refuses documents without it.
+    /// Which nodes own which key ranges during or after a rescale, and this node's task in the key
+    /// migration. The operator sends this field only to a sidecar that reports
+    /// [`Self::FEATURE_RESCALE`]. Once a node has received the field, it refuses documents without
+    /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rescale: Option<DesiredRescale>,
-    /// The epoch of a rescale in which all migrating keys have reached this node's group. The node
-    /// saves them to disk once, and then reports [`saved_copy`](super::NodeReport::saved_copy).
+    /// Tells the node to save its data to disk once, because all keys that migrate to it in a
+    /// rescale have arrived. The value is the ring map's epoch (its version number) at that point.
+    /// The node confirms the save with [`saved_copy`](super::NodeReport::saved_copy).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub save_copy: Option<u64>,
-    /// The store's modules that have been removed from the spec. The node reports whether it still
-    /// needs them. Only a sidecar with [`Self::FEATURE_MODULES`] gets this field.
+    /// The Redis modules that have been removed from the spec. The node reports whether its data
+    /// still needs them. The operator sends this field only to a sidecar that reports
+    /// [`Self::FEATURE_MODULES`].
     #[serde(default, skip_serializing_if = "Modules::is_empty")]
     pub leaving_modules: Modules,
-    /// The node's users and keys. Without this field the node keeps its current settings, so that
-    /// an older operator does not turn authentication off. The report repeats the id of this field.
+    /// The node's users, keys and TLS settings. Without this field the node keeps its current
+    /// settings, so that an older operator does not turn authentication off. The node echoes the
+    /// settings' id in its report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<super::NodeAccess>,
-    /// The ring's last backup and restore. The report repeats this field.
+    /// The ring's last backup and restore. The node echoes this field in its report.
     #[serde(default, skip_serializing_if = "super::RingHistory::is_empty")]
     pub history: super::RingHistory,
     /// How the engine runs.
@@ -151,20 +161,20 @@ pub struct NodeIdentity {
     pub datacenter: String,
     /// Rack.
     pub rack: String,
-    /// The node's token, which never changes. In a rescaled ring it only identifies the node's
-    /// replica group, not its range of keys.
+    /// The node's token, which never changes. After a rescale, the token no longer determines the
+    /// node's range of keys, and only says which nodes are its replicas.
     pub token: Token,
     /// The host name under which peers reach it.
     pub host: String,
 }
 
-/// Another node of the ring, as a seed.
+/// Another node of the ring: where to connect to it, and its place in the ring.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Peer {
     /// The host name, stable over restarts.
     pub host: String,
-    /// The address the operator last saw, if it has one now.
+    /// The address at which the operator last saw the peer; absent if none is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
     /// The peer port.
@@ -185,13 +195,13 @@ pub struct Donor {
     pub name: String,
     /// The host name, stable over restarts.
     pub host: String,
-    /// The address the operator last saw, if it has one now.
+    /// The address at which the operator last saw the donor; absent if none is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
     /// The port of its sidecar's mutual-TLS listener.
     pub port: u16,
-    /// Present for a donor in another datacenter, which is reached through the link. Its `name` is
-    /// then only a label, and it has no host, address or port.
+    /// Present for a donor in another datacenter, which the node reaches through that datacenter's
+    /// gateway. Such a donor has no host, address or port, and its `name` is only a label.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remote: Option<RemoteReplica>,
 }
@@ -222,7 +232,7 @@ pub struct RemoteReplica {
     pub index: usize,
 }
 
-/// A permission to treat data as proven without a donor.
+/// The operator's permission for a node to treat its data as complete without copying a donor.
 ///
 /// A grant is valid for one pod. A replacement pod needs a new grant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -233,16 +243,17 @@ pub struct RemoteReplica {
 )]
 pub enum Grant {
     /// The token has never served, so an empty store is complete. The grant expires once the node
-    /// is told to serve, or has held a key.
+    /// is told to serve, or once its store has contained a key.
     Bootstrap {
-        /// The pod this is for.
+        /// The UID of the pod that may use the grant.
         pod_uid: String,
     },
-    /// The store's data is the best that exists: the ring has no second rack, or an administrator
-    /// has accepted the loss. If other racks have the token, the grant works only once. To renew
-    /// it, the operator first sends a document without the grant.
+    /// The node may serve whatever its store has, because the ring has no second rack or an
+    /// administrator has accepted a possible loss of writes. If the token has replicas in other
+    /// racks, the grant works only once. To renew it, the operator first sends a document without
+    /// the grant.
     AcceptLocal {
-        /// The pod this is for.
+        /// The UID of the pod that may use the grant.
         pod_uid: String,
     },
 }
@@ -259,8 +270,8 @@ impl Grant {
 /// Tells a node that it has missed writes that its replicas have. The node discards its proof and
 /// copies a donor.
 ///
-/// It identifies one particular proof. So if it is sent again, it does not revoke the new proof
-/// that the node got from the warm-up.
+/// The instruction identifies one particular proof. So if the operator sends it again, it does not
+/// revoke the new proof that the node has got from the warm-up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Distrust {
@@ -270,15 +281,15 @@ pub struct Distrust {
     pub proof_since: jiff::Timestamp,
     /// A human-readable reason.
     pub why: String,
-    /// How many of the node's numbered writes its donors were missing when the operator decided.
-    /// Only that many writes have been repaired or accepted as lost. Absent if the write numbers do
-    /// not show it.
+    /// How many writes the node had that its donors did not have, when the operator revoked the
+    /// proof. Only that many writes have been copied to the donors or accepted as lost. Absent if
+    /// the writes' sequence numbers do not show the count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drops: Option<u64>,
 }
 
-/// Keeps a node out of service: it leaves the endpoints, finishes its open requests, and puts its
-/// engine on standby, where it accepts no request.
+/// Tells a node to stay out of service. The node leaves the Services' endpoints and finishes its
+/// open requests. It then puts its engine on standby, where the engine accepts no request.
 ///
 /// The proof of the data stays valid while the store runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -286,17 +297,17 @@ pub struct Distrust {
 pub struct Hold {
     /// A human-readable reason.
     pub why: String,
-    /// Whether the store runs during the hold.
+    /// Whether the store runs while the node is out of service.
     pub store: HoldStore,
-    /// Whether all nodes of the datacenter are held together, from before the first node is held
-    /// until after the last is released. Then no node accepts or misses a write, so this node
-    /// serves again without a copy, and may be a donor meanwhile. Otherwise the node needs a
-    /// warm-up before it serves again.
+    /// Whether the whole datacenter is out of service. The flag is set from before the first node
+    /// stops serving until all nodes serve again. No node accepts a write in that time, so this
+    /// node misses none. It may then be a donor, and later serves again without a warm-up. Without
+    /// the flag, the node needs a warm-up before it serves again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ring: bool,
 }
 
-/// Whether the store of a held node runs.
+/// Whether the store runs while its node is kept out of service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HoldStore {
@@ -310,8 +321,8 @@ pub enum HoldStore {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "crd", derive(schemars::JsonSchema))]
 pub enum ConsistencyLevel {
-    /// The replica in the coordinator's own rack answers; the other replicas get the write
-    /// asynchronously.
+    /// One replica is enough: the one in the rack of the node that received the request. The other
+    /// replicas get the write asynchronously.
     #[default]
     #[serde(rename = "DC_ONE")]
     DcOne,
@@ -404,7 +415,8 @@ pub struct StoreSettings {
     pub settings: SettingsByName,
 }
 
-// Not derived: a value may be a password under a mistyped name, such as `requirepas`.
+// Implement `Debug` by hand to hide the settings' values, because a value may be a password under a
+// mistyped name, such as `requirepas`.
 impl std::fmt::Debug for StoreSettings {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("StoreSettings")
@@ -439,12 +451,14 @@ impl Default for HealthSettings {
 }
 
 impl NodeDesired {
-    /// The feature of a sidecar that knows [`rescale`](Self::rescale) and [`save_copy`](Self::save_copy).
+    /// The feature name that a sidecar reports if it supports [`rescale`](Self::rescale) and
+    /// [`save_copy`](Self::save_copy).
     pub const FEATURE_RESCALE: &str = "rescale";
-    /// The feature of a sidecar that loads modules, and knows [`leaving_modules`](Self::leaving_modules).
+    /// The feature name that a sidecar reports if it can load Redis modules, and supports
+    /// [`leaving_modules`](Self::leaving_modules).
     pub const FEATURE_MODULES: &str = "modules";
 
-    /// The feature of a sidecar that loads the module `Search`.
+    /// The feature name that a sidecar reports if it can load the module `Search`.
     pub const FEATURE_SEARCH: &str = "search";
 
     /// A digest of the document: two documents with the same digest ask for the same thing.
@@ -454,21 +468,23 @@ impl NodeDesired {
     /// [`log`](Self::log), [`history`](Self::history), [`ClusterRef::created`], [`Distrust::drops`],
     /// [`RestoreOrder::direct`] and [`RestoreOrder::remove_expiry`].
     pub fn digest(&self) -> String {
-        // A struct of strings, numbers and string maps always serialises.
+        // Ignore the error, because a struct of strings, numbers and string maps always serialises.
         let bytes = serde_json::to_vec(&self.clone().digested()).unwrap_or_default();
         let mut digest = String::with_capacity(32);
         for byte in Sha256::digest(&bytes).iter().take(16) {
-            // Writing to a string cannot fail.
+            // Ignore the error, because writing to a string cannot fail.
             let _ = write!(digest, "{byte:02x}");
         }
         digest
     }
 
-    /// The document that is hashed. Every top-level field is named here, so a new field does not
-    /// compile until it is put into one of the groups.
+    /// This document with the fields that the digest excludes set to their defaults. Every
+    /// top-level field is listed here, so a new field does not compile until its author has decided
+    /// whether the digest covers it.
     fn digested(self) -> Self {
         Self {
-            // Outside the digest: the node reports each of these on its own.
+            // Exclude these fields from the digest, because the node reports each of them
+            // separately.
             generation: 0,
             access: None,
             compare: None,
@@ -477,8 +493,9 @@ impl NodeDesired {
             log: super::DesiredLog::default(),
             history: super::RingHistory::default(),
 
-            // Partly outside the digest: the excluded parts change only when the cluster's UID, the
-            // restore's attempt or the rest of `distrust` changes, and those are in the digest.
+            // Exclude parts of these fields from the digest. No change is missed, because the
+            // excluded parts change only together with something that the digest covers: the
+            // cluster's UID, the restore's attempt, or the rest of `distrust`.
             cluster: ClusterRef {
                 created: None,
                 ..self.cluster
@@ -490,7 +507,7 @@ impl NodeDesired {
             }),
             distrust: self.distrust.map(|it| Distrust { drops: None, ..it }),
 
-            // Inside the digest.
+            // The digest covers all remaining fields.
             cluster_generation: self.cluster_generation,
             node: self.node,
             peers: self.peers,

@@ -1,4 +1,5 @@
-//! The ring's last backup and restore, which every node shows to Dynomite-manager's scripts.
+//! Describes the ring's last backup and restore. Every sidecar shows them through its REST API, for
+//! scripts that were written for Dynomite-manager (Netflix's sidecar).
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -22,7 +23,7 @@ impl RingHistory {
     }
 }
 
-/// A backup or a restore.
+/// The outcome and the time of the ring's last backup or last restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LastRun {
@@ -32,7 +33,8 @@ pub struct LastRun {
     pub time: Timestamp,
 }
 
-/// The outcome of a backup or a restore, in Dynomite-manager's terms.
+/// The outcome of a backup or a restore, with the names that Netflix's sidecar (Dynomite-manager)
+/// uses in its REST API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum RunStatus {

@@ -7,15 +7,17 @@
 //! Recover: request ─▶ Progress.. Recovery (a forecast) ─▶ consent ─▶ Progress.. Recovery
 //! ```
 //!
-//! The sidecar stops when the caller closes its input. It refuses unknown fields, because ignoring
-//! a newer plugin's restriction would write too many keys.
+//! The sidecar stops when the caller closes its input. The sidecar refuses unknown fields, because
+//! a newer plugin may use such a field to restrict a recovery. Ignoring the field would then
+//! overwrite too many keys.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::Hidden;
 
-/// The first line that the caller sends.
+/// A request from the kubectl plugin to a sidecar, to search, show or recover keys. It is the first
+/// line that the plugin sends.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct KeyRequest {
@@ -32,14 +34,14 @@ impl KeyRequest {
     pub const CONSENT: &str = "true\n";
 }
 
-// Not derived, because `Debug` output ends up in logs.
+// Implement `Debug` by hand to hide the key pattern, because `Debug` output ends up in logs.
 impl std::fmt::Debug for KeyRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         (Hidden::new(&self.pattern), self.database, &self.task).fmt(f)
     }
 }
 
-/// The kinds of requests.
+/// What the sidecar should do with the keys that match the pattern.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum KeyTask {
@@ -66,7 +68,7 @@ pub struct WriteSearch {
 }
 
 impl WriteSearch {
-    /// The highest limit. The sidecar sorts the list in memory.
+    /// The highest allowed `limit`. It is bounded because the sidecar sorts the list in memory.
     pub const LIMIT_MAX: u16 = 2000;
 }
 
@@ -79,8 +81,8 @@ pub struct KeyRecovery {
     pub backup: String,
     /// Whether keys that exist are overwritten.
     pub replace: bool,
-    /// Recover only keys that were written in the damaged period: after the time of the derived
-    /// (point-in-time) backup, up to and including this time.
+    /// If present, recover only the keys that were written in the *damaged period*. That period
+    /// starts after the point in time that the backup holds, and ends at this time, inclusive.
     pub damaged_until: Option<Timestamp>,
     /// Undoes the writes of the damaged period that used these commands, or all writes if the list
     /// is empty. Changed keys are overwritten, and created keys are deleted. A key that has also
@@ -89,7 +91,7 @@ pub struct KeyRecovery {
     pub undo: Option<Vec<String>>,
 }
 
-/// A line that the sidecar sends.
+/// One line of the sidecar's answer to the kubectl plugin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum KeyAnswer {
@@ -97,7 +99,7 @@ pub enum KeyAnswer {
     Progress(u8),
     /// The result of a search.
     Writes(WriteList),
-    /// The forecast or the result of a recovery.
+    /// The result of a recovery of keys, or of its dry run.
     Recovery(RecoveryTally),
     /// The keys of a backup.
     Values(ShownValues),
@@ -105,7 +107,7 @@ pub enum KeyAnswer {
     Failed(String),
 }
 
-/// The writes that a search has found.
+/// The writes that a search of the log archive has found.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct WriteList {
@@ -117,25 +119,25 @@ pub struct WriteList {
     pub keys: u64,
     /// The time of the last write, listed or not.
     pub last: Option<Timestamp>,
-    /// The time up to which the log of every replica group is archived.
+    /// The time up to which the logs of all tokens are archived.
     pub archived_until: Option<Timestamp>,
     /// The parts of the searched period whose writes may be missing.
     pub gaps: Vec<ArchiveGap>,
     /// To undo the writes, run one recovery to each of these points in time, in this order. Absent
     /// if the times are unknown.
     pub undo_times: Option<Vec<Timestamp>>,
-    /// Keys that had another write in the same millisecond as a listed write. No point in time can
-    /// recover their value from between the two writes.
+    /// The number of keys that had another write in the same millisecond as a listed write. A
+    /// point-in-time recovery cannot get their value from between the two writes.
     pub inseparable: u64,
 }
 
-/// A command as the replicas got it.
+/// One write from the log archive, in the form in which the leader sent it to its followers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LoggedWrite {
     /// The time of the write, by the leader's clock.
     pub time: Timestamp,
-    /// Absent if it concerns several databases.
+    /// The database number; absent if the write concerns several databases.
     pub database: Option<u8>,
     /// The command's name, in upper case.
     pub command: String,
@@ -145,7 +147,7 @@ pub struct LoggedWrite {
     pub key_count: u64,
 }
 
-/// A period whose writes could not all be read.
+/// A period for which some writes could not be read from the log archive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveGap {
     /// Its first millisecond.
@@ -156,7 +158,9 @@ pub struct ArchiveGap {
     pub why: String,
 }
 
-/// What a recovery does with the matching keys of a backup.
+/// The counts of what a recovery does with the matching keys of a backup. The *damaged period* is
+/// the time after the backup whose writes the user wants to revert. An *undo* reverts only chosen
+/// commands.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RecoveryTally {
@@ -171,12 +175,13 @@ pub struct RecoveryTally {
     /// The first few keys that keep their present value, if the damaged period is known. A client
     /// may have recreated them since the damage.
     pub still_damaged: Vec<String>,
-    /// Keys that an undo removes, because the writes have created them.
+    /// Keys that an undo deletes, because the undone writes created them.
     pub removed: u64,
-    /// Keys that an undo leaves unchanged, because they have also had other writes.
+    /// Keys that an undo leaves unchanged, because they have also had writes that are not to be
+    /// undone.
     pub overtaken: u64,
-    /// Why an undo cannot tell which keys have had other writes. It then leaves all existing keys
-    /// unchanged.
+    /// Why an undo cannot tell which keys have also had such other writes. The undo then leaves all
+    /// existing keys unchanged.
     pub doubt: Option<String>,
     /// Keys that were not written in the damaged period, whether or not they exist.
     pub undamaged: u64,

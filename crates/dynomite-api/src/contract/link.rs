@@ -1,16 +1,17 @@
-//! A link: how a node reaches and trusts the ring of another datacenter.
+//! Defines a link, which tells a node how to reach and authenticate the ring of another datacenter.
 
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-/// The ring of another datacenter, as its link Secret describes it.
+/// How to reach and authenticate the ring of another datacenter. The values come from the Secret
+/// `<cluster>-link` that the other ring publishes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DatacenterLink {
-    /// Its name.
+    /// The other datacenter's name.
     pub datacenter: String,
-    /// The name or address of its gateway.
+    /// The host name or address of its gateway, the Service that leads to its nodes.
     pub host: String,
     /// The port of its gateway.
     pub port: u16,
@@ -23,7 +24,8 @@ pub struct DatacenterLink {
 }
 
 impl DatacenterLink {
-    /// The prefix of a node's link error when one ring rejects the certificates of the other.
+    /// The prefix of the connection error that a node reports when one ring rejects the
+    /// certificates of the other.
     pub const DISTRUST: &str = "new connections fail";
 }
 
@@ -34,8 +36,8 @@ impl super::NodeDesired {
     }
 }
 
-/// Whether an address, such as a loopback address, cannot belong to another machine. With such an
-/// address for a remote datacenter, a ring would write to itself.
+/// Whether an address cannot belong to another machine, like a loopback address. Such an address
+/// must not be used for a remote datacenter, because the ring would send its writes to itself.
 pub fn is_unreachable(address: &IpAddr) -> bool {
     let local = match address {
         IpAddr::V4(v4) => v4.is_link_local() || v4.is_broadcast(),

@@ -1,15 +1,15 @@
-//! Explains an engine's record of lost writes to an administrator.
+//! Turns an engine's report of lost writes into a message for an administrator.
 
 use dynomite_protocol::order::{Loss, LossCause};
 use serde::{Deserialize, Serialize};
 
 use super::ConsistencyLevel;
 
-/// The kind of a loss.
+/// How acknowledged writes were lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "crd", derive(schemars::JsonSchema))]
 pub enum LossReason {
-    /// Another write of the same key has won.
+    /// The writes lost a conflict with another write of the same key.
     WritesConflicted,
     /// The only data that contained the writes was discarded.
     WritesDropped,
@@ -17,8 +17,8 @@ pub enum LossReason {
     WritesPossiblyLost,
 }
 
-/// The reason and the message for an engine's loss record about `node`, in a ring whose write
-/// consistency is `level`. `None` if that consistency level prevents the loss.
+/// Explains a loss of writes on `node`, as a reason and a message. `level` is the ring's write
+/// consistency. Returns `None` if no acknowledged write can be lost in this way at that level.
 pub fn explain_loss(
     loss: &Loss,
     node: &str,

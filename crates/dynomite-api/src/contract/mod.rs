@@ -1,4 +1,5 @@
-//! The contract between operator and sidecar: a desired document and a report.
+//! Defines the API between the operator and the sidecars. The operator sends each node its desired
+//! state, and reads a report of its actual state.
 //!
 //! The operator sends `PUT /v1/desired` with a [`NodeDesired`] and reads `GET /v1/report`, a
 //! [`NodeReport`]. Both are JSON over mutual TLS. A report holds only facts that the node itself

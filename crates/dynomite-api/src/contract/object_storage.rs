@@ -1,5 +1,5 @@
-//! Object storage: its location, its credentials, and the operations that a node runs there for
-//! the operator.
+//! Describes the object storage for backups: its location, its credentials, and the operations that
+//! a node runs there for the operator.
 
 use std::collections::BTreeMap;
 
@@ -8,30 +8,31 @@ use serde::{Deserialize, Serialize};
 
 use super::{RestorePart, ServiceUrl};
 
-/// The location of backups. Its URLs may hold a secret, so a status gets only its
-/// [`public`](Self::public) form.
+/// Where backups are stored. Its URLs may contain a secret, so only the [`public`](Self::public)
+/// form may be written to a resource's status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupPlace {
-    /// The name of the store in `spec.backup.stores`.
+    /// The name of the backup store in `spec.backup.stores`.
     pub store: String,
     /// The provider of the storage.
     pub provider: Provider,
-    /// The prefix of all keys, without a slash at either end; may be empty.
+    /// The prefix of all object keys, without a slash at either end; may be empty.
     #[serde(default)]
     pub prefix: String,
     /// The [`StoreCredentials::id`] of the credentials for this storage; empty if access uses the
     /// pod's own identity, or is anonymous.
     #[serde(default)]
     pub credentials: String,
-    /// The URL of the HTTP proxy in front of the storage. Its login is in
-    /// [`StoreCredentials::entries`]. Needs [`BackupPlace::FEATURE_PROXY`].
+    /// The URL of the HTTP proxy in front of the storage. The proxy's login is in
+    /// [`StoreCredentials::entries`]. The sidecar must report [`BackupPlace::FEATURE_PROXY`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<String>,
 }
 
 impl BackupPlace {
-    /// In [`NodeReport::features`](super::NodeReport::features): the sidecar uses the proxy.
+    /// The feature name that a sidecar reports in
+    /// [`NodeReport::features`](super::NodeReport::features) if it supports `proxy`.
     pub const FEATURE_PROXY: &str = "BucketProxy";
 
     /// This location without the secrets in its URLs.
@@ -125,7 +126,7 @@ impl Provider {
     }
 }
 
-/// A role that a pod assumes with a token of its `ServiceAccount`.
+/// An AWS IAM role that a pod assumes with a token of its `ServiceAccount`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WebIdentity {
@@ -138,19 +139,20 @@ pub struct WebIdentity {
     pub token_file: String,
 }
 
-/// `PUT` to [`PATH_CREDENTIALS`](super::PATH_CREDENTIALS): the credentials of the stores, which the
-/// operator reads from Secrets. A node keeps them in memory only.
+/// The credentials of the backup stores, and the keys that encrypt backups. The operator reads them
+/// from Secrets, and sends them with `PUT` to [`PATH_CREDENTIALS`](super::PATH_CREDENTIALS). A node
+/// keeps them in memory only.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Credentials {
-    /// By the name of the store.
+    /// The credentials of each backup store, by the store's name.
     pub stores: BTreeMap<String, StoreCredentials>,
     /// Encryption keys by their id, 32 bytes each, Base64.
     #[serde(default)]
     pub encryption_keys: BTreeMap<String, String>,
 }
 
-/// The credentials of one store.
+/// The credentials of one backup store.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StoreCredentials {
@@ -168,7 +170,7 @@ impl StoreCredentials {
     pub const PROXY_PASSWORD: &str = "proxy/password";
 }
 
-// Not derived, because `Debug` output ends up in logs.
+// Implement `Debug` by hand to hide the secrets, because `Debug` output ends up in logs.
 impl std::fmt::Debug for Credentials {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let keys: Vec<&String> = self.encryption_keys.keys().collect();
@@ -189,8 +191,9 @@ impl std::fmt::Debug for StoreCredentials {
     }
 }
 
-/// `POST` to [`PATH_BUCKET`](super::PATH_BUCKET), by the operator: a small operation on object
-/// storage. A node runs it, because the nodes have the cloud identity.
+/// Asks a node to run a small operation on object storage. The operator sends it with `POST` to
+/// [`PATH_BUCKET`](super::PATH_BUCKET). The operator cannot run it itself, because only the nodes
+/// have the cloud identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BucketRequest {
@@ -208,7 +211,7 @@ pub struct BucketRequest {
     rename_all_fields = "camelCase"
 )]
 pub enum BucketAction {
-    /// List the objects under a prefix, after a key, at most [`MAX_LISTED`].
+    /// List at most [`MAX_LISTED`] objects under a prefix, starting after a given key.
     List {
         /// The prefix, which must consist of complete path segments.
         under: String,
@@ -238,30 +241,31 @@ pub enum BucketAction {
         /// Their keys.
         keys: Vec<String>,
     },
-    /// Delete objects for retention. A locked object does not prevent the deletion of the other
-    /// objects, and [`BucketAnswer::Expired`] reports which objects remain. Needs
-    /// [`BucketAction::FEATURE_EXPIRE`].
+    /// Delete the objects of backups that have expired. A locked object does not prevent the
+    /// deletion of the other objects, and [`BucketAnswer::Expired`] reports which objects remain.
+    /// The sidecar must report [`BucketAction::FEATURE_EXPIRE`].
     Expire {
         /// Their keys, at most [`MAX_LISTED`].
         keys: Vec<String>,
     },
-    /// Read the header of an RDB file that has no manifest, and describe the file.
+    /// Read the header of a plain RDB file, which has no backup manifest, and describe the file.
     Inspect {
         /// Its key.
         key: String,
     },
-    /// Load an object of a backup into this pod's scratch store, and compare the result with the
-    /// manifest's entry. Nodes of a ring never do this.
+    /// Verify one snapshot of a backup: load it into this pod's store, and compare the result with
+    /// the backup manifest. Only a temporary pod does this, never a node of a ring.
     Load {
         /// The pod that must load the object.
         pod_uid: String,
-        /// The object, with its manifest entry.
+        /// The snapshot's object, with its entry in the backup manifest.
         part: Box<RestorePart>,
         /// The bandwidth limit for reads from the backup store.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         bytes_per_second: Option<u64>,
     },
-    /// Replay a log in this pod's scratch store. Nodes of a ring never do this.
+    /// Replay archived writes in this pod's store. Only a temporary pod does this, never a node of
+    /// a ring.
     Replay {
         /// What to replay, and where the result goes.
         order: Box<super::ReplayOrder>,
@@ -269,20 +273,22 @@ pub enum BucketAction {
 }
 
 impl BucketAction {
-    /// In [`NodeReport::features`](super::NodeReport::features): the sidecar knows `Expire`.
+    /// The feature name that a sidecar reports in
+    /// [`NodeReport::features`](super::NodeReport::features) if it supports `Expire`.
     pub const FEATURE_EXPIRE: &str = "BucketExpire";
 }
 
 /// The most objects in one [`BucketAction`].
 pub const MAX_LISTED: usize = 1000;
 
-/// The objects in a page of a listing. One extra object is requested to detect whether more follow,
-/// and the total must fit into one request.
+/// The number of objects in a page of a listing. It is one less than the limit of a request,
+/// because the caller asks for one extra object to detect whether more follow.
 pub const PAGE_OBJECTS: usize = MAX_LISTED - 1;
 
-/// The bucket has moved the object to cold storage.
+/// Reason of a failure: the bucket has moved the object to cold storage.
 pub const FAILURE_OBJECT_ARCHIVED: &str = "ObjectArchived";
-/// The largest object that [`BucketAction::Get`] and [`BucketAction::Put`] move, bytes.
+/// The size limit in bytes for an object that [`BucketAction::Get`] reads or [`BucketAction::Put`]
+/// writes.
 pub const MAX_SMALL_OBJECT: usize = 4 << 20;
 
 /// The failure reasons for rejected credentials. They are worth a retry, because the credentials
@@ -311,7 +317,7 @@ pub const FAILURE_NOT_WHOLE: &str = "NotWhole";
     rename_all_fields = "camelCase"
 )]
 pub enum BucketAnswer {
-    /// Objects, by key.
+    /// One page of a listing, sorted by key.
     Listed {
         /// The objects.
         objects: Vec<ObjectFacts>,
@@ -332,7 +338,8 @@ pub enum BucketAnswer {
     Done,
     /// The objects are deleted, except the locked ones.
     Expired {
-        /// The keys that a lock, a hold or a retention policy of the bucket protects.
+        /// The keys of the objects that remain, because the bucket protects them with an object
+        /// lock, a legal hold or a retention policy.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         locked: Vec<String>,
         /// Whether the bucket keeps deleted objects as old versions, so that no space was freed.
@@ -347,21 +354,22 @@ pub enum BucketAnswer {
         bytes: u64,
         /// The format version from the header, such as `REDIS0009`.
         rdb: String,
-        /// When its store began to save it, according to the header.
+        /// When the Redis server began to save the file, according to the header.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         saved_at: Option<Timestamp>,
-        /// Bytes of memory that its store used, according to the header.
+        /// How many bytes of memory that server used, according to the header.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         memory_bytes: Option<u64>,
     },
-    /// A store has loaded the object, and the result matches the manifest.
+    /// The snapshot was loaded into a store, and the result matches the backup manifest.
     Loaded {
         /// The number of keys in the store after loading.
         keys: u64,
     },
-    /// A log was replayed, and the snapshot of the result is stored.
+    /// The archived writes were replayed, and a snapshot of the result was uploaded.
     Replayed {
-        /// The entry of the manifest, as `dynomite-snapshot` writes it.
+        /// The new snapshot's entry for the backup manifest, in the format of the crate
+        /// `dynomite-snapshot`.
         entry: serde_json::Value,
     },
     /// The operation failed.

@@ -1,4 +1,4 @@
-//! Ports, paths and certificate names of a node's pod.
+//! Defines the ports, URL paths, file paths and certificate names of a node's pod.
 
 /// The port Redis clients use (`listen`).
 pub const PORT_CLIENT: u16 = 8102;
@@ -6,11 +6,12 @@ pub const PORT_CLIENT: u16 = 8102;
 pub const PORT_PEER: u16 = 8101;
 /// The engine's own REST port (`stats_listen`), on loopback only.
 pub const PORT_ENGINE_ADMIN: u16 = 22222;
-/// The sidecar's plain port: probes and read-only routes.
+/// The sidecar's port without TLS, for probes and read-only routes.
 pub const PORT_PLAIN: u16 = 8080;
-/// The sidecar's mutual-TLS port: desired document, report, replication.
+/// The sidecar's mutual-TLS port, for the operator's requests and for replication between nodes.
 pub const PORT_SECURE: u16 = 8443;
-/// The loopback port at which the store finds its donor during a warm-up.
+/// The loopback port that the store replicates from during a warm-up. The sidecar forwards it to
+/// the donor.
 pub const PORT_REPLICATION: u16 = 22122;
 /// The loopback port at which the engine streams the leader's log entries to its own store.
 pub const PORT_STORE_FEED: u16 = 22123;
@@ -21,38 +22,44 @@ pub const PATH_DESIRED: &str = "/v1/desired";
 pub const PATH_REPORT: &str = "/v1/report";
 /// `GET` with `Upgrade: dynomite-replication`: a stream to this node's store for a same-token peer.
 pub const PATH_REPLICATION: &str = "/v1/replication";
-/// `GET` with `Upgrade: dynomite-channel`: a stream to this node's engine for a replica in a linked
-/// datacenter.
+/// `GET` with `Upgrade: dynomite-channel`: opens a replication connection from a replica in another
+/// datacenter to this node's engine.
 pub const PATH_CHANNEL: &str = "/v1/channel";
-/// `GET`, by a same-token peer that copies this node: a [`CutPoint`](super::CutPoint).
+/// `GET`, by a replica that warms up from this node: the [`CutPoint`](super::CutPoint) at which
+/// that replica should stop copying and switch to live writes.
 pub const PATH_CUT: &str = "/v1/cut";
-/// `GET`, by any node of the cluster: a [`RingView`](super::RingView).
+/// `GET`, by any node of the cluster: the peer addresses that this node's engine uses, as a
+/// [`RingView`](super::RingView).
 pub const PATH_RING: &str = "/v1/ring";
-/// `GET`, by any node of the cluster: which numbered writes the node's engine has
-/// [`Received`](super::Received) by now; `null` when it does not number them.
+/// `GET`, by any node of the cluster: the sequence numbers of the writes that this node's engine
+/// has [`Received`](super::Received). The answer is `null` if the engine does not number writes.
 pub const PATH_RECEIVED: &str = "/v1/received";
 /// `PUT`, by the operator: [`Credentials`](super::Credentials) of object storage.
 pub const PATH_CREDENTIALS: &str = "/v1/credentials";
-/// `POST`, by the operator: a [`BucketRequest`](super::BucketRequest).
+/// `POST`, by the operator: runs an operation on object storage
+/// ([`BucketRequest`](super::BucketRequest)).
 pub const PATH_BUCKET: &str = "/v1/bucket";
-/// `POST`, by a same-token peer: a [`CompareQuestion`](super::CompareQuestion).
+/// `POST`, by a replica that compares its keys with this node's: a
+/// [`CompareQuestion`](super::CompareQuestion).
 pub const PATH_COMPARE: &str = "/v1/compare";
-/// `PUT`, by the operator: a [`CallAnswer`](super::CallAnswer).
+/// `PUT`, by the operator: its answer to an administrator's REST request for a backup or a restore
+/// ([`CallAnswer`](super::CallAnswer)).
 pub const PATH_CALLS: &str = "/v1/calls";
-/// `GET` or `POST`, by an administrator or the operator: the prefix of Dynomite-manager's REST
-/// calls that change something. They are case-insensitive: `start`, `stop`, `startstorageprocess`,
-/// `stopstorageprocess`, `backup`, `takesnapshot`, `restore`.
+/// The prefix of the REST routes that change something, compatible with Netflix's sidecar
+/// (Dynomite-manager). An administrator or the operator calls them with `GET` or `POST`. The routes
+/// are case-insensitive: `start`, `stop`, `startstorageprocess`, `stopstorageprocess`, `backup`,
+/// `takesnapshot`, `restore`.
 pub const PREFIX_ADMIN: &str = "/REST/v1/admin/";
 /// The protocol named in the `Upgrade` header of [`PATH_REPLICATION`].
 pub const UPGRADE_REPLICATION: &str = "dynomite-replication";
 /// The protocol named in the `Upgrade` header of [`PATH_CHANNEL`]: one zstd stream in each direction.
 pub const UPGRADE_CHANNEL: &str = "dynomite-channel";
 
-/// `GET`, plain: 200 once the containers that depend on the sidecar may start.
+/// The startup probe: 200 once the containers that depend on the sidecar may start.
 pub const PATH_STARTUP: &str = "/startupz";
-/// `GET`, plain: 200 while the node may get client traffic.
+/// The readiness probe: 200 while the node may get client traffic.
 pub const PATH_READY: &str = "/readyz";
-/// `GET`, plain: 200 while the sidecar itself works.
+/// The liveness probe: 200 while the sidecar itself works.
 pub const PATH_LIVE: &str = "/livez";
 
 /// Common name of the operator's client certificate.
@@ -64,14 +71,16 @@ pub const CN_NODE: &str = "dynomite-node";
 
 /// The volume all containers of a pod share.
 pub const DIR_RUN: &str = "/run/dynomite";
-/// The node's data: the store's files and the last desired document.
+/// The data directory. It holds the store's files, and the last configuration that the operator has
+/// sent.
 pub const DIR_DATA: &str = "/data";
 /// Where the sidecar finds `tls.crt`, `tls.key` and `ca.crt`.
 pub const DIR_TLS: &str = "/etc/dynomite/tls";
-/// The directory with the identity tokens: one for each backup store that uses a role, under the
-/// store's name.
+/// The directory with the `ServiceAccount` tokens for backup stores that are accessed through an
+/// IAM role. Each token's file has the name of its backup store.
 pub const DIR_IDENTITY: &str = "/etc/dynomite/identity";
-/// The sidecar's binary, copied here so that the other containers can launch with it.
+/// A copy of the sidecar's binary on the shared volume. The store's and the engine's containers run
+/// it to start their programs.
 pub const FILE_LAUNCHER: &str = "/run/dynomite/bin/dynomite-sidecar";
 /// The store's rendered configuration.
 pub const FILE_STORE_CONF: &str = "/run/dynomite/conf/store.conf";
@@ -80,10 +89,10 @@ pub const FILE_ENGINE_CONF: &str = "/run/dynomite/conf/dynomite.yml";
 
 /// The environment variables of a pod's programs.
 pub mod env {
-    /// Makes glibc's allocator return the buffers of a snapshot to the system. By default, glibc
-    /// raises its mmap threshold (bytes) after the first large buffer, and from then on keeps each
-    /// thread's freed memory. In `cargo xtask bench snapshot`, that accounts for half of a
-    /// sidecar's memory.
+    /// Settings that make glibc's allocator return the buffers of a snapshot to the system. By
+    /// default, glibc raises its mmap threshold after the first large buffer, and from then on
+    /// keeps each thread's freed memory. In `cargo xtask bench snapshot`, that retained memory is
+    /// half of what a sidecar uses.
     pub const ALLOCATOR: [(&str, &str); 2] = [
         ("MALLOC_MMAP_THRESHOLD_", "131072"),
         ("MALLOC_ARENA_MAX", "2"),

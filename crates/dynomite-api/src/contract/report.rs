@@ -1,4 +1,4 @@
-//! The node report: the facts that a node sends to the operator.
+//! Defines the report in which a node tells the operator its current state.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Token;
 
-/// The facts a node knows, at one moment.
+/// A node's report to the operator: the node's state at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeReport {
@@ -24,13 +24,15 @@ pub struct NodeReport {
     pub pod_uid: String,
     /// The sidecar's version.
     pub version: String,
-    /// The optional parts of the contract that the sidecar supports. An older sidecar ignores new
-    /// fields, so the operator checks this list before it relies on them.
+    /// The names of the optional features that the sidecar supports. An older sidecar ignores
+    /// fields that it does not know, so the operator checks this list before it relies on a new
+    /// field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub features: Vec<String>,
     /// When the report was made.
     pub at: Timestamp,
-    /// The desired document the node holds, if it has one.
+    /// Identifies the last desired document (configuration from the operator) that the node has
+    /// accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub desired: Option<DesiredMark>,
     /// The node's phase.
@@ -47,7 +49,8 @@ pub struct NodeReport {
     pub ready: bool,
     /// Whether the data is known to be complete.
     pub proof: Proof,
-    /// The facts about unproven data; older sidecars do not send them.
+    /// What the node knows about its data while it has no proof. Older sidecars do not send this
+    /// field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unproven: Option<Unproven>,
     /// The input that the node needs from the operator before it can continue.
@@ -68,56 +71,60 @@ pub struct NodeReport {
     /// The warm-up in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warm_up: Option<WarmUpProgress>,
-    /// The node that this node is copying, or has asked to be its donor. That node checks this
-    /// field before it agrees.
+    /// The name of the donor that this node is copying, or has asked for a copy. The donor checks
+    /// this field before it agrees to send its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copies: Option<String>,
-    /// Settings the node holds that take effect only when a process restarts:
-    /// `dynomite.<key>` and `store.<setting>`.
+    /// The settings that the node has received, but that take effect only when a process restarts.
+    /// Each is named `dynomite.<key>` or `store.<setting>`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restart_required: Vec<String>,
     /// The node's current problems, in any phase; empty in good health.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
-    /// The last few automatic repairs since the sidecar started.
+    /// The node's last few attempts to fix a problem by itself, since the sidecar started.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remedies: Vec<Remedy>,
     /// How the last warm-up of this sidecar got the data: [`REASON_RESUMED`] or [`REASON_COPIED`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_warm_up: Option<Remedy>,
-    /// The snapshot that was ordered.
+    /// The progress of the snapshot that the operator has requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<super::SnapshotReport>,
-    /// The archive that was ordered.
+    /// The progress of the log archive that the operator has requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<super::ArchiveReport>,
-    /// The restore that was ordered.
+    /// The progress of the restore that the operator has requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<super::RestoreReport>,
-    /// Comparisons with the other replicas; absent if the node has nothing to report about them.
+    /// The progress of key-by-key comparisons with the other replicas; absent if there is nothing
+    /// to report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compare: Option<super::CompareReport>,
-    /// The ids of the credentials that the node holds.
+    /// The ids of the backup stores' credentials that the node has.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub credentials: Vec<String>,
     /// The REST calls to this node that wait for the operator's answer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub calls: Vec<super::Call>,
-    /// By datacenter: why the node can open no channel to it.
+    /// For each remote datacenter that the node cannot connect to, the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub link_errors: BTreeMap<String, String>,
     /// The rescale instruction that the node has saved on disk and passes to its engine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rescale: Option<DesiredRescale>,
-    /// The last [`save_copy`](super::NodeDesired::save_copy) that is done for the proven data.
+    /// Confirms that the node has saved the keys that migrated to it in a rescale. It echoes the
+    /// last [`save_copy`](super::NodeDesired::save_copy) that the node has carried out for its
+    /// current proven data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub saved_copy: Option<u64>,
-    /// What the node has found out about its [`leaving_modules`](super::NodeDesired::leaving_modules).
+    /// Whether the node's data still needs the Redis modules that were removed from the spec
+    /// ([`leaving_modules`](super::NodeDesired::leaving_modules)).
     #[serde(default, skip_serializing_if = "super::comparison::is_default")]
     pub module_use: ModuleUse,
 }
 
-/// Whether a node needs some modules. A module in neither set is still being examined.
+/// Which Redis modules a node's data still needs. A module in neither set is still being examined.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModuleUse {
     /// The store has keys of these modules' data types.
@@ -152,12 +159,13 @@ impl NodeReport {
             .collect()
     }
 
-    /// Whether the sidecar knows an optional part of the contract.
+    /// Whether the sidecar supports the optional feature with this name.
     pub fn has_feature(&self, feature: &str) -> bool {
         self.features.iter().any(|known| known == feature)
     }
 
-    /// The numbered writes that the store's files contain, for a node whose data is unproven.
+    /// The sequence numbers of the writes that the store's files contain. Only known for a node
+    /// without a proof.
     pub fn received_in_files(&self) -> Option<&Received> {
         self.unproven.as_ref()?.account.as_ref()?.received.as_ref()
     }
@@ -248,7 +256,8 @@ pub const FINDING_VOLUME_FAILS: &str = "VolumeFails";
 /// Finding: the store's files are not intact. They may miss writes or fail to load until they are
 /// rewritten.
 pub const FINDING_FILES_NOT_WHOLE: &str = "FilesNotWhole";
-/// The reason of a phase: a donor has agreed, but the node cannot receive or load the copy.
+/// Reason of a phase: a donor has agreed to send its data, but the node cannot receive or load the
+/// copy.
 pub const REASON_COPY_NOT_TAKEN: &str = "CopyNotTaken";
 /// Finding: the node has missed writes. It discards its proof and warms up once it has found a
 /// donor.
@@ -269,17 +278,17 @@ pub struct Finding {
     pub message: String,
     /// When the problem began.
     pub since: Timestamp,
-    /// How often the node has tried to repair the problem itself since then; 0 if there is no
-    /// automatic repair, or the node has not tried yet.
+    /// How often the node has tried to fix the problem by itself; 0 if it has no automatic fix, or
+    /// has not tried yet.
     #[serde(default)]
     pub remedies: u32,
 }
 
-/// An automatic repair that a node attempted for a finding.
+/// One attempt of a node to fix a problem by itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Remedy {
-    /// The finding's reason.
+    /// The reason of the [`Finding`] that describes the problem.
     pub reason: String,
     /// A human-readable description of the action.
     pub message: String,
@@ -287,7 +296,8 @@ pub struct Remedy {
     pub at: Timestamp,
 }
 
-/// Which desired document a node holds.
+/// Identifies the desired document (the configuration from the operator) that a node has accepted.
+/// The operator uses it to decide whether to send the document again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DesiredMark {
@@ -339,9 +349,10 @@ impl DesiredMark {
     }
 }
 
-/// The node has resumed from its own files.
+/// How a warm-up got the data: the node loaded its own files, and fetched only the writes that it
+/// had missed.
 pub const REASON_RESUMED: &str = "Resumed";
-/// The node has copied a replica.
+/// How a warm-up got the data: the node copied all of it from a replica.
 pub const REASON_COPIED: &str = "Copied";
 
 /// The phase of a node.
@@ -356,7 +367,7 @@ pub enum NodePhase {
     WarmingUp,
     /// It has the bulk of the data and is applying the latest writes.
     CatchingUp,
-    /// Its data is proven and its engine is NORMAL.
+    /// Its data is proven, and its engine serves reads and writes (state NORMAL).
     Serving,
     /// The node is held out of service.
     Held,
@@ -383,26 +394,27 @@ pub struct Proof {
     /// empty volume. Copied data counts only after the store has rewritten its files.
     #[serde(default)]
     pub before: bool,
-    /// The time of a proof on disk that a restarted sidecar has not yet checked against the running
-    /// processes. That proof may still be valid.
+    /// The time of a proof that a restarted sidecar has found on disk. That proof may still be
+    /// valid, but the sidecar has not yet checked it against the running processes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remembered: Option<Timestamp>,
-    /// The last minute in which this volume's data served, by the clock of its machine. Reported
-    /// while the data is unproven; absent if it never served.
+    /// When the node last served with this volume's data, to the minute and by its machine's clock.
+    /// Reported only while the data is unproven; absent if the data never served.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub served_until: Option<Timestamp>,
-    /// When this data, or the data that it was copied from, was last accepted without a proof. A
-    /// replica that stopped before that time may have writes that are missing from this data.
+    /// When this data was last declared complete without a proof, on this node or on the donor that
+    /// it came from. A replica that stopped before that time may have writes that are missing from
+    /// this data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted: Option<Timestamp>,
-    /// Whether the node serves from the files that a crash left behind. [`EngineFacts::received`]
-    /// is then inexact: the store may have writes that it does not list, and may miss writes that
-    /// it lists.
+    /// Whether the node serves from the files that a crash left behind. The engine's list of
+    /// received writes ([`EngineFacts::received`]) is then inexact. The store may have writes that
+    /// are not listed, and may miss writes that are listed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_approximate: bool,
-    /// Whether the node has lost its data, and the copy that replaced it may miss writes that the
-    /// node had acknowledged. A key that is absent on this node then does not count as a vote in a
-    /// comparison.
+    /// Whether the node may be missing writes that it had acknowledged, because it lost its data
+    /// and then copied a replica. When replicas compare their keys, the absence of a key on this
+    /// node is then no reason to delete the key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_partial: bool,
 }
@@ -413,15 +425,16 @@ pub struct Proof {
 pub struct Unproven {
     /// Since when the node has been without a proof; at the earliest, the start of its sidecar.
     pub since: Timestamp,
-    /// The permission to serve what the store has, while the node holds one.
+    /// Present while the operator permits the node to serve its data without a proof. It says
+    /// whether the node has used that permission.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub permission: Option<Permission>,
     /// The node's record of which client writes the store holds; absent if the node never saved
     /// such a record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<Account>,
-    /// The log position that the store keeps with its data. Unlike `account`, it is never behind
-    /// the files, and never ahead of them.
+    /// The position in the replicated log that the store saves together with its data. It always
+    /// matches the store's files exactly, whereas `account` may be behind or ahead of them.
     #[serde(
         rename = "bookmark",
         default,
@@ -449,11 +462,11 @@ pub enum Permission {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Account {
-    /// Since when the data was proven; absent where only the time of the last write is known.
+    /// When the data got its proof; absent if only the time of the last write is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
-    /// When the account was saved, by the clock of the node's machine. It is saved while writes
-    /// arrive, so this is within a second of the last write.
+    /// When the node saved this record, by its machine's clock. The node saves it while writes
+    /// arrive, so the time is within a second of the last write.
     pub at: Timestamp,
     /// Whether the node then shut down cleanly. If so, the files hold exactly these writes.
     #[serde(default)]
@@ -464,7 +477,8 @@ pub struct Account {
     /// [`StoreFacts::keys`] at that time.
     #[serde(default)]
     pub keys: u64,
-    /// The numbered writes; absent when the engine does not number writes, like Netflix's engine.
+    /// The sequence numbers of the writes in the files; absent for an engine that does not number
+    /// writes, such as Netflix's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub received: Option<Received>,
 }
@@ -494,11 +508,12 @@ pub enum ProofKind {
 /// The input that a node needs from the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Awaiting {
-    /// A desired document.
+    /// The node's configuration (its desired document).
     Desired,
-    /// A donor that answers, or a [`Grant`](super::Grant).
+    /// A donor that answers, or the permission to serve without a donor ([`Grant`](super::Grant)).
     DonorOrGrant,
-    /// `serve: true`: everything else is done, and the phase is `Held`.
+    /// The permission to serve (`serve: true`). The node is otherwise ready, and its phase is
+    /// `Held`.
     Serve,
 }
 
@@ -510,7 +525,7 @@ pub struct StoreFacts {
     pub run_id: String,
     /// The server's version.
     pub version: String,
-    /// The vendor, which the version belongs to; older sidecars do not send it.
+    /// The vendor of the store; older sidecars do not send it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub make: Option<StoreMake>,
     /// The modules that it has loaded.
@@ -606,12 +621,11 @@ pub struct EngineFacts {
     pub version: String,
     /// Seconds since it started.
     pub uptime_seconds: u64,
-    /// The number of peers in the ring map that the engine is connected to; absent if it does not
-    /// report that.
+    /// How many of its peers the engine is connected to; absent if the engine does not report that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peers_connected: Option<u32>,
-    /// The numbered writes that it has received from each coordinator; absent for an engine that
-    /// does not number writes, such as Netflix's.
+    /// The sequence numbers of the writes that the engine has received, for each node that got them
+    /// from clients. Absent for an engine that does not number writes, such as Netflix's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub received: Option<Received>,
     /// The racks that it counts for a quorum; empty means all. Absent for an engine without such a
@@ -629,10 +643,12 @@ pub struct EngineFacts {
     /// while a new attempt to connect is in progress.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unreached: Vec<Unreached>,
-    /// Absent for an engine that does not count the writes that other datacenters miss.
+    /// How many of this engine's writes other datacenters have missed; absent for an engine that
+    /// does not count them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forwarding: Option<ForwardingFacts>,
-    /// Recent requests that it has refused, although a single server would accept them.
+    /// The recent requests that the engine has refused, although a single Redis server would accept
+    /// them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused: Vec<RefusedRequests>,
     /// The users and keys in force; absent for an engine without access control, such as Netflix's.
@@ -640,10 +656,11 @@ pub struct EngineFacts {
     pub access: Option<super::AccessFacts>,
 }
 
-/// The writes of one run of an engine that other datacenters have missed, or may have missed.
+/// Counts the writes that an engine has failed, or may have failed, to forward to other datacenters
+/// since it started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForwardingFacts {
-    /// New with each start of the engine.
+    /// An id that changes with each start of the engine.
     pub incarnation: String,
     /// The number of missed writes, by datacenter.
     pub missed: std::collections::BTreeMap<String, u64>,
@@ -679,7 +696,8 @@ pub enum EngineState {
     Other,
 }
 
-/// One process of the pod, as its launcher knows it.
+/// The state of the store's or the engine's process. It comes from the launcher, the parent process
+/// that starts the program in its container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ProcessFacts {
@@ -719,7 +737,8 @@ pub struct WarmUpProgress {
     /// How long the rest of the initial snapshot takes at that rate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seconds_left: Option<u64>,
-    /// Bytes of replication stream still to apply; known once the link is up.
+    /// Bytes of the donor's replication stream that the store has yet to apply; known once
+    /// replication has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_bytes: Option<u64>,
 }
@@ -731,8 +750,9 @@ pub enum WarmUpStage {
     Connecting,
     /// The initial snapshot is being transferred.
     Copying,
-    /// The replication stream is being followed.
+    /// The store has the snapshot, and applies the donor's replication stream.
     Following,
-    /// The cut-over: live writes are buffered while the last bytes of the stream arrive.
+    /// The node switches from the donor's stream to live writes. It buffers the live writes while
+    /// the last bytes of the stream arrive.
     Cutting,
 }

@@ -1,15 +1,17 @@
-//! An administrator's request through Dynomite-manager's REST API, and the operator's answer.
+//! Defines how a sidecar passes an administrator's REST request for a backup or a restore to the
+//! operator. The REST API is that of Netflix's sidecar, Dynomite-manager.
 //!
-//! A node starts no backup and no restore on its own. It lists the call in its report while the
-//! caller waits, and passes on the operator's answer.
+//! A node starts no backup and no restore on its own. While the caller waits, the node lists the
+//! request in its report to the operator. It then passes the operator's answer on to the caller.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// The most waiting calls per node. Further calls are refused.
+/// The most REST calls that may wait for the operator's answer at one node. The node refuses
+/// further calls.
 pub const MAX_CALLS: usize = 8;
 
-/// A call that waits for the operator's answer.
+/// An administrator's REST call to a node, which waits for the operator's answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Call {
@@ -24,7 +26,7 @@ pub struct Call {
     pub at: Timestamp,
 }
 
-/// The request of a call.
+/// What an administrator's REST call asks for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     tag = "kind",
@@ -34,7 +36,7 @@ pub struct Call {
 pub enum CallRequest {
     /// A backup of the ring.
     Backup {
-        /// The name of its `DynomiteBackup`; the operator's choice when absent.
+        /// The name for the new `DynomiteBackup`. If absent, the operator chooses a name.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         name: Option<String>,
     },
@@ -64,7 +66,8 @@ pub struct CallAnswer {
     rename_all_fields = "camelCase"
 )]
 pub enum CallOutcome {
-    /// A Kubernetes object carries out the request. Its status shows the progress.
+    /// The operator has created a Kubernetes object for the request. The object's status shows the
+    /// progress.
     Made {
         /// Its kind: `DynomiteBackup` or `DynomiteRestore`.
         object: String,

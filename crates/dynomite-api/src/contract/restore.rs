@@ -1,4 +1,4 @@
-//! The operator's instruction to restore a backup, and the node's report of it.
+//! Defines the operator's instruction to restore a backup, and the node's report of its progress.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -15,32 +15,34 @@ pub struct RestoreOrder {
     pub pod_uid: String,
     /// The UID of the `DynomiteRestore`.
     pub restore: String,
-    /// A new number starts a new attempt to load. Data that is already downloaded (staged) is kept.
+    /// The number of the attempt. A new number makes the node try to load again, but it keeps the
+    /// data that it has already downloaded.
     pub attempt: u32,
     /// The step at which the node stops.
     pub goal: RestoreGoal,
-    /// The source.
+    /// Where the backup is stored.
     pub place: BackupPlace,
     /// The objects to read, in this order.
     pub parts: Vec<RestorePart>,
-    /// The keys to keep; all when absent.
+    /// Restore only the keys of this token; all keys when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep: Option<TokenRange>,
     /// The bandwidth limit for reads from the backup store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_per_second: Option<u64>,
-    /// Whether the node saves its own data before it loads, because it has the only copy.
+    /// Whether the node saves its current data before it loads the backup, because no other node
+    /// has that data.
     pub save_previous: bool,
-    /// Whether the store may load the data as it arrives, without staging it on disk. Only for a
-    /// store that has no data to lose.
+    /// Whether the store may load the backup while it arrives, without a copy on disk first. Only
+    /// for a store that has no data to lose.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub direct: bool,
     /// Whether keys are restored without their TTL. An older node ignores this field, and its
     /// report then still counts keys with a TTL.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub remove_expiry: bool,
-    /// The databases to restore. When absent, all keys are placed by token and keep their
-    /// database's number.
+    /// The databases that this node restores. When absent, it restores its token's keys from every
+    /// database, and each key keeps its database number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub databases: Option<RestoredDatabases>,
 }
@@ -50,11 +52,11 @@ pub struct RestoreOrder {
 pub enum RestoredDatabases {
     /// Only the node's token range of database 0.
     Zero,
-    /// Its range of database 0 and all of databases 1 to 15, because the node is in the replica
-    /// group that holds them.
+    /// The node's token range of database 0, and all of databases 1 to 15. Those databases are not
+    /// sharded, and this node is one of the replicas that hold them.
     All,
-    /// Only databases 1 to 15, because the group that holds them currently owns no range of
-    /// database 0.
+    /// Only databases 1 to 15. The node is one of the replicas that hold them, and currently owns
+    /// no range of database 0.
     Others,
 }
 
@@ -66,28 +68,30 @@ pub enum RestoreGoal {
     Stage,
     /// Replace the live data. Only while the node is held out of service.
     Load,
-    /// Put the saved data back.
+    /// Undo the restore: put back the data that the node saved before it loaded the backup.
     Revert,
 }
 
-/// One object of a restore.
+/// One snapshot in object storage that a restore reads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RestorePart {
     /// Its full object key, including the prefix.
     pub key: String,
-    /// The entry of the manifest; absent for a file without a manifest.
+    /// The snapshot's entry in the backup manifest; absent for a plain RDB file, which has no
+    /// manifest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entry: Option<serde_json::Value>,
-    /// The context that an encrypted object is bound to: `UID/BACKUP-ID`, without the token.
+    /// The text that the snapshot's encryption is bound to, and that is needed to decrypt it. It
+    /// has the form `UID/BACKUP-ID`, and does not include the token.
     #[serde(default)]
     pub context: String,
     /// The token range that the object's keys belonged to; absent for data that does not come from
     /// a ring.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owned: Option<TokenRange>,
-    /// Whether the ring that wrote the object may have hashed entire keys, although this ring
-    /// hashes only the hash tag.
+    /// Whether the ring that wrote the snapshot may have placed keys by hashing the entire key,
+    /// whereas this ring hashes only a key's hash tag.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub untagged: bool,
 }
@@ -106,9 +110,9 @@ pub struct TokenRange {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreReport {
-    /// [`RestoreOrder::restore`].
+    /// The UID of the `DynomiteRestore`, from [`RestoreOrder::restore`].
     pub restore: String,
-    /// [`RestoreOrder::attempt`].
+    /// The number of the attempt, from [`RestoreOrder::attempt`].
     pub attempt: u32,
     /// When the node began.
     pub started_at: Timestamp,
@@ -134,7 +138,7 @@ pub struct RestoreReport {
 pub enum RestoreState {
     /// The restore cannot continue yet.
     Waiting {
-        /// One word, `CamelCase`.
+        /// The reason, as one `CamelCase` word.
         reason: String,
         /// A human-readable explanation.
         message: String,
@@ -151,7 +155,7 @@ pub enum RestoreState {
         #[serde(default)]
         elsewhere: u64,
     },
-    /// The node saves its own data.
+    /// The node saves its current data, so that the restore can be undone.
     Saving,
     /// The store loads the data.
     Loading,
@@ -160,11 +164,11 @@ pub enum RestoreState {
         /// Keys in the store at that moment.
         keys: u64,
     },
-    /// The store has its earlier data again, and it is proven.
+    /// The restore was undone. The store has its earlier data again, and that data is proven.
     Reverted,
     /// The restore failed. The store's data is unchanged, unless a load had begun.
     Failed {
-        /// One word, `CamelCase`.
+        /// The reason, as one `CamelCase` word.
         reason: String,
         /// A human-readable explanation, with what to do.
         message: String,

@@ -1,11 +1,12 @@
-//! URLs from the spec, which may contain secrets: a login before the host, or a signature in the
-//! query.
+//! Keeps the secrets in URLs out of logs and statuses. A URL from the spec may have a login before
+//! the host, or a signature in the query.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The URL of a service. It has no `Display`, and `Debug` prints only its [public](Self::public) part.
+/// The URL of a service, which may contain secrets. So it has no `Display`, and `Debug` prints only
+/// its [public](Self::public) part.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ServiceUrl(String);
@@ -25,7 +26,8 @@ impl ServiceUrl {
         let (scheme, rest) = around_login(&self.0);
         let mut shown = before(rest, &['?', '#']);
         if shown.contains('@') {
-            // A password with a slash looks like a path, as in `user:12/34@host`.
+            // Drop the path too, because it may be part of a password with a slash, as in
+            // `user:12/34@host`.
             shown = before(shown, &['/']);
         }
         Self(format!("{scheme}{shown}"))
@@ -36,7 +38,7 @@ impl ServiceUrl {
         self.public() != *self
     }
 
-    /// The whole text.
+    /// The whole URL, including any secrets.
     pub fn reveal(&self) -> &str {
         &self.0
     }
@@ -54,7 +56,7 @@ impl fmt::Debug for ServiceUrl {
     }
 }
 
-/// A text in which every URL has only its [public](ServiceUrl::public) part.
+/// Removes the login, query and fragment from every URL in a text, like [`ServiceUrl::public`].
 pub fn without_url_secrets(text: &str) -> String {
     let ends_url = |c: char| c.is_whitespace() || c == '`';
     let clean = |word: &str| {
@@ -67,15 +69,16 @@ pub fn without_url_secrets(text: &str) -> String {
     text.split_inclusive(ends_url).map(clean).collect()
 }
 
-/// The scheme with its `://`, and what follows the login.
+/// Splits a URL into its scheme (with `://`) and everything after the login. The login is dropped.
 fn around_login(text: &str) -> (&str, &str) {
     let (scheme, rest) = text.split_at(text.find("://").map_or(0, |at| at + "://".len()));
     let authority = before(rest, &['/', '?', '#']);
     let host = authority.rsplit('@').next().unwrap_or_default();
     let port = host.rsplit_once(':').map(|(_, port)| port);
     let is_host = port.is_none_or(|port| port.ends_with(']') || port.parse::<u16>().is_ok());
-    // Users often do not escape a password, so a `/`, `?` or `#` in it may have cut the authority
-    // short.
+    // If the authority does not end in a valid host and port, look for the `@` in the whole rest of
+    // the URL. Users often do not escape a password, so a `/`, `?` or `#` in it may have cut the
+    // authority short.
     let with_login = if is_host { authority } else { rest };
     (
         scheme,

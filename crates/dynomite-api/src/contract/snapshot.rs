@@ -1,11 +1,12 @@
-//! The operator's instruction to take a snapshot, and the node's report of it.
+//! Defines the operator's instruction to take a snapshot for a backup, and the node's report of its
+//! progress.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::BackupPlace;
 
-/// Take a snapshot of this node's data and upload it.
+/// Tells a node to take a snapshot of its data and upload it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotOrder {
@@ -33,10 +34,12 @@ pub struct SnapshotOrder {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "crd", derive(schemars::JsonSchema))]
 pub enum SnapshotSource {
-    /// The stream that a replica would get: no disk is needed.
+    /// The sidecar reads the replication stream that a Redis replica would get. This needs no disk
+    /// space.
     #[default]
     Replication,
-    /// A file that the store has saved, so a slow upload does not hold up the store.
+    /// The store saves a file, and the sidecar uploads it. A slow upload then does not hold up the
+    /// store.
     File,
 }
 
@@ -44,9 +47,9 @@ pub enum SnapshotSource {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotReport {
-    /// [`SnapshotOrder::backup`].
+    /// The name of the backup's directory, from [`SnapshotOrder::backup`].
     pub backup: String,
-    /// [`SnapshotOrder::attempt`].
+    /// The number of the attempt, from [`SnapshotOrder::attempt`].
     pub attempt: u32,
     /// When the node began.
     pub started_at: Timestamp,
@@ -69,7 +72,7 @@ pub enum SnapshotState {
     /// The snapshot has not begun: credentials or free memory are missing, or a warm-up has
     /// priority.
     Waiting {
-        /// One word, `CamelCase`.
+        /// The reason, as one `CamelCase` word.
         reason: String,
         /// A human-readable explanation.
         message: String,
@@ -78,12 +81,13 @@ pub enum SnapshotState {
     Running,
     /// The object is complete and was verified.
     Done {
-        /// The entry of the manifest, as `dynomite-snapshot` writes it.
+        /// The snapshot's entry for the backup manifest, in the format of the crate
+        /// `dynomite-snapshot`.
         entry: serde_json::Value,
     },
     /// The snapshot failed, and its partial upload is removed.
     Failed {
-        /// One word, `CamelCase`.
+        /// The reason, as one `CamelCase` word.
         reason: String,
         /// A human-readable explanation, with what to do.
         message: String,

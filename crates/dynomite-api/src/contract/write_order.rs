@@ -1,5 +1,5 @@
-//! A node's replication mode (leaderless, or ordered by one leader per token), and the settings of
-//! its log.
+//! Defines a node's replication mode (leaderless, or with one leader per token), and the settings
+//! of its replicated log.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{NodeDesired, Persistence};
 
-/// How the writes of a token are to reach its replicas.
+/// The replication mode that the operator wants a node to use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     tag = "kind",
@@ -19,25 +19,26 @@ use super::{NodeDesired, Persistence};
     rename_all_fields = "camelCase"
 )]
 pub enum DesiredWriteOrder {
-    /// Each coordinator distributes its own writes.
+    /// Leaderless: the node that receives a write from a client sends it to all replicas.
     #[default]
     Classical,
     /// One replica, the leader, orders the writes.
     One {
-        /// The [`DesiredOrder::wait`] in seconds; absent means no timeout.
+        /// After restarts that leave no majority with its Raft state, how many seconds the replicas
+        /// wait for an unreachable replica ([`DesiredOrder::wait`]). Absent means for ever.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         wait_seconds: Option<u32>,
     },
 }
 
 impl DesiredWriteOrder {
-    /// Whether coordinators distribute their own writes.
+    /// Whether replication is leaderless.
     pub fn is_classical(&self) -> bool {
         *self == Self::Classical
     }
 }
 
-/// The log position that a store keeps with its data.
+/// The position of the last applied log entry, which a store saves together with its data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind")]
 pub enum StoredPosition {
@@ -59,7 +60,7 @@ impl StoredPosition {
         }
     }
 
-    /// Whether a report can leave it out.
+    /// Whether there is no position, so that the field can be left out of the JSON.
     pub fn is_absent(&self) -> bool {
         *self == Self::Absent
     }
@@ -71,54 +72,63 @@ impl From<Option<AppliedPosition>> for StoredPosition {
     }
 }
 
-/// How a node keeps the log of its token, and whether it may lead.
+/// The settings of a node's replicated log, and whether the node may be the leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct DesiredLog {
-    /// Bytes of committed entries that the node keeps for replicas that are down; absent for no
-    /// backlog.
+    /// How many bytes of committed log entries the node keeps, so that a replica that was down can
+    /// catch up. If absent, the node keeps only its default in-memory log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backlog_bytes: Option<u64>,
-    /// The node leads only while no other replica can.
+    /// Whether the node avoids leadership. It is then the leader only while no other replica can
+    /// be.
     pub yields: bool,
-    /// The datacenter whose replicas write the log.
+    /// The home datacenter, whose leaders order the writes of all datacenters.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub home: Option<DesiredHome>,
-    /// The [`DesiredOrder::local_writes`].
+    /// If present, a node outside the home acknowledges plain writes itself, until this many bytes
+    /// of them wait to reach the home. See [`DesiredOrder::local_writes`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_writes: Option<u64>,
-    /// The [`DesiredOrder::is_durable`].
+    /// Whether a write is acknowledged only when a majority has it on disk. See
+    /// [`DesiredOrder::is_durable`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_durable: bool,
-    /// The [`DesiredOrder::first_group`].
+    /// The token of the replicas that hold databases 1 to 15 ([`DesiredOrder::first_group`]). If
+    /// absent, clients have only database 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_group: Option<Token>,
 }
 
 impl DesiredLog {
-    /// The feature of a sidecar that knows homes, links and donors in other datacenters.
+    /// The feature name that a sidecar reports if it supports a home, and can connect to and copy
+    /// from other datacenters.
     pub const FEATURE_HOME: &str = "home";
-    /// The feature of a sidecar that passes local writes on to its engine.
+    /// The feature name that a sidecar reports if it passes the setting `local_writes` on to its
+    /// engine.
     pub const FEATURE_LOCAL_WRITES: &str = "localWrites";
-    /// The feature of a sidecar that knows durable rings.
+    /// The feature name that a sidecar reports if it supports `is_durable`.
     pub const FEATURE_DURABILITY: &str = "durability";
-    /// The feature of a sidecar that gives its store the databases 1 to 15, and manages their keys.
+    /// The feature name that a sidecar reports if it gives its store the databases 1 to 15, and
+    /// manages their keys.
     pub const FEATURE_DATABASES: &str = "databases";
 
-    /// Whether a document can leave it out.
+    /// Whether all settings have their defaults, so that the field can be left out of the JSON.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 }
 
 impl NodeDesired {
-    /// The desired state that the sidecar passes on to its engine.
+    /// The settings for leader-based replication that the sidecar passes on to its engine; `None`
+    /// in leaderless mode.
     pub fn desired_order(&self) -> Option<DesiredOrder> {
         let DesiredWriteOrder::One { wait_seconds } = self.order else {
             return None;
         };
         Some(DesiredOrder {
-            // A durable ring never discards a write because of a timeout.
+            // With `durability: Disk`, wait for missing replicas for ever, because a timeout could
+            // lose acknowledged writes.
             wait: wait_seconds
                 .filter(|_| !self.log.is_durable)
                 .map(|seconds| Duration::from_secs(seconds.into())),
@@ -137,18 +147,18 @@ impl NodeDesired {
         })
     }
 
-    /// Like [`Self::desired_order`], but a draining node also hands over leadership. It must do so
-    /// while it still serves, because a leader on standby cannot wait for clients' open `WATCH`es
-    /// to finish.
+    /// Like [`Self::desired_order`], but a node that is shutting down also hands over leadership.
+    /// The node must hand over while it still serves. Once its engine is on standby, it cannot wait
+    /// for clients to finish their open `WATCH` transactions.
     pub fn desired_order_at(&self, is_draining: bool) -> Option<DesiredOrder> {
         let mut order = self.desired_order()?;
         order.yields |= is_draining;
         Some(order)
     }
 
-    /// Whether the store keeps its log position with its data. The store must then start as a
-    /// replica of its engine. As a primary, it would expire keys whose TTL was extended while it
-    /// was down.
+    /// Whether the store saves the position of the last applied log entry together with its data.
+    /// Such a store must start as a Redis replica of its engine. As a primary, it would expire keys
+    /// whose TTL the leader extended while the store was down.
     pub fn keeps_position(&self) -> bool {
         self.desired_order()
             .is_some_and(|it| matches!(it.backlog, BacklogSize::OnVolume(_)))

@@ -24,9 +24,9 @@ pub struct AccessSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub users: Vec<UsersSource>,
-    /// How many seconds after a change the ring still accepts the old password or CA, or clients
-    /// without a password or TLS. Applications must reread the Secret `<cluster>-app` within this
-    /// time.
+    /// The grace period after a change, in seconds. Meanwhile the ring still accepts the old
+    /// password or CA, or clients without a password or TLS. Applications must reread the Secret
+    /// `<cluster>-app` in this time.
     #[serde(default = "default_overlap")]
     #[schemars(range(min = 0, max = 2_592_000))]
     pub overlap_seconds: u32,
@@ -99,7 +99,7 @@ pub struct TlsSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8), inner(length(min = 1, max = 253)))]
     pub peer_ca_secrets: Vec<String>,
-    /// The encryption of Netflix's engine, for links to such peers. A change restarts the nodes
+    /// The peer encryption of Netflix's engine, for peers that run it. A change restarts the nodes
     /// one by one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub netflix: Option<NetflixSpec>,
@@ -233,8 +233,8 @@ pub struct BindingStatus {
     pub name: String,
 }
 
-/// The password and TLS requirements sent to the nodes. The condition `Closed` says whether all
-/// enforce them.
+/// The password and TLS requirements that the nodes were sent. The condition `Closed` says whether
+/// all nodes enforce them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AccessStatus {
@@ -247,8 +247,7 @@ pub struct AccessStatus {
     /// When the certificate that clients see expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_expires: Option<Time>,
-    /// When the last overlap ends. Until then, the ring also accepts applications' previous
-    /// credentials.
+    /// Until when the ring still accepts applications' previous credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overlap_until: Option<Time>,
 }

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::Token;
 
-/// A backup of a ring: one snapshot of each token, and a manifest, which is
-/// written last. It can be restored once its condition Completed is True.
+/// A backup of a ring: a snapshot of each token, and a manifest that lists them. It can be restored
+/// once its condition Completed is True.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "dynomite.io",
@@ -63,15 +63,15 @@ pub struct DynomiteBackupSpec {
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("cluster cannot be changed: create another DynomiteBackup for the other cluster"))]
     pub cluster: String,
-    /// The store to write to, a name in the cluster's spec.backup.stores. Absent: the first store,
-    /// or with time the store of spec.backup.log.
+    /// The backup store, a name in the cluster's spec.backup.stores. Absent: the first one, or
+    /// spec.backup.log.store if time is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub store: Option<String>,
-    /// The key prefix of a backup that is already in the store, as in
+    /// The key prefix of an existing backup, as in
     /// dynomite/shop/ring/0d3f8a6e-1f0b-4c55-9d9e-0a5a3a1c2b3d/20261120T000000Z-00c0ffee00c0ffee-nightly/.
-    /// Then no backup is taken: this object describes the existing backup and never deletes it.
-    /// Absent: a new backup is taken.
+    /// This object then only describes that backup, and never deletes it. Absent: a new backup is
+    /// taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub directory: Option<String>,
@@ -81,18 +81,17 @@ pub struct DynomiteBackupSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub time: Option<String>,
-    /// With time: the cluster that wrote the archive. Absent: the cluster of this backup.
+    /// If time is set, the cluster that wrote the archive. Absent: this cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source_cluster: Option<super::restore::SourceCluster>,
-    /// What happens to the stored backup when this object is deleted: Retain keeps it, Delete
-    /// deletes it, the manifest first.
+    /// Whether the stored backup is kept (Retain) or deleted (Delete) when this object is deleted.
     #[serde(default)]
     pub deletion_policy: BackupDeletionPolicy,
     /// true exempts the backup from the cluster's retention: it stays until you delete it.
     #[serde(default)]
     pub keep: bool,
-    /// true verifies the backup by loading it into a scratch store, false does not. Absent: the
-    /// cluster's spec.backup.verify decides. May be set at any time.
+    /// Whether a temporary pod test-loads the backup. Absent: the cluster's spec.backup.verify
+    /// decides. May be set at any time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verify: Option<bool>,
 }
@@ -123,15 +122,14 @@ pub struct DynomiteBackupStatus {
     /// The UID of the cluster.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cluster_uid: String,
-    /// The name of the backup's directory in the store. It is chosen once, before anything is
-    /// written.
+    /// The name of the backup's directory in the backup store. It is chosen once, before anything
+    /// is written.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub id: String,
-    /// The store, a name in the cluster's spec.backup.stores.
+    /// The backup store, a name in spec.backup.stores.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub store: String,
-    /// Identifies the version of the store's Secret that the nodes use. It reveals nothing of the
-    /// Secret's content.
+    /// Which version of the backup store's Secret the nodes use. It reveals no secret.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub credentials: String,
     /// The key prefix of the backup's objects.
@@ -140,28 +138,28 @@ pub struct DynomiteBackupStatus {
     /// The location of the backup, as a URL.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub location: String,
-    /// Internal: the destination as the operator sends it to the nodes, in JSON. It is written
-    /// once, and emptied when nothing more will be stored or removed there.
+    /// Internal: the destination that the nodes get, in JSON. It is written once, and emptied when
+    /// nothing more will be stored or removed there.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub place: String,
-    /// For a derived (point-in-time) backup, the moment of its data. It is a string, because
-    /// Kubernetes timestamps have only whole seconds.
+    /// For a point-in-time backup, the moment of its data. It is a string, because Kubernetes
+    /// timestamps have only whole seconds.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub time: String,
-    /// For a derived backup, the key prefix of the base backup on top of which the log is replayed.
+    /// For a point-in-time backup, the key prefix of the backup that the log is replayed onto.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub base: String,
-    /// Internal: the plan of the replay, in JSON. It is written once, and emptied at the end.
+    /// Internal: the plan for replaying the log, in JSON. It is written once, and emptied at the
+    /// end.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub replay: String,
     /// When the backup began. Later writes may be missing from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,
-    /// Since when the backup has been waiting for something that is missing. The timeout for
-    /// waiting counts from this time.
+    /// Since when the backup has been blocked. Its timeout counts from this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_since: Option<Time>,
-    /// When the manifest was written.
+    /// When the backup was completed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed_at: Option<Time>,
     /// When the backup was verified by loading it into a store, if it was.
@@ -173,10 +171,10 @@ pub struct DynomiteBackupStatus {
     /// Finished tokens out of all tokens, such as 2/3.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub progress: String,
-    /// Bytes of data, as the stores wrote it.
+    /// The bytes of data before compression.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
-    /// Bytes in the store, after compression and encryption.
+    /// Bytes in the backup store, after compression and encryption.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stored_bytes: Option<u64>,
     /// The stored size in readable form, such as 1.5Gi.
@@ -185,32 +183,31 @@ pub struct DynomiteBackupStatus {
     /// The number of keys, summed over all tokens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<u64>,
-    /// SHA-256 of the manifest, which holds the digests of all objects.
+    /// SHA-256 of the manifest, the file that lists the backup's snapshots.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub manifest_digest: String,
-    /// Whether objects of abandoned attempts still have to be removed.
+    /// Whether files of abandoned attempts have yet to be deleted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cleaning: bool,
-    /// Whether the retention rules have been applied after this backup completed.
+    /// Whether expired backups have been deleted after this one completed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub retention_done: bool,
-    /// Why the retention after this backup did not free all the space it should. Absent: there was
-    /// no obstacle.
+    /// Why deleting the expired backups after this backup did not free all their space. Absent:
+    /// nothing was in the way.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionNotice>,
     /// The progress of each token.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["token"]))]
     pub tokens: Vec<BackupTokenStatus>,
-    /// Completed, Failed and Finished, in the form that kubectl wait understands.
-    /// In the end Finished is True, with either Completed or Failed. Verified
-    /// appears when a verification begins.
+    /// Completed, Failed and Finished, for kubectl wait. In the end Finished is True, with either
+    /// Completed or Failed. Verified appears when a verification begins.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
 }
 
-/// Why retention did not free all the space it should.
+/// Why deleting expired backups did not free all their space.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RetentionNotice {
@@ -220,7 +217,7 @@ pub struct RetentionNotice {
     pub message: String,
 }
 
-/// The verification of a backup: a scratch store loads it.
+/// The verification of a backup, in which a temporary pod loads it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupVerification {
@@ -236,7 +233,7 @@ pub struct BackupVerification {
     pub started_at: Time,
     /// When the last token was loaded, or when the verification began.
     pub updated_at: Time,
-    /// Since when the scratch store, or the credentials or key for the backup, have been missing.
+    /// Since when the temporary pod, or the backup's credentials or key, have been missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_since: Option<Time>,
     /// When the verification ended.
@@ -246,7 +243,7 @@ pub struct BackupVerification {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "set"))]
     pub tokens: Vec<Token>,
-    /// The number of keys that the scratch store had, summed over those tokens.
+    /// The number of keys loaded, summed over those tokens.
     #[serde(default)]
     pub keys: u64,
 }
@@ -254,7 +251,7 @@ pub struct BackupVerification {
 /// The phase of a verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum VerificationPhase {
-    /// A scratch store loads one token after the other.
+    /// A temporary pod loads one token after the other.
     Running,
     /// A store has loaded the whole backup.
     Verified,
@@ -270,7 +267,7 @@ pub enum BackupPhase {
     Pending,
     /// Nodes take snapshots and upload them.
     Running,
-    /// All tokens are done, and the manifest is being written.
+    /// All snapshots are done, and the manifest that lists them is being written.
     Writing,
     /// The backup can be restored.
     Completed,
@@ -336,7 +333,7 @@ pub struct BackupTokenStatus {
     /// The speed, in bytes per second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_per_second: Option<u64>,
-    /// The snapshot's entry in the manifest, once it is done.
+    /// The finished snapshot's entry in the backup manifest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("type" = "object", "x-kubernetes-preserve-unknown-fields" = true))]
     pub entry: Option<serde_json::Value>,

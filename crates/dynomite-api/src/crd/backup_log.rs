@@ -18,7 +18,7 @@ pub const TIME_LATEST: &str = "latest";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupLog {
-    /// The store; the first one when absent.
+    /// The backup store for the archive. Absent: the first one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub store: Option<String>,
@@ -41,7 +41,7 @@ pub struct RestoreWindow {
     pub from: Time,
     /// Its last whole second.
     pub until: Time,
-    /// Whether the window still grows. If so, until is updated about once a minute.
+    /// Whether the period still grows. If so, until is updated about once a minute.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub open: bool,
 }
@@ -109,15 +109,14 @@ impl DynomiteClusterSpec {
         self.backup.as_ref()?.log.as_ref()
     }
 
-    /// The name of the store that gets the archive.
+    /// The name of the backup store for the archive.
     pub fn backup_log_store(&self) -> Option<&str> {
         let named = self.backup_log()?.store.as_deref();
         Some(&self.backup.as_ref()?.store(named)?.name)
     }
 
-    /// The problem and the fix for each field that conflicts with `backup.log`. Empty for a kind of
-    /// store that cannot replay a log: no change of these fields would help, and
-    /// [`Self::missing_abilities`] rejects the spec instead.
+    /// The problem and the fix for each field that conflicts with `backup.log`. Empty if the kind
+    /// of store cannot replay a log at all, because [`Self::missing_abilities`] rejects that case.
     pub fn backup_log_conflicts(&self) -> impl Iterator<Item = &'static str> {
         let applies = self.backup_log().is_some() && self.store.kind.has(Ability::RedisReplication);
         CONFLICTS

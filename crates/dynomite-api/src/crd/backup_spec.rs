@@ -17,7 +17,7 @@ use crate::contract::SnapshotSource;
     validation = Rule::new("!has(self.bandwidthLimit) || (isQuantity(string(self.bandwidthLimit)) && quantity(string(self.bandwidthLimit)).compareTo(quantity('64Ki')) >= 0)").message("backup.bandwidthLimit is bytes per second, at least 64Ki, such as 50Mi: a slower copy would not end before the next one begins")
 )]
 pub struct BackupSpec {
-    /// The stores for backups. The first is the default. To keep independent copies, use stores of
+    /// The buckets or volumes for backups. The first is the default. For independent copies, use
     /// different vendors and give each its own schedule.
     #[schemars(length(min = 1, max = 8), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub stores: Vec<BackupStore>,
@@ -29,16 +29,15 @@ pub struct BackupSpec {
     /// continue.
     #[serde(default)]
     pub suspend: bool,
-    /// How long backups are kept. Absent: for ever. The newest good backup of a store is never
-    /// deleted, regardless of the rules.
+    /// How long backups are kept. Absent: for ever. The newest good backup in each backup store is
+    /// never deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<BackupRetention>,
     /// Archives every write, so that a restore can go back to any time. Absent: no archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<super::BackupLog>,
-    /// Verifies backups: a temporary pod loads each into a scratch store and compares the result
-    /// with the manifest. With log, a replay is tested too. Absent: only backups with their own
-    /// spec.verify set to true are verified.
+    /// Verifies backups by loading each in a temporary pod. If log is set, a replay is tested too.
+    /// Absent: only backups that set spec.verify are verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verify: Option<BackupVerify>,
     /// A volume claim for the pod that verifies backups and replays logs. Absent: it uses its
@@ -64,9 +63,9 @@ pub struct BackupSpec {
     /// Encrypts snapshots before they leave the node. Absent: they are stored unencrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<BackupEncryption>,
-    /// The source of a node's snapshot. Replication is the stream that a replica would get, and
-    /// needs no disk. File is a file that the store saves; use it for slow object storage, because
-    /// then nothing waits for the upload.
+    /// How a node gets its snapshot. Replication reads the store's replication stream, and needs no
+    /// disk. File has the store save a file first; use it for slow object storage, so that the
+    /// store does not wait for the upload.
     #[serde(default)]
     pub source: SnapshotSource,
     /// The ServiceAccount of the ring's pods, for clouds that derive a pod's identity from it. The
@@ -102,7 +101,7 @@ pub struct BackupSchedule {
     /// true suspends this schedule: it starts no new backups.
     #[serde(default)]
     pub suspend: bool,
-    /// The store; the first one when absent.
+    /// The backup store. Absent: the first one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub store: Option<String>,
@@ -115,7 +114,7 @@ pub struct BackupSchedule {
     validation = Rule::new("has(self.count) || has(self.age)").message("backup.retention needs count, age or both: leave retention out to keep backups for ever")
 )]
 pub struct BackupRetention {
-    /// Keep this many of the newest backups in each store.
+    /// Keep this many of the newest backups in each backup store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 10_000))]
     pub count: Option<u32>,
@@ -125,18 +124,18 @@ pub struct BackupRetention {
     pub age: Option<String>,
 }
 
-/// The verification of backups: the newest backup of each store is loaded, one at a time.
+/// Verifies the newest backup in each backup store, one at a time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupVerify {
-    /// The least time between two verifications of a store, as in 24h, 7d or 1w. Absent: verify
-    /// each time a backup is completed.
+    /// The least time between two verifications in a backup store, as in 24h, 7d or 1w. Absent:
+    /// verify every completed backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub interval: Option<String>,
 }
 
-/// A volume claim that is created and deleted with the scratch pod.
+/// The volume claim of the temporary pod that verifies backups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ScratchVolume {
@@ -184,7 +183,7 @@ pub struct BootstrapSpec {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BootstrapRestore {
-    /// The store, a name in this cluster's spec.backup.stores. Absent: the first store.
+    /// The backup store, a name in spec.backup.stores. Absent: the first one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub store: Option<String>,
@@ -208,7 +207,7 @@ pub(super) fn default_time_zone() -> String {
 }
 
 impl BackupSpec {
-    /// The store of that name, or the first when none is named.
+    /// The backup store with that name, or the first one for `None`.
     pub fn store(&self, name: Option<&str>) -> Option<&BackupStore> {
         match name {
             Some(name) => self.stores.iter().find(|store| store.name == name),

@@ -1,9 +1,9 @@
-//! The stores of backups and their proxies, with the rules that admission checks.
+//! Defines where backups are stored: buckets, volumes and their HTTP proxies.
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
-/// A store for backups.
+/// A bucket or volume for backups.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
@@ -40,13 +40,12 @@ pub struct BackupStore {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub credentials_secret: Option<String>,
-    /// The HTTP proxy through which the pods reach the store. Absent: they
-    /// connect directly.
+    /// The HTTP proxy through which the pods reach the bucket. Absent: no proxy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<StoreProxy>,
 }
 
-/// An HTTP proxy in front of a store.
+/// An HTTP proxy in front of a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct StoreProxy {
@@ -87,10 +86,10 @@ pub struct S3Store {
     /// no certificate covers such a host.
     #[serde(default)]
     pub path_style: bool,
-    /// A role for the bucket, assumed with a token of the pods' ServiceAccount. Use it when the
-    /// service's STS trusts this cluster and no webhook of the cloud gives pods an identity. Keys
-    /// in credentialsSecret take precedence. Adding it replaces the pods one by one. Absent: the
-    /// identity that the cloud gives the pods.
+    /// An IAM role that the pods assume with their ServiceAccount token. Use it if the service's
+    /// STS trusts this cluster and no cloud webhook gives pods an identity. Keys in
+    /// credentialsSecret take precedence. Adding it replaces the pods one by one. Absent: the
+    /// cloud's identity for the pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<S3Identity>,
 }

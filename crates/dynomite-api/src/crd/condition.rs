@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 pub enum ConditionType {
     /// Every node is ready, and the ring matches its spec, unless it is paused.
     Ready,
-    /// The operator is changing something, or waits while it does.
+    /// The operator is making a change, or waits for a step of it.
     Reconciling,
     /// The operator cannot continue without an administrator.
     Stalled,
@@ -16,7 +16,7 @@ pub enum ConditionType {
     Available,
     /// The replicas of each token are in sync: they have received the same writes.
     ReplicasLevel,
-    /// The writes of each token go through one leader.
+    /// The writes of each token go through a leader.
     OneOrder,
     /// Every voting replica has a write on disk before it confirms the write. Only with
     /// `durability: Disk`.
@@ -31,8 +31,8 @@ pub enum ConditionType {
     TokensAssigned,
     /// The ring has reached the size in its spec.
     Rescaled,
-    /// No remote datacenter has missed a write, apart from writes that an administrator has
-    /// acknowledged.
+    /// No remote datacenter has missed a write, except for losses that an administrator has
+    /// accepted.
     WritesForwarded,
     /// Present only when `False`: in the last hour, the ring has refused requests that a single
     /// server would accept.
@@ -44,8 +44,8 @@ pub enum ConditionType {
     RemotesKnown,
     /// The last backup is good, whatever its age.
     BackupHealthy,
-    /// The log archive is up to date: the period that can be restored is growing, and its end is
-    /// recent. Only with `backup.log`.
+    /// The log archive is up to date, so a restore to a recent time is possible. Only with
+    /// `backup.log`.
     LogArchived,
     /// The last replay of the archive has succeeded, whatever its age. Only with `backup.log`.
     LogReplayed,
@@ -111,8 +111,7 @@ pub fn set_condition(
     set_named(conditions, of.name(), status, said, generation, now);
 }
 
-/// Sets a condition of any type, as [`set_condition`] does; `said` is its reason
-/// and its message.
+/// Like [`set_condition`], for any type. `said` is the reason and the message.
 fn set_named(
     conditions: &mut Vec<Condition>,
     of: &str,
@@ -147,7 +146,7 @@ fn set_named(
 
 /// Sets the conditions Completed, Failed and Finished of a backup or a restore.
 ///
-/// `said` is the reason, which may be empty while nothing is to be explained, and the message.
+/// `said` is the reason, which may be empty, and the message.
 pub fn set_outcome(
     conditions: &mut Vec<Condition>,
     completed: bool,
@@ -164,8 +163,7 @@ pub fn set_outcome(
     }
 }
 
-/// The condition Finished for a backup or a restore that ended under an older operator, which did
-/// not set it.
+/// The condition Finished for a backup or restore that an older operator ended without it.
 pub fn missing_finished(conditions: &[Condition]) -> Option<Condition> {
     let is_true = |of: &str| {
         conditions
@@ -190,7 +188,7 @@ pub fn set_verified(
     set_named(conditions, CONDITION_VERIFIED, verified, said, None, now);
 }
 
-/// The API server refuses a condition with an empty reason.
+/// Replaces an empty reason with `Going`, because the API server refuses it.
 fn or_going<'a>((reason, message): (&'a str, &'a str)) -> (&'a str, &'a str) {
     (if reason.is_empty() { "Going" } else { reason }, message)
 }

@@ -1,4 +1,4 @@
-//! The custom resource definitions as they are installed.
+//! Builds the custom resource definitions that are installed.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSONSchemaProps,
@@ -29,7 +29,8 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
 fn finished(mut definition: CustomResourceDefinition) -> CustomResourceDefinition {
     let is_cluster = definition.spec.names.kind == "DynomiteCluster";
     if is_cluster {
-        // Tools for service bindings find the resources with `status.binding` by this label.
+        // Set this label, because Service Binding tools use it to find resources with
+        // `status.binding`.
         let label = "servicebinding.io/provisioned-service".to_owned();
         definition.metadata.labels = Some([(label, "true".to_owned())].into());
     }
@@ -65,9 +66,11 @@ fn visit_fields(
 }
 
 fn simplify(schema: &mut JSONSchemaProps, path: &str) {
-    // An explicit null is then the same as an absent field, so rules and defaults see one case.
+    // Make no field nullable, so that rules and defaults treat an explicit null like an absent
+    // field.
     schema.nullable = None;
-    // Kubernetes has no unsigned formats, and prints a warning about them at every apply.
+    // Use `int64`, because Kubernetes has no unsigned formats and would warn about them at every
+    // apply.
     if matches!(
         schema.format.as_deref(),
         Some("uint" | "uint16" | "uint32" | "uint64")
@@ -79,9 +82,9 @@ fn simplify(schema: &mut JSONSchemaProps, path: &str) {
     if path.contains(".affinity.") && path.contains("[]") && schema.description.is_some() {
         schema.description = Some("As in a pod's spec.affinity.".to_owned());
     }
-    // Argo CD compares a list as a whole. If the API server filled in a default inside an element,
-    // the list would differ from Git for ever. Serde fills these defaults in when the operator
-    // reads the object.
+    // Remove defaults inside lists, because Argo CD compares a list as a whole. If the API server
+    // filled in a default there, the list would differ from Git for ever. Serde fills these
+    // defaults in when the operator reads the object.
     if path.contains("[]") {
         schema.default = None;
     }
@@ -114,7 +117,8 @@ mod tests {
 
     #[test]
     fn definitions_fit_into_an_annotation() {
-        // `kubectl apply` keeps a copy in an annotation, and annotations are limited to 256 KiB.
+        // A definition must fit into 256 KiB, because `kubectl apply` keeps a copy of it in an
+        // annotation.
         for definition in definitions() {
             let json = serde_json::to_string(&definition).expect("a definition serialises");
             assert!(json.len() < 230_000, "{} bytes", json.len());
@@ -136,13 +140,13 @@ mod tests {
 
     const NONE: [&str; 0] = [];
 
-    /// The author of a resource must not reach other namespaces through the operator.
+    /// Tests that no field lets a user reach another namespace through the operator.
     #[test]
     fn no_field_names_an_object_of_another_namespace() {
         assert!(paths(|_, _| true).len() > 300);
         let found = paths(|_, path| {
-            // These fields only select pods for affinity or a network policy, or form part of an
-            // object key in a bucket.
+            // Allow these fields, because they only select pods for affinity or a network policy,
+            // or form part of an object key in a bucket.
             let harmless = path.contains(".affinity.")
                 || path.contains(".networkPolicy.")
                 || path.ends_with(".sourceCluster.namespace");

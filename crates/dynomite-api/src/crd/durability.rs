@@ -1,4 +1,4 @@
-//! The fields that contradict `consistency.durability: Disk`.
+//! Finds the fields of a spec that conflict with `consistency.durability: Disk`.
 //!
 //! Both the schema's validation rules and the operator's own check are generated from one table.
 
@@ -57,9 +57,8 @@ impl DynomiteClusterSpec {
         self.consistency.durability == Some(Durability::Disk)
     }
 
-    /// The problem and the fix for each field that conflicts with `durability: Disk`. Empty for a
-    /// kind of store without files: no change of these fields would help, and
-    /// [`Self::missing_abilities`] rejects the spec instead.
+    /// The problem and the fix for each field that conflicts with `durability: Disk`. Empty if the
+    /// kind of store has no files at all, because [`Self::missing_abilities`] rejects that case.
     pub fn durability_conflicts(&self) -> impl Iterator<Item = &'static str> {
         let applies = self.is_durable() && self.store.kind.has(Ability::Volume);
         CONFLICTS

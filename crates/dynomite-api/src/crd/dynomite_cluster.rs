@@ -94,7 +94,7 @@ pub struct DynomiteClusterSpec {
     /// How keys move when nodesPerRack changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rescale: Option<RescaleSpec>,
-    /// The datacenter that orders the writes of all datacenters. Absent: each one forwards its writes
+    /// The datacenter that orders the writes of all datacenters. Absent: each forwards its writes
     /// to the others, which may miss some.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<HomeSpec>,
@@ -102,8 +102,8 @@ pub struct DynomiteClusterSpec {
     #[serde(default)]
     #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub remote_datacenters: Vec<RemoteDatacenter>,
-    /// How linked datacenters reach this ring. With this field or with a home, the ring has a gateway
-    /// and publishes the Secret `<cluster>-link`.
+    /// How other datacenters reach this ring. If this or home is set, the ring gets a gateway
+    /// Service and publishes the Secret `<cluster>-link`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gateway: Option<GatewaySpec>,
     /// How many replicas must agree before a client is answered. It can be changed while the ring
@@ -157,8 +157,7 @@ pub struct DynomiteClusterSpec {
     /// The initial data of a new ring. Absent: the ring starts empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<BootstrapSpec>,
-    /// The latest backup of another ring, restored into this one on a schedule.
-    /// Absent: never.
+    /// Restores another ring's latest backup into this one on a schedule. Absent: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refresh: Option<RefreshSpec>,
     /// The DNS domain of the Kubernetes cluster.
@@ -174,7 +173,8 @@ pub struct DynomiteClusterSpec {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hibernated: bool,
 
-    /// The times at which a change may replace healthy pods. Repairs never wait. Absent: any time.
+    /// When a change may replace healthy pods. The repair of a broken node never waits. Absent: any
+    /// time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "atomic"))]
     pub maintenance_windows: Vec<MaintenanceWindow>,
@@ -203,8 +203,8 @@ pub struct RackSpec {
     /// Taints of Kubernetes nodes that the rack's pods tolerate.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tolerations: Vec<Toleration>,
-    /// The nodes' tokens, in the order of the pods. Absent: spread evenly, as
-    /// Dynomite-manager did it. They can change only together with nodesPerRack.
+    /// The nodes' tokens, in the order of the pods. Absent: spread evenly, as Netflix's
+    /// Dynomite-manager does. They can change only together with nodesPerRack.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 128))]
     pub tokens: Option<Vec<Token>>,
@@ -232,8 +232,8 @@ pub struct RemoteDatacenter {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(min = 1, max = 512), inner(length(min = 1, max = 400)))]
     pub seeds: Vec<String>,
-    /// A copy, in this namespace, of the Secret `<cluster>-link` that the datacenter's ring publishes.
-    /// Once the ring has a home, the link replaces `seeds` and `describe`.
+    /// A copy, in this namespace, of the Secret `<cluster>-link` that the other ring publishes.
+    /// Once this ring has a home, the Secret replaces `seeds` and `describe`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub link_secret: Option<String>,
@@ -244,8 +244,8 @@ pub struct RemoteDatacenter {
 #[serde(rename_all = "camelCase")]
 pub struct ConsistencySpec {
     /// For reads: `DC_ONE` asks the replica in the client's rack, `DC_QUORUM` a majority of the
-    /// racks. `DC_SAFE_QUORUM` is the same, except that in a classical ring the answers must also
-    /// be equal.
+    /// racks. `DC_SAFE_QUORUM` is like `DC_QUORUM`, but in a ring without leaders the answers must
+    /// also be equal.
     #[serde(default)]
     pub read: ConsistencyLevel,
     /// For writes. All replicas are written at every level; the level is how
@@ -277,7 +277,7 @@ pub enum Durability {
 pub enum WriteOrder {
     /// One replica, the leader, orders the writes.
     One,
-    /// Each node distributes its own writes.
+    /// Leaderless: each node replicates its own writes.
     Classical,
 }
 

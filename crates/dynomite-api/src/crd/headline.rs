@@ -1,4 +1,5 @@
-//! The first line of the plugin's status: the ring's worst problem, its cause, and the runbook for it.
+//! Chooses the first line of `kubectl dynomite status`: the worst problem, its cause, and its
+//! runbook.
 
 use std::process::ExitCode;
 
@@ -6,16 +7,15 @@ use serde::Serialize;
 
 use super::{ClusterPhase, ConditionType, DynomiteClusterStatus, condition};
 
-/// How long the nodes may go without a request from the operator before the status counts as
-/// outdated. An operator polls each node every few seconds, or about once a minute if it has 600
-/// rings.
+/// If the operator has contacted no node for this long, the status counts as outdated. The operator
+/// polls each node every few seconds, or about once a minute with 600 rings.
 const OPERATOR_SILENCE_THRESHOLD_SECONDS: u64 = 120;
-/// The shorter limit that applies while a node is unreachable too: the operator may have run on the
-/// same failed machine.
+/// The same limit while a node is unreachable too. It is shorter, because the operator may have run
+/// on that node's failed machine.
 const SHARED_SILENCE_THRESHOLD_SECONDS: u64 = 20;
 
-/// Findings that explain other findings, with their runbooks, the deepest cause first. For example,
-/// a full volume at a donor keeps another node from copying.
+/// The node problems that can cause other problems, each with its runbook, root causes first. For
+/// example, a donor's full volume keeps another node from copying.
 const CAUSES: [(&str, &str); 20] = [
     ("MachineDown", "lost-zone"),
     ("Unschedulable", "pod-cannot-start"),
@@ -74,8 +74,7 @@ impl From<Health> for ExitCode {
     }
 }
 
-/// What the nodes report when they are asked directly. It reveals where the resource's status may
-/// be outdated.
+/// What the nodes say when asked directly, used to detect an outdated status.
 #[derive(Default)]
 pub struct NodeHints<'a> {
     /// The seconds since the operator last contacted any node.
@@ -175,7 +174,8 @@ fn outage(status: &DynomiteClusterStatus) -> Option<Headline> {
             ..outage
         });
     }
-    // A new ring has no clients yet, and its condition `Ready` says what it waits for.
+    // Report no outage for a ring that has never served. It has no clients yet, and its condition
+    // `Ready` says what it waits for.
     status.served_since.as_ref()?;
     if let Some(apart) = datacenters_apart(status).filter(|it| it.reason == outage.reason) {
         outage = apart;
@@ -183,7 +183,7 @@ fn outage(status: &DynomiteClusterStatus) -> Option<Headline> {
     let refuses = |reason: &str| ["VolumeFull", "StoreCannotSave", "StoreFull"].contains(&reason);
     let refusal = finding(status, refuses, "full").filter(|_| outage.reason == "WritesRefused");
     if let Some(refusal) = refusal {
-        // The condition's message only refers to this finding, so show the finding itself.
+        // Show the node's problem itself, because the condition's message only refers to it.
         (outage.message, outage.runbook) = (refusal.message, refusal.runbook);
     } else if let Some(cause) = deepest_cause(status) {
         outage.message = format!("{}. Meanwhile {}", cause.message, outage.message);
@@ -225,7 +225,7 @@ fn as_planned(status: &DynomiteClusterStatus, mut headline: Headline) -> Headlin
     headline
 }
 
-/// The same headline with the runbook for rescaling, if a rescale is its cause.
+/// The headline with the runbook for rescales, if a rescale is its cause.
 fn change_of_size(status: &DynomiteClusterStatus, headline: &Headline) -> Option<Headline> {
     with_status(status, ConditionType::Rescaled, "False", "rescale")
         .filter(|it| it.reason == headline.reason)

@@ -21,8 +21,8 @@ pub struct HomeSpec {
     /// The home's name: this ring's datacenter, or one of remoteDatacenters.
     #[schemars(length(min = 1, max = 63))]
     pub datacenter: String,
-    /// Grows each time the home moves. To switch over, edit a following ring: set datacenter to its
-    /// own, and epoch above status.home.epoch.
+    /// The home's epoch, a version number that grows with each new home. To make another ring the
+    /// home, edit that ring: set datacenter to its own, and epoch above status.home.epoch.
     #[serde(default = "first_epoch")]
     #[schemars(range(min = 1, max = 16_383))]
     pub epoch: u16,
@@ -31,18 +31,18 @@ pub struct HomeSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 16_383))]
     pub force_epoch: Option<u16>,
-    /// While this ring follows, it answers plain writes and reads itself, even if the home is
-    /// unreachable, and delivers the writes later. Quorum reads may then miss the latest writes of
-    /// other datacenters.
+    /// While this ring is not the home, it answers plain writes and reads itself, even if the home
+    /// is unreachable, and delivers the writes later. Quorum reads may then miss the latest writes
+    /// of other datacenters.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub local_writes: bool,
-    /// How many bytes of undelivered local writes each token keeps before it refuses more; 64Mi
-    /// when absent. The operator lowers it to fit the engine's memory limit and the volume.
+    /// How many bytes of writes per token may wait to reach the home before more are refused.
+    /// Absent: 64Mi. The operator lowers it to fit the engine's memory and the volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('1Mi'))").message("home.journalSize must be a quantity of at least 1Mi, such as 256Mi"))]
     pub journal_size: Option<Quantity>,
-    /// true makes a following ring deliver its pending writes and disconnect, so that the home can
-    /// be scaled up. The ring keeps its data, answers DC_ONE reads, and refuses writes.
+    /// true makes this ring deliver its pending writes and disconnect from the home, so that the
+    /// home can be scaled up. The ring keeps its data, answers DC_ONE reads, and refuses writes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detached: bool,
 }
@@ -65,7 +65,7 @@ impl HomeSpec {
 pub struct HomeStatus {
     /// The home's name; empty if this ring has no link to the home.
     pub datacenter: String,
-    /// The highest epoch that the engines have reported; 0 before the first.
+    /// The home's highest epoch (version number) that engines report; 0 at first.
     pub epoch: u16,
     /// This ring's role: Home, Following, TakingOver or HandingOver.
     #[schemars(with = "String")]
@@ -73,17 +73,17 @@ pub struct HomeStatus {
     /// How many tokens have their home in this ring. A switchover moves each token separately.
     #[serde(default)]
     pub tokens_at_home: usize,
-    /// While the home is unreachable: when it executed the last write that has arrived here. A forced
+    /// While the home is unreachable, the time of its last write that has arrived here. A forced
     /// promotion loses all later writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_write_at: Option<Time>,
-    /// Whether this ring has yet to copy the home, or was promoted by force before that copy.
+    /// Whether this ring has yet to copy the home's data, or was promoted by force without it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_data: bool,
-    /// Why this following ring should not become the home now.
+    /// Why this ring should not become the home now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promotion_risk: Option<String>,
-    /// How many of this ring's writes another datacenter was missing when it was promoted by force.
+    /// How many of this ring's writes a new home was missing at its forced promotion.
     #[serde(default)]
     pub undelivered_writes: u64,
     /// undeliveredWrites, by promotion and token.
@@ -108,7 +108,8 @@ impl HomeStatus {
     /// modules. An administrator may accept that risk.
     pub const STORE_RISK: &str = "the stores differ";
 
-    /// The value of `accept-loss` that lets the ring with this UID take over without the home's data.
+    /// The value of the annotation `accept-loss` that lets this ring become the home without the
+    /// old home's data.
     pub fn consent_to_erase(uid: &str) -> String {
         format!("erase-other-datacenters-{uid}")
     }
@@ -118,10 +119,11 @@ impl HomeStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct LocalWritesStatus {
-    /// The size of each token's journal; absent once local writes are switched off.
+    /// The size limit of each token's queue of writes for the home; absent once local writes are
+    /// switched off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub journal_bytes: Option<u64>,
-    /// How full the fullest journal is.
+    /// How full the fullest of those queues is.
     pub journal_percent: u64,
     /// The writes that the home has not confirmed; 0 while all are younger than 5 s.
     pub pending: u64,
@@ -132,7 +134,7 @@ pub struct LocalWritesStatus {
     /// Writes that lost a conflict with another datacenter or that the home rejected, since the
     /// engines started.
     pub overwritten: u64,
-    /// The writes that a full journal has refused, since the engines started.
+    /// The writes refused because a queue was full, since the engines started.
     pub refused: u64,
     /// When these values last changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -142,16 +144,16 @@ pub struct LocalWritesStatus {
 /// The writes of one token that the new home was missing at one forced promotion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UndeliveredStatus {
-    /// The epoch that the promotion began.
+    /// The home's epoch (version number) from that promotion.
     pub epoch: u16,
     /// The token.
     pub token: Token,
-    /// The highest count among its replicas.
+    /// The number of writes, on the replica with the most.
     pub writes: u64,
 }
 
 /// The replication lag between this ring and another datacenter. The values are absent if neither
-/// is the home, and while their logs cannot be compared, as before a copy.
+/// is the home, or while their logs cannot be compared, as before the first copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RemoteLagStatus {
@@ -159,17 +161,18 @@ pub struct RemoteLagStatus {
     pub name: String,
     /// Whether every token can reach a replica there.
     pub reachable: bool,
-    /// The age of the oldest write that the follower may be missing.
+    /// The age of the oldest write that the following datacenter may be missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_seconds: Option<u64>,
-    /// How many writes the follower is known to be missing.
+    /// How many writes the following datacenter is known to be missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_writes: Option<u64>,
-    /// At the home: how much of the fullest backlog the missing writes fill. Above 100, the
-    /// follower needs a full copy.
+    /// At the home: how much of the replication backlog the missing writes fill, for the worst
+    /// token. Above 100, a full copy is needed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backlog_percent: Option<u64>,
-    /// At the home, while the follower is unreachable: the time until the first backlog overflows.
+    /// At the home, while the other datacenter is unreachable: the time until a full copy is
+    /// needed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overflow_seconds: Option<u64>,
 }

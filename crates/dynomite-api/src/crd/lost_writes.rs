@@ -17,7 +17,7 @@ pub struct LostWritesStatus {
     pub last: Vec<LossStatus>,
 }
 
-/// One loss.
+/// One incident of lost writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LossStatus {
     /// Its id.

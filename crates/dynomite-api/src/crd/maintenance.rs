@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backup_spec::default_time_zone;
 
-/// A recurring time in which pods may roll.
+/// A recurring period for rolling restarts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MaintenanceWindow {
@@ -14,7 +14,7 @@ pub struct MaintenanceWindow {
     #[schemars(length(max = 120))]
     pub cron: String,
 
-    /// How many minutes the window stays open. An unfinished roll continues in the next window.
+    /// How many minutes it stays open. An unfinished restart continues in the next window.
     #[schemars(range(min = 1, max = 10_080))]
     pub duration_minutes: u32,
 

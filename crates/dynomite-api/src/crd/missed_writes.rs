@@ -11,13 +11,13 @@ pub struct MissedWritesStatus {
     pub datacenter: String,
     /// The number of writes. It never decreases.
     pub writes: u64,
-    /// The engines' own counts that `writes` already includes.
+    /// The engines' counters that `writes` already includes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub counted: Vec<EngineCountStatus>,
 }
 
-/// The last count of a node's engine, which starts at 0 with each restart.
+/// One engine's counter of missed writes, which a restart resets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EngineCountStatus {
     /// The node's name.

@@ -2,10 +2,10 @@
 //!
 //! Begin with `dynomite_cluster`, `backup` and `restore`. The other files hold their parts and formats.
 
-// `kubectl explain` prints these comments, and backticks would be noise there.
+// Do not require backticks, because `kubectl explain` prints these comments as plain text.
 #![allow(clippy::doc_markdown)]
-// Each printer column is a `printcolumn` attribute, and clippy mistakes their shared arguments for
-// duplicates.
+// Allow duplicates, because clippy mistakes the shared arguments of the `printcolumn` attributes
+// for duplicated attributes.
 #![allow(clippy::duplicated_attributes)]
 
 mod access;
@@ -98,6 +98,6 @@ pub use volume::{Retention, StorageMedium, StorageSpec};
 /// The group of all custom resources of this project.
 pub const GROUP: &str = "dynomite.io";
 
-/// The longest `<cluster>-<rack>`. A `StatefulSet` appends a hash of up to eleven characters in a
-/// label, and a label has at most 63.
+/// The longest name `<cluster>-<rack>`. Kubernetes adds up to 11 characters to it in a label, which
+/// may have 63.
 pub const MAX_STATEFULSET_NAME: usize = 52;

@@ -1,4 +1,4 @@
-//! `store.modules`, and the fields that contradict it.
+//! Defines `store.modules`, and finds the fields that conflict with it.
 
 use dynomite_protocol::store::{Module, ModuleFile};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;
@@ -100,8 +100,7 @@ impl DynomiteClusterSpec {
         Module::ALL.into_iter().filter_map(file).collect()
     }
 
-    /// The problem and the fix for each unknown module name, and for each field that conflicts with
-    /// the modules.
+    /// An error message for each unknown module, and each field that conflicts with modules.
     pub fn module_conflicts(&self) -> impl Iterator<Item = &'static str> {
         let modules = &self.store.modules;
         let names = modules

@@ -66,8 +66,8 @@ pub struct PodSpec {
     pub container_security_context: Option<PodPart>,
 }
 
-// Untyped for two reasons: Kubernetes' own schemas would make the definition too large, and a wrong
-// value in a typed field would keep the operator from reading the whole resource.
+// Keep these parts untyped for two reasons. Kubernetes' own schemas would make the CRD too large.
+// And a wrong value in a typed field would keep the operator from reading the whole resource.
 /// As in a pod's spec.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]

@@ -1,8 +1,8 @@
-//! Rules for amounts of memory, CPU and storage.
+//! Adds validation rules for amounts of memory, CPU and storage.
 //!
-//! The API server limits the estimated cost of a definition's CEL rules. Kubernetes 1.33 ignores
-//! the `maxLength` of a quantity, and charges 0.3% of the whole budget for each function call on
-//! one. So these rules call as few functions as they can.
+//! The rules call as few functions as they can, because the API server limits the estimated cost of
+//! a CRD's CEL rules. Kubernetes 1.33 ignores the `maxLength` of a quantity, and charges 0.3% of
+//! that limit for each function call on a quantity.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, ValidationRule,
@@ -71,9 +71,9 @@ struct Typo<'a> {
 }
 
 impl Typo<'_> {
-    /// A rule that rejects an update which introduces the typo. An object that already has the typo
-    /// may keep it. A new object may have it if the ring still works, because a working manifest
-    /// must also be accepted in a new Kubernetes cluster.
+    /// A rule that rejects an update which introduces the typo. A stored object may keep its typo.
+    /// A new object may have it if the ring still works, so that a working manifest can be applied
+    /// to another cluster.
     fn rule(&self) -> ValidationRule {
         let Self {
             path,
@@ -90,14 +90,14 @@ impl Typo<'_> {
         let (has_new, has_old) = (has("self"), has("oldSelf.value()"));
         let field = path.join(".");
         let amount = match path {
-            // For its cost estimate, the API server knows the maximum size of a map's value only if
-            // the rule reads it with `[]`.
+            // Read the value with `[]`, because only then does the API server's cost estimate use
+            // its maximum size.
             [resources, list, resource] => format!("self.{resources}.{list}['{resource}']"),
             _ => format!("self.{field}"),
         };
         let valid = is_quantity(&amount);
-        // `in` is cheaper: its estimated cost depends on the length of the list, and that of `==`
-        // on the length of the text.
+        // Compare with `in`, because its estimated cost is lower. That cost depends on the length
+        // of the list, whereas the cost of `==` depends on the length of the text.
         let unchanged = format!("{has_old} && {amount} in [oldSelf.value().{field}]");
         let digits = format!(
             "{amount} == 0 || {amount} == '0' ? dyn(10) : type({amount}) == int ? {amount} : dyn({amount}.find('[0-9.]+'))"
@@ -128,7 +128,7 @@ fn storage_slip() -> ValidationRule {
         path: &["size"],
         name: "storage.size",
         applies: TINY,
-        // Provisioners round a size up, or ignore it.
+        // A ring still works with a tiny size, because provisioners round it up or ignore it.
         runs: POSITIVE,
         remark: ", on which no data fits",
         unit: "Gi",
@@ -141,7 +141,7 @@ fn refuse_resource_slips(schema: &mut JSONSchemaProps, field: &str) {
         path: &[field, "limits", "memory"],
         name: "limits.memory",
         applies: TINY,
-        // Kubernetes reads 0 as no limit.
+        // A ring still works with a limit of 0, because Kubernetes reads it as no limit.
         runs: ZERO,
         remark: ", less than any program needs",
         unit: "Mi",
@@ -164,7 +164,8 @@ fn refuse_resource_slips(schema: &mut JSONSchemaProps, field: &str) {
     let cpu_limit = Typo {
         path: &[field, "limits", "cpu"],
         name: "limits.cpu",
-        // Without a request, Kubernetes requests the limit.
+        // A ring works with a huge limit only if it has a request too. Otherwise Kubernetes
+        // requests the limit, and the pod cannot be scheduled.
         runs: &format!("has(self.{field}.requests) && has(self.{field}.requests.cpu)"),
         ..cpu_request
     };

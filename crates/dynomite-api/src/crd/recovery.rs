@@ -3,9 +3,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The recovery when no node of a token can prove that its data is complete, for example after all
-/// nodes were off. The node with the freshest data serves as soon as every node of the token has
-/// reported. These fields apply while a node is missing that may have fresher data.
+/// What happens when no node of a token can prove that its data is complete, for example after all
+/// were down. Once all its nodes have reported, the one with the freshest data serves. These fields
+/// apply while a node is missing that may have fresher data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RecoverySpec {

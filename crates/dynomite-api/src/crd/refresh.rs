@@ -15,8 +15,7 @@ use super::restore::SourceCluster;
 pub struct RefreshSpec {
     /// The ring that takes the backups. It must be a different ring.
     pub source_cluster: SourceCluster,
-    /// The store with the backups, a name in this cluster's spec.backup.stores. Absent: the first
-    /// store.
+    /// The backup store, a name in spec.backup.stores. Absent: the first one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub store: Option<String>,
@@ -52,7 +51,7 @@ fn default_keep() -> u32 {
     3
 }
 
-/// The refresh of a cluster.
+/// The state of the scheduled restores of spec.refresh.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RefreshStatus {

@@ -1,11 +1,12 @@
-//! Validation rules for the seeds of remote datacenters: their format, port, token and datacenter.
+//! Validates the seeds (peer addresses) of remote datacenters: their format, port, token and
+//! datacenter.
 
 use super::text_formats::Check::{Cel, Pattern};
 use super::text_formats::Form;
 
 pub(super) const SEED_FORMS: &[Form] = &[
-    // The API server estimates a rule's cost for 4096 seeds of maximum length, so these expressions
-    // must stay short.
+    // Keep these expressions short, because the API server estimates a rule's cost for 4096 seeds
+    // of maximum length.
     Form {
         fields: &[".seeds[]"],
         check: Pattern(r"^[^|\s/]+:\d+(:[^:|\s]+){2}:\d+$"),
@@ -30,8 +31,9 @@ pub(super) const SEED_FORMS: &[Form] = &[
         ),
         message: "a seed names another datacenter than its entry: in host:port:rack:datacenter:token write the entry's name, such as node.example:8101:dc2-a:dc2:1383429731 for dc2",
     },
-    // Port 8102 is usually a mistake for 8101. But nodes behind a shared address have a port each,
-    // and 8102 may be among those ports, so the rule allows that case.
+    // Reject the client port 8102, because it is usually a mistake for the peer port 8101. The
+    // exception is nodes behind one shared address. They have a port each, and one of those may be
+    // 8102.
     Form {
         fields: &[".seeds"],
         check: Cel(

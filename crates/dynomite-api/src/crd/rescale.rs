@@ -16,10 +16,11 @@ use crate::Token;
     validation = Rule::new("!has(self.maxBytesPerSecond) || (isQuantity(string(self.maxBytesPerSecond)) && quantity(string(self.maxBytesPerSecond)).compareTo(quantity('64Ki')) >= 0)").message("rescale.maxBytesPerSecond must be at least 64Ki, such as 50Mi: to stop the copy, set rescale.paused")
 )]
 pub struct RescaleSpec {
-    /// `true` pauses the rescale and discards the copy of the current range. Finished moves stay.
+    /// `true` pauses the rescale, and discards the unfinished copy of a key range. Ranges that have
+    /// moved stay with their new nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
-    /// The limit for the copy of a range, such as 50Mi. Absent: no limit.
+    /// The bandwidth for moving keys, such as 50Mi. Absent: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_bytes_per_second: Option<Quantity>,
     /// `true` lets a ring grow from one node per rack although that breaks some requests. Afterwards,
@@ -42,7 +43,7 @@ pub struct RescaleStatus {
     pub message: String,
     /// How much of the data that must move has moved.
     pub percent: u32,
-    /// The ranges that have yet to move, including the current range.
+    /// The key ranges that have yet to move, including the current one.
     pub moves_left: u32,
     /// The range that moves now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -53,7 +54,7 @@ pub struct RescaleStatus {
     /// An estimate of the time that the remaining copies take at that speed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seconds_left: Option<u64>,
-    /// Why the last attempt to move a range has failed. A completed move clears it.
+    /// Why the last attempt to move a key range failed. A success clears it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<String>,
     /// When the values last changed. During a copy they change every 5 s at most.
@@ -61,7 +62,7 @@ pub struct RescaleStatus {
     pub updated_at: Option<Time>,
 }
 
-/// A range that moves between the nodes of two ordinals, in all racks at once.
+/// A key range that moves from one pod ordinal to another, in all racks at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MoveStatus {
     /// The ordinal of the pods that the range leaves.
@@ -74,7 +75,7 @@ pub struct MoveStatus {
     pub end: Token,
 }
 
-/// The keys whose hashes lie after the end of the previous range, up to this end.
+/// A range of key hashes. It starts after the end of the previous range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RangeStatus {
     /// The last hash of the range. Backups and token-aware clients see it as the nodes' token.

@@ -64,9 +64,8 @@ pub struct DynomiteRestoreSpec {
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("cluster cannot be changed: create another DynomiteRestore for the other cluster"))]
     pub cluster: String,
-    /// The store with the data, a name in the cluster's spec.backup.stores. Absent: the store of
-    /// the named DynomiteBackup; for from.time, the store of spec.backup.log; otherwise the first
-    /// store.
+    /// The backup store, a name in spec.backup.stores. Absent: that of the named DynomiteBackup;
+    /// for from.time, that of spec.backup.log; otherwise the first one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub store: Option<String>,
@@ -80,8 +79,8 @@ pub struct DynomiteRestoreSpec {
     #[serde(default)]
     #[schemars(length(max = 128))]
     pub tokens: Vec<Token>,
-    /// Restore only these nodes, by pod name. A node stands for its token: the nodes of that token
-    /// in the other racks are restored too, because replicas hold the same data. Empty: all nodes.
+    /// Restore only the tokens of these pods. All replicas of those tokens are restored. Empty: all
+    /// nodes.
     #[serde(default)]
     #[schemars(length(max = 128), inner(length(min = 1, max = 253)))]
     pub nodes: Vec<String>,
@@ -107,12 +106,12 @@ pub struct RestoreFrom {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub backup: Option<String>,
-    /// A backup in the store, by the name of its directory or the name it was given. Its
-    /// DynomiteBackup need not exist any more.
+    /// A stored backup, by the name of its directory or the name it was given. It needs no
+    /// DynomiteBackup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 300))]
     pub id: Option<String>,
-    /// true restores the newest good backup in the store that is not empty.
+    /// true restores the newest good backup that is not empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub latest: Option<bool>,
     /// The newest good backup that holds nothing written after this time, as in
@@ -138,12 +137,12 @@ pub struct RestoreFrom {
         extend("x-kubernetes-list-type" = "set")
     )]
     pub files: Option<Vec<String>>,
-    /// RDB files of Dynomite-manager.
+    /// RDB files that Netflix's Dynomite-manager saved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manager: Option<ManagerBackup>,
 }
 
-/// Files as Dynomite-manager stored them: base/datacenter/rack/token/midnight.
+/// Backups of Netflix's Dynomite-manager, stored as base/datacenter/rack/token/midnight.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ManagerBackup {
@@ -205,7 +204,7 @@ pub struct DynomiteRestoreStatus {
     /// The UID of the cluster.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cluster_uid: String,
-    /// The store, a name in the cluster's spec.backup.stores.
+    /// The backup store, a name in spec.backup.stores.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub store: String,
     /// The source of the restore: the name of the backup's directory, or an object's key.
@@ -214,8 +213,8 @@ pub struct DynomiteRestoreStatus {
     /// The key prefix of the backup's objects.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub directory: String,
-    /// The newest older backup that is not known to be damaged. It is offered if
-    /// the chosen backup turns out to be damaged.
+    /// The newest older backup that is not known to be damaged. The operator suggests it if the
+    /// chosen backup turns out to be damaged.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub older_backup: String,
     /// Newer backups that were skipped because they are damaged or incomplete. Only the newest ten
@@ -228,7 +227,7 @@ pub struct DynomiteRestoreStatus {
     /// How many of these keys had expired: clients do not see them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expired_keys: Option<u64>,
-    /// The restored files, if they have no manifest.
+    /// The restored files, if they are plain RDB files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["key"]))]
     pub files: Vec<RestoreFileStatus>,
@@ -244,18 +243,17 @@ pub struct DynomiteRestoreStatus {
     /// When the ring stopped serving clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_at: Option<Time>,
-    /// With spec.backup.log: the value of from.time that brings back the data from before this restore.
+    /// With spec.backup.log, the value of from.time that undoes this restore.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub undo_time: String,
     /// Whether the archive may lack the last writes from before this restore.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub undo_incomplete: bool,
-    /// Since when the ring, which has stopped serving, has waited for its last writes to be
-    /// archived.
+    /// Since when the stopped ring has waited for its last writes to be archived.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rested_at: Option<Time>,
-    /// Since when all tokens have been loaded while the commit still waits, because other nodes of
-    /// the ring do not answer or have not yet stopped serving.
+    /// When all tokens were loaded, if the restore still waits for other nodes to answer or to stop
+    /// serving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loaded_at: Option<Time>,
     /// When the new data was in place on one node of each token. After that time the restore cannot
@@ -272,13 +270,13 @@ pub struct DynomiteRestoreStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["token"]))]
     pub tokens: Vec<RestoreTokenStatus>,
-    /// When each node's data was last proven complete before the load. The operator tells old data
-    /// from restored data by these times.
+    /// When each node got its proof before the restore. By these times, the operator tells a node's
+    /// old data from restored data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["node"]))]
     pub nodes: Vec<RestoreNodeStatus>,
-    /// Completed, Failed and Finished, in the form that kubectl wait understands.
-    /// In the end Finished is True, with either Completed or Failed.
+    /// Completed, Failed and Finished, for kubectl wait. In the end Finished is True, with either
+    /// Completed or Failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -323,7 +321,7 @@ impl RestorePhase {
     }
 }
 
-/// One token of a restore.
+/// The restore's progress with one token.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreTokenStatus {
@@ -372,13 +370,14 @@ pub struct RestoreTokenStatus {
     /// Why the token waits or failed, in full.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// Internal: the load instruction that the nodes get, in JSON. It is written once and reused,
-    /// so that an unreachable backup store cannot keep the ring out of service.
+    /// Internal: what the nodes must load, in JSON. It is saved here, so that an unreachable backup
+    /// store cannot keep the ring out of service.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub load: String,
 }
 
-/// A file without a manifest.
+/// Describes one plain RDB file that is restored. Unlike a ring's backup, such a file has no
+/// manifest.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreFileStatus {
@@ -391,15 +390,15 @@ pub struct RestoreFileStatus {
     pub bytes: u64,
     /// The file's format, such as REDIS0009.
     pub rdb: String,
-    /// When the store began to save the file, according to the file.
+    /// When Redis began to save the file, according to the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub saved_at: Option<Time>,
-    /// Bytes of memory that the store used, according to the file.
+    /// Bytes of memory that Redis used, according to the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
 }
 
-/// A node's data before a restore.
+/// Identifies the data that a node had before the restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreNodeStatus {
@@ -407,8 +406,8 @@ pub struct RestoreNodeStatus {
     pub node: String,
     /// The UID of its pod.
     pub pod_uid: String,
-    /// When the node's data was proven complete, exactly as the node reports it. It is a string,
-    /// because Kubernetes timestamps have only whole seconds, and two proofs must never look alike.
+    /// When the node got its proof. It is a string, because Kubernetes timestamps have only whole
+    /// seconds, and two proofs must never look alike.
     pub proof_since: String,
 }
 

@@ -1,4 +1,4 @@
-//! Small tools for changing a schema.
+//! Helpers that walk a CRD schema and add validation rules to it.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool, ValidationRule,
@@ -6,8 +6,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 
 use super::DynomiteClusterSpec;
 
-/// A field that conflicts with a feature. Both a validation rule of the schema and the operator's
-/// own check are generated from it.
+/// A field that conflicts with a feature. Both the schema and the operator check it.
 pub(super) struct Conflict {
     /// Whether the spec has the conflict, in CEL.
     pub(super) cel: &'static str,

@@ -1,7 +1,7 @@
-//! `store.settings` and `dynomite.settings`: their values as written, and their schema.
+//! Parses `store.settings` and `dynomite.settings`, and builds their schema.
 //!
-//! A schema has no type for "any scalar", so the values have no type. CEL then cannot iterate over
-//! the keys, but it can look a key up by its name. The operator checks the rest.
+//! The values are untyped, because a schema has no type for "any scalar". CEL then cannot iterate
+//! over the keys, and can only look a key up by its name. The operator does the remaining checks.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +18,8 @@ use crate::settings::{ENGINE_OWNED, STORE_OWNED, STORE_OWNED_PREFIXES};
 const MAX_SETTINGS: i64 = 64;
 /// The longest value of a setting, characters.
 const MAX_VALUE: i64 = 1024;
-/// For each prefix in [`STORE_OWNED_PREFIXES`], the settings that switch its feature on. CEL cannot
-/// match keys by prefix here, so the schema rejects only these.
+/// The settings that switch on a feature in [`STORE_OWNED_PREFIXES`]. The schema rejects only
+/// these, because CEL cannot match keys by prefix here.
 const FAMILY_SWITCHES: [&str; 4] = ["cluster-enabled", "sentinel", "tls-port", "tls-replication"];
 
 /// Further settings as the user wrote them. Any JSON value deserialises, so that a wrong value does
@@ -39,14 +39,14 @@ impl SettingsSpec {
         self.0.insert(name, Value::String(text));
     }
 
-    /// Each setting with its text, or with its value if that is neither text nor a number.
-    /// A null is an absent setting.
+    /// Each setting as text, or as an error if it is neither text nor a number. Nulls are skipped.
     pub fn entries(&self) -> impl Iterator<Item = (&String, Result<String, &Value>)> {
         self.0.iter().filter_map(|(name, value)| {
             let text = match value {
                 Value::Null => return None,
                 Value::String(text) => Ok(text.clone()),
-                // Helm writes a million as 1e+06, which no store reads.
+                // Print the number without an exponent, because Helm writes a million as 1e+06,
+                // which no store reads.
                 Value::Number(number) if number.is_f64() => Ok(number.as_f64()?.to_string()),
                 Value::Number(number) => Ok(number.to_string()),
                 other => Err(other),
@@ -107,7 +107,7 @@ fn owned(part: &str, name: &str, why: &str) -> String {
 }
 
 fn refuse_store_keys(store: &mut JSONSchemaProps) {
-    // CEL's type checker does not see a map of untyped values, hence `dyn`.
+    // Use `dyn`, because CEL's type checker does not see a map of untyped values.
     let lacks = |name: &str| {
         let upper = name.to_ascii_uppercase();
         format!("!['{name}', '{upper}'].exists(key, dyn(self).?settings[?key].hasValue())")
@@ -130,9 +130,9 @@ fn refuse_store_keys(store: &mut JSONSchemaProps) {
     require(store, save);
 }
 
-/// The rule that keeps `hash` and `hash_tag` immutable needs their type. So the engine's settings
-/// are not a map, but an object that preserves unknown fields and declares every key that a rule
-/// uses.
+/// Declares the engine's settings as an object that lists every key that a rule uses, and preserves
+/// unknown keys. A map would not do, because the rule that keeps `hash` and `hash_tag` immutable
+/// needs their types.
 fn shape_engine_settings(settings: &mut JSONSchemaProps) {
     let mut keys = BTreeMap::new();
     for (name, meaning) in [

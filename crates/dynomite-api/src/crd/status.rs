@@ -49,8 +49,8 @@ pub struct DynomiteClusterStatus {
     /// known to be empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub served_since: Option<Time>,
-    /// The last `spec.storage.size` that a volume has reached. The spec cannot go below it. A
-    /// larger size can be withdrawn as long as no volume has reached it.
+    /// The last `spec.storage.size` that a volume has reached. The spec may be lowered to this
+    /// size, but not below it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume_size: Option<Quantity>,
     /// The oldest release among the stores, such as `Valkey 8.1.1`.
@@ -88,7 +88,7 @@ pub struct DynomiteClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub remote_datacenters: Vec<RemoteDatacenterStatus>,
-    /// The cluster's backups, if its spec has stores for them.
+    /// The cluster's backups, if it has backup stores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<ClusterBackupStatus>,
     /// The writes that other datacenters have missed while the ring had no home.
@@ -98,7 +98,7 @@ pub struct DynomiteClusterStatus {
     /// The acknowledged writes that are lost. Absent until the first loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_writes: Option<super::LostWritesStatus>,
-    /// The cluster's refresh, if its spec has one.
+    /// The state of spec.refresh, if it is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refresh: Option<super::refresh::RefreshStatus>,
     /// The operator's next actions, and what it waits for.
@@ -248,7 +248,7 @@ pub struct RackStatus {
     pub nodes: Vec<NodeStatus>,
 }
 
-/// One node: the facts that Dynomite-manager kept in its external store, and the node's state.
+/// The identity and the state of one node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeStatus {
@@ -289,7 +289,7 @@ pub struct NodeStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["reason"]))]
     pub findings: Vec<FindingStatus>,
-    /// The last few repairs that the node has tried on its own.
+    /// The node's last few attempts to fix a problem by itself.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub remedies: Vec<RemedyStatus>,
@@ -351,7 +351,7 @@ pub struct WarmUpStatus {
 pub struct TokenStatus {
     /// The token.
     pub token: Token,
-    /// How many of its replicas serve. For a quorum with a leader, only the voters count.
+    /// How many of its replicas serve. In a quorum with a leader, only voters count.
     pub ready: u32,
     /// How many replicas must be ready for the configured consistency.
     pub required: u32,
@@ -381,10 +381,10 @@ pub struct TokenStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PlanStatus {
-    /// The planner's step that this entry belongs to.
+    /// The step of the reconcile that this entry belongs to.
     pub step: String,
-    /// The action or the wait in one `CamelCase` word.
+    /// What the operator does or waits for, in one `CamelCase` word.
     pub reason: String,
-    /// The action or the wait in full.
+    /// What the operator does or waits for, in full.
     pub message: String,
 }

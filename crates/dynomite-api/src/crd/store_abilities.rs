@@ -1,5 +1,5 @@
-//! The fields of a spec that only some kinds of store support, and the defaults that depend on the
-//! kind.
+//! Rejects the fields of a spec that its kind of store does not support, and sets the defaults of
+//! that kind.
 //!
 //! Both the schema's validation rules and the operator's own check are generated from one table.
 //! The operator's check catches a resource that was admitted under an older schema.
@@ -187,14 +187,15 @@ const DEMANDS: &[Demand] = &[
         field: "nodesPerRack",
         ability: Ability::Resharding,
         cel: "self.nodesPerRack != oldSelf.nodesPerRack",
-        // The operator refuses the change itself, and keeps healing the ring.
+        // Report no violation here, because the operator refuses the rescale elsewhere and still
+        // heals the ring.
         is_made: |_| false,
         remedy: "keep the number and give the nodes more memory or disk, or create a second ring",
     },
 ];
 
-/// Whether the spec needs a store that supports passwords. With required client certificates,
-/// `access` may be present only for its bearer tokens, and then no password is needed.
+/// Whether the spec needs a store that supports passwords. It does not if client certificates are
+/// required and `access` only sets bearer tokens.
 fn relies_on_passwords(spec: &DynomiteClusterSpec) -> bool {
     let certificates = spec
         .tls
@@ -242,8 +243,8 @@ impl DynomiteClusterSpec {
             .map(|(demand, message)| (demand.field, message))
     }
 
-    /// The spec with the defaults of its kind of store. A default in a schema cannot depend on
-    /// another field, so the API server fills in the defaults of Redis.
+    /// The spec with the defaults of its kind of store. The API server always fills in those of
+    /// Redis, because a default cannot depend on another field.
     #[must_use]
     pub fn with_defaults_of_kind(mut self) -> Self {
         let kind = self.store.kind;

@@ -1,8 +1,8 @@
-//! The formats of text fields, each with a message for text that does not match.
+//! Validates the formats of text fields, each with a helpful error message.
 //!
-//! The error for a schema's `pattern` shows only the regular expression, so every format is a CEL
-//! rule. Each rule sits on its own field. The API server skips it while that field is unchanged, so
-//! a stored object stays editable.
+//! Every format is a CEL rule, because the error for a schema's `pattern` shows only the regular
+//! expression. Each rule sits on its own field, so the API server skips it while that field is
+//! unchanged. An existing object with an invalid value therefore stays editable.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{JSON, JSONSchemaProps};
 
@@ -33,7 +33,7 @@ const DNS_NAME: &str = "^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
 const LABEL_VALUE: &str = "^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$";
 const LABEL_KEY: &str =
     r"^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-\w.]{0,61}[A-Za-z0-9])?$";
-/// Registry, path, tag and digest.
+/// Matches an image reference: registry, path, tag and digest.
 const IMAGE: &str = "^([A-Za-z0-9][-A-Za-z0-9.]*(:[0-9]+)?/|[[][0-9a-fA-F:]+[]](:[0-9]+)?/)?\
     [a-z0-9]([-a-z0-9._]*[a-z0-9])?(/[a-z0-9]([-a-z0-9._]*[a-z0-9])?)*\
     (:[A-Za-z0-9_][-A-Za-z0-9_.]*)?(@[A-Za-z0-9+._-]+:[0-9a-fA-F]+)?$";
@@ -193,7 +193,7 @@ const FORMS: &[Form] = &[
         check: Pattern(r"^[-\w.]+$"),
         message: "keyId is the name of an entry of keySecret, such as key-1: letters, digits, '-', '_' and '.'",
     },
-    // The operator drops a slash at either end.
+    // Allow a slash at either end, because the operator removes it.
     Form {
         fields: &[".stores[].prefix"],
         check: Pattern(r"^/?([-\w.]*[-\w][-\w.]*(/|$))*$"),
@@ -209,7 +209,7 @@ const FORMS: &[Form] = &[
         check: Pattern(r"^[A-Za-z0-9][-\w.]*$"),
         message: "bucket is the bucket's name alone, such as backups: for s3://backups/team or gs://backups/team write bucket: backups, and prefix: team beside the store's name",
     },
-    // Services other than Amazon's name their regions freely.
+    // Allow almost any region, because services other than Amazon's name their regions freely.
     Form {
         fields: &[".s3.region"],
         check: Pattern(r"^[^\s/\x22\x27]([^/]*[^\s/])?$"),
@@ -298,8 +298,8 @@ pub(super) fn constrain(schema: &mut JSONSchemaProps, path: &str) {
     limit_size(schema, path);
     limit_words(schema, path);
     if path.ends_with(".asOf") {
-        // A value that violates `format` is a type error, after which the API server evaluates no
-        // CEL rule. The user would then not see the rule's message.
+        // Remove `format`, so that the user sees our rule's message. A value that violates `format`
+        // is a type error, after which the API server evaluates no CEL rule.
         schema.format = None;
     }
     let applies = |form: &&Form| form.fields.iter().any(|end| path.ends_with(end));
@@ -334,8 +334,8 @@ fn limit_size(schema: &mut JSONSchemaProps, path: &str) {
     }
 }
 
-/// Adds enums to fields for which Kubernetes' types accept any string, although pods accept only
-/// certain values. A wrong value is then rejected at admission, and not in the middle of a roll.
+/// Adds enums to string fields of which pods accept only certain values. A wrong value then fails
+/// at admission, and not during a rolling restart.
 fn limit_words(schema: &mut JSONSchemaProps, path: &str) {
     let words: &[&str] = match path {
         p if p.ends_with(".tolerations[].operator") => &["Exists", "Equal"],

@@ -1,11 +1,10 @@
-//! Periods and cron schedules as users write them: the formats that the schema accepts, and their
-//! parsers.
+//! Validates and parses the periods and cron schedules that users write.
 
 use jiff::{SignedDuration, Span, SpanRelativeTo};
 
-/// Accepts weeks, days and hours, in this order. It allows `0m0s` after the hours, because Go
-/// prints durations that way. It rejects months and years, which have no fixed length, and other
-/// uses of `m`, which could mean minutes or months.
+/// The CEL rule for a period: weeks, days and hours, in this order. Go's `0m0s` may follow the
+/// hours. Months and years are rejected because their length varies, and any other `m` because it
+/// is ambiguous.
 pub(super) const PERIOD_RULE: &str = concat!(
     r"self.matches('[1-9]') && self.matches(r'(?i)^\s*",
     r"([1-9][0-9]{0,4}\s*(w|wks?|weeks?)\s*)?",
@@ -13,7 +12,7 @@ pub(super) const PERIOD_RULE: &str = concat!(
     r"([1-9][0-9]{0,4}\s*(h(0m(0s)?)?|hrs?|hours?)\s*)?$')",
 );
 
-/// Five fields, or a name that [`cron_fields`] knows.
+/// Matches the five fields of cron, or a name like `@daily`.
 pub(super) const CRON_PATTERN: &str =
     r"(?i)^\s*((\S+\s+){4}\S+|@?(hourly|daily|midnight|weekly|monthly|yearly|annually))\s*$";
 

@@ -23,9 +23,9 @@ pub struct StorageSpec {
     #[x_kube(validation = Rule::new("isQuantity(string(self)) && quantity(string(self)).isGreaterThan(quantity('0'))").message("storage.size must be a quantity above zero, such as 10Gi: the units are Mi, Gi and Ti, without a B and without blanks"))]
     pub size: Quantity,
     /// How many bytes of recent writes each node keeps, so that a replica that was down needs no
-    /// full copy. Default: 5% of `size`, at most 1Gi. The backlog shrinks when the volume fills up.
-    /// Without persistence it is in the engines' memory, and 64Mi is the default and the minimum. A
-    /// ring of one rack has a log only if this field is set.
+    /// full copy. Default: 5% of `size`, at most 1Gi, and less when the volume fills up. Without
+    /// persistence the writes are in the engines' memory, and 64Mi is the default and the minimum.
+    /// A ring of one rack keeps them only if this field is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("isQuantity(string(self)) && (quantity(string(self)).compareTo(quantity('0')) == 0 || !quantity(string(self)).isLessThan(quantity('1Mi')))").message("storage.backlogSize must be 0, or a quantity of at least 1Mi, such as 512Mi"))]
     pub backlog_size: Option<Quantity>,

@@ -1,8 +1,8 @@
 //! Turns `store.settings` into the settings that the store actually gets.
 //!
-//! A harmful value is replaced instead of left out, because a sidecar can set a value in a running
-//! store, but cannot unset it. So the replacement needs no restart, and works with sidecars of all
-//! releases.
+//! A harmful value is replaced with a safe one instead of being left out. The reason is that a
+//! sidecar can set a value in a running store, but cannot unset it. So the replacement needs no
+//! restart, and works with sidecars of all releases.
 
 use dynomite_protocol::store::lifted_limits::{
     BUFFER_LIMIT, BULK_LIMIT, ClientClass, MAX_CLIENTS_RECORD, UnreadLimit, lift, parse_bytes,
@@ -76,8 +76,9 @@ impl EffectiveSettings {
                 .insert(name.clone(), replacement.unwrap_or_else(|| value.clone()));
         }
         if let Some((name, value)) = record {
-            // The user's `maxclients` is recorded in an otherwise unused store setting. Remove that
-            // setting's other spellings, which would overwrite the recorded value.
+            // Remove every spelling of `replica-priority`, because it would overwrite the user's
+            // `maxclients`. A ring has no use for `replica-priority`, and keeps that limit there
+            // for the engine.
             let spellings = [MAX_CLIENTS_RECORD, "slave-priority"];
             effective
                 .settings

@@ -5,8 +5,8 @@ use dynomite_protocol::store::listed_settings::Shape;
 use super::{STORE, SettingError, Treatment, shown_name, treatment, wrong};
 use crate::contract::StoreKind;
 
-/// Checks that a kind of store accepts a setting. A kind without a list accepts every setting that
-/// does not belong to another kind.
+/// Checks that a kind of store accepts a setting. Some kinds have a list of allowed settings. The
+/// other kinds accept every setting that does not belong to a different kind.
 ///
 /// # Errors
 /// When the setting is another kind's or is not listed, or its value is invalid.

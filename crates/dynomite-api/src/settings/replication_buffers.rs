@@ -1,17 +1,18 @@
-//! The sizes of a store's buffers for replication. A `max_memory` of 0 means no memory limit.
+//! Computes the sizes of a store's replication buffers. A `max_memory` of 0 means no memory limit.
 
-/// A store may use 1/`WAITING` of its memory to buffer writes during a copy. The replica gets them
-/// after the snapshot, and is disconnected if the buffer overflows. So a copy finishes as long as
-/// clients write at less than a fifth of the copy's speed.
+/// A donor's store may use 1/`WAITING` of its memory to buffer the writes that arrive while it
+/// sends a snapshot to a replica. If that buffer overflows, the replica is disconnected. So a full
+/// copy succeeds as long as clients write at less than a fifth of the copy's speed.
 const WAITING: u64 = 5;
-/// The smallest buffer, bytes: the size of a store's backlog.
+/// The smallest size of that buffer, in bytes.
 pub(super) const WAITING_LEAST: u64 = 16 << 20;
-/// The buffer of a store without a memory limit, bytes.
+/// The size of that buffer in a store without a memory limit, in bytes.
 const WAITING_UNLIMITED: u64 = 1 << 30;
 
-/// The replication backlog is this fraction of `maxmemory`. It must hold the writes of the seconds
-/// that a reconnect takes. The default of 1 MiB lasts milliseconds on a busy store, and then the
-/// copy starts over. The store allocates the backlog only during a copy and for some minutes after.
+/// Redis' replication backlog gets 1/`BACKLOG_SHARE` of `maxmemory`. It must hold the writes of the
+/// few seconds that a replica needs to reconnect. Redis' default of 1 MiB lasts only milliseconds
+/// on a busy store, so an interrupted copy would start over. The store allocates the backlog only
+/// during a copy and for some minutes after.
 const BACKLOG_SHARE: u64 = 32;
 /// The smallest backlog, bytes.
 const BACKLOG_LEAST: u64 = 4 << 20;
@@ -20,8 +21,8 @@ const BACKLOG_MOST: u64 = 256 << 20;
 /// The backlog of a store without `maxmemory`, bytes.
 const BACKLOG_UNLIMITED: u64 = 64 << 20;
 
-/// The largest backlog that users may set is this fraction of `maxmemory`. In a ring with leaders,
-/// the backlog is always full.
+/// Users may set a replication backlog of at most 1/`BACKLOG_CHOSEN_SHARE` of `maxmemory`. The
+/// limit matters because in a ring with leaders, the backlog is always full.
 const BACKLOG_CHOSEN_SHARE: u64 = 4;
 
 /// How many bytes of writes a donor buffers for a replica.
@@ -32,7 +33,8 @@ pub fn replica_buffer_bytes(max_memory: u64) -> u64 {
     }
 }
 
-/// How much of its stream a donor keeps, so that a broken stream can resume.
+/// The default `repl-backlog-size`: how much of its replication stream a donor keeps, so that an
+/// interrupted copy can resume.
 pub fn backlog_bytes(max_memory: u64) -> u64 {
     match max_memory {
         0 => BACKLOG_UNLIMITED,
@@ -40,7 +42,7 @@ pub fn backlog_bytes(max_memory: u64) -> u64 {
     }
 }
 
-/// The largest backlog that users may set.
+/// The largest `repl-backlog-size` that users may set.
 pub(super) fn backlog_most(max_memory: u64) -> u64 {
     match max_memory {
         0 => u64::MAX,

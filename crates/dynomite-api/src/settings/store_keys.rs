@@ -1,10 +1,10 @@
-//! The table of store settings: each key in `CONFIG GET *` of the supported stores, and the hidden
-//! keys that are harmful. A test of the sidecar fails when a tested store has a key that is missing
-//! from the table.
+//! Lists how a ring treats each store setting. The table has every key in `CONFIG GET *` of the
+//! supported stores, and the hidden keys that are harmful. A test of the sidecar fails when a
+//! tested store has a key that is missing from the table.
 
 use Treatment::{Backlog, Databases, DisklessLoad, Engine, Except, Fixed, Passed, Pointless};
 
-/// How a ring treats a store setting. Where a variant ends in a string, that is the reason which
+/// How a ring treats a store setting. If a variant's last field is a string, it is the reason that
 /// users see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Treatment {
@@ -13,20 +13,22 @@ pub enum Treatment {
     /// The engine enforces this limit on its clients. The store gets a raised value, so that it does
     /// not enforce the limit itself.
     Engine,
-    /// Any other value is overridden with this value.
+    /// The store always gets the value in the first field, whatever the user has set.
     Fixed(&'static str, &'static str),
-    /// A number in this inclusive range is overridden with the number after the range.
+    /// If the user's number is in the inclusive range of the first field, the store gets the number
+    /// in the second field instead.
     Except((u64, u64), u64, &'static str),
-    /// The size is overridden unless it suits the store's memory.
+    /// `repl-backlog-size`: overridden if it is too small, or too large for the store's memory.
     Backlog,
-    /// The value is overridden unless it suits the persistence.
+    /// `repl-diskless-load`: overridden unless it suits the store's persistence mode.
     DisklessLoad,
-    /// The sidecar raises the number to what a ring needs. Clients never have more than 16 databases.
+    /// `databases`: the sidecar raises the number to what a ring needs. Clients never have more
+    /// than 16 databases.
     Databases,
     /// The store gets the setting, but it changes nothing in a ring.
     Pointless(&'static str),
-    /// The resource must not have the setting. Never add a key to this group, because existing
-    /// manifests with that key would be rejected.
+    /// A resource with this setting is rejected. Never add another setting to this variant, because
+    /// existing resources that have it would become invalid.
     Refused(&'static str),
 }
 
@@ -167,8 +169,8 @@ const ACCEPTED: &[(Treatment, &[&str])] = &[
     ]),
 ];
 
-/// Store settings that the sidecar or another field of the resource decides, each with the reason.
-/// Stores ignore the case of names; here they are in lower case.
+/// The store settings that users may not set, each with the reason. The sidecar or another field of
+/// the resource decides them. The names are in lower case; stores ignore case.
 pub const STORE_OWNED: &[(&str, &str)] = &[
     ("aclfile", NO_USERS),
     ("appenddirname", FILES),
@@ -222,7 +224,7 @@ pub const STORE_OWNED: &[(&str, &str)] = &[
     ("user", NO_USERS),
 ];
 
-/// Prefixes of whole families of such settings, each with the reason.
+/// Like [`STORE_OWNED`], for all settings that start with one of these prefixes.
 pub const STORE_OWNED_PREFIXES: &[(&str, &str)] = &[
     ("cluster-", "the ring is Dynomite's, not the store's"),
     ("sentinel", "the ring is Dynomite's, not the store's"),

@@ -1,5 +1,5 @@
-//! Writes of random values. The values of the other loads repeat one letter, so the archive would
-//! compress them to almost nothing.
+//! Generates writes with random values for the benchmark of the log archive. The other benchmarks'
+//! values repeat one letter, so the archive would compress them to almost nothing.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{Read as _, Write as _};
@@ -20,7 +20,8 @@ pub struct Commands {
 }
 
 impl Commands {
-    /// The values are in Base64, so they compress by a quarter.
+    /// Prepares the `SET` commands for a load. Their random values are in Base64, so they compress
+    /// by a quarter.
     pub fn new(load: Workload) -> Self {
         let (random, bytes) = (RandomState::new(), load.bytes);
         let pipeline = |first: usize| {

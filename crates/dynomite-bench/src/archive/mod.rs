@@ -32,11 +32,11 @@ const LOADS: [Workload; 3] = [
 /// The interval between two requests for the sidecars' reports. Frequent requests would add to the
 /// CPU time that is measured.
 const REPORT_INTERVAL: Duration = Duration::from_millis(400);
-/// The default size of the backlog for a volume of 10 GiB.
+/// How many bytes of recent writes each node keeps. This is the default for a volume of 10 GiB.
 const BACKLOG_BYTES: u64 = 512 << 20;
 
-/// The bucket is a directory in memory, because a real bucket does not compete with the stores for
-/// their disk.
+/// The directory that stands in for object storage. It is in memory, because a real bucket would
+/// not compete with the stores for their disk.
 const BUCKETS: &str = "/dev/shm";
 
 #[derive(clap::Args)]
@@ -117,14 +117,14 @@ pub fn run(options: &ArchiveOptions, common: &Common) -> Result<()> {
 fn start_ring(programs: &Programs) -> SidecarRing {
     SidecarRing::start(programs.clone(), 1, |it| {
         it.log.backlog_bytes = Some(BACKLOG_BYTES);
-        // A long timeout, so that the health check does not mistake a store under full load for a
-        // hung store.
+        // Use a long timeout, so that the health check does not mistake a store under full load for
+        // a hung store.
         it.health.timeout_ms = 5000;
     })
 }
 
-/// Each measurement starts a new ring, because the peak memory of a process covers its whole run,
-/// including earlier measurements.
+/// Measures one load, with or without archiving. It starts a new ring, because the peak memory of a
+/// reused process would include earlier measurements.
 fn measure(programs: &Programs, commands: &Commands, interval: u32, archives: bool) -> Sample {
     let mut ring = start_ring(programs);
     let archive =
@@ -160,8 +160,8 @@ fn measure(programs: &Programs, commands: &Commands, interval: u32, archives: bo
     };
     let time = Duration::from_secs(interval.into());
     let [(first_writes, _), (writes, rate)] = thread::scope(|scope| {
-        // The first, short load is only a warm-up. The second is measured, and spans one full
-        // upload interval.
+        // Run a short load first, only to warm the processes up. Measure the rate of the second
+        // load, which spans one full upload interval.
         let load = scope.spawn(|| [time / 5, time].map(write_for));
         ring.wait_until("the load ends", |ring| {
             note_lag(ring);
@@ -171,7 +171,8 @@ fn measure(programs: &Programs, commands: &Commands, interval: u32, archives: bo
         load.join().unwrap()
     });
     let (end, of_servers) = (Timestamp::now(), used(&servers) - before.1);
-    // Uploads that are still pending when the load ends are part of its cost.
+    // Wait for the pending uploads before reading the sidecars' CPU time, because they are part of
+    // the load's cost.
     ring.wait_until("all writes are archived", |ring| {
         let is_archived = !archives || note_lag(ring) >= Some(end);
         thread::sleep(REPORT_INTERVAL);
@@ -186,7 +187,8 @@ fn measure(programs: &Programs, commands: &Commands, interval: u32, archives: bo
         lag,
         gaps: archive.as_ref().map_or(0, |it| it.heads().len() - 1),
     };
-    // A running sidecar would write to the bucket while it is removed.
+    // Stop the ring first, because a running sidecar would write to the bucket while the bucket is
+    // removed.
     drop(ring);
     sample
 }

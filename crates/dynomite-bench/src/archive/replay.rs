@@ -1,5 +1,5 @@
-//! Compares the speed of a replay of the archive with that of a bare store that executes the same
-//! commands.
+//! Compares how fast archived writes are replayed with how fast a plain Redis server executes the
+//! same commands.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ pub fn measure(programs: &Programs, writes: u32, rounds: u32) -> String {
     let archive = Archive::start(&mut ring, 1);
     let (bases, _) = archive.back_up(&mut ring);
     let commands = Commands::new(Workload::new("SET", 100, 16));
-    // As with `redis-cli --pipe`, the pipelines are so deep that the store is never idle.
+    // Send the plain store very deep pipelines, like `redis-cli --pipe`, so that it is never idle.
     let in_bulk = Commands::new(Workload::new("SET", 100, 500).over(4));
     let (mut rows, mut total) = (Vec::new(), 0);
     for more in [writes, 9 * writes] {

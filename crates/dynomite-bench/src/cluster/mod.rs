@@ -1,4 +1,5 @@
-//! The benchmarks that need a cluster. `cargo xtask bench` starts the cluster, and loads the images.
+//! Runs the benchmarks that need a Kubernetes cluster. `cargo xtask bench` starts the cluster, and
+//! loads the images.
 
 pub mod idle;
 pub mod rings;

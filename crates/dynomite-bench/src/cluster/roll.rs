@@ -1,5 +1,6 @@
-//! Measures a rolling restart of three racks with volumes, under load. In one roll the nodes resume
-//! from their own files, and in the other they copy all data.
+//! Measures two rolling restarts of three racks with volumes, under load. In the first, the nodes
+//! load their own files and fetch only the missed writes. In the second, they copy all data from a
+//! replica.
 
 use std::fs;
 use std::time::Instant;
@@ -14,10 +15,11 @@ use serde_json::json;
 use super::{COPY_TIMEOUT, fill, three_zones};
 use crate::page::{cells, table};
 
-/// Each writer pauses for 20 ms after a write, so these make about 1,000 writes a second.
+/// The number of writing clients. Each pauses for 20 ms after a write, so together they make about
+/// 1,000 writes a second.
 const WRITERS: &str = "25";
 
-/// The cost of one roll.
+/// The cost of one rolling restart.
 #[derive(Debug, Default)]
 struct Roll {
     seconds: f64,
@@ -31,14 +33,14 @@ struct Roll {
     ready_after_load: f64,
 }
 
-/// Rolls the ring with leaders, and then in the classical mode, in which every restart copies.
-/// Returns the table.
+/// Measures a rolling restart with leaders, and then one in leaderless mode, where every restarted
+/// node copies all data. Returns the results as a table.
 pub fn measure(cluster: &TestCluster, mebibytes: u64) -> Result<String> {
     let namespace = Namespace::create(cluster, "bench-roll")?;
     let store = json!({
         "resources": {"requests": {"memory": "64Mi"}, "limits": {"memory": format!("{}Mi", mebibytes * 3)}},
-        // The test values are mostly blanks, so compression would shrink them far more than real
-        // values.
+        // Turn compression off, because the test values are mostly spaces and would shrink far more
+        // than real values.
         "settings": {"rdbcompression": "no"},
     });
     let mut manifest = three_zones(1, &store);
@@ -55,8 +57,8 @@ pub fn measure(cluster: &TestCluster, mebibytes: u64) -> Result<String> {
     let row = |name: &str, cell: &dyn Fn(&Roll) -> String| {
         format!("{name} | {}", cells(rolls.iter().map(cell)))
     };
-    // The times are in a separate table, because they depend more on the machine and on Kubernetes
-    // than on the ring.
+    // Print the times in a separate table, because they depend more on the machine and on
+    // Kubernetes than on the ring.
     let times = [
         row("from a loaded store to a ready node, at most", &|it| {
             format!("{:.1} s", it.ready_after_load)

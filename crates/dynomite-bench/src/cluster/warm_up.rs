@@ -1,5 +1,5 @@
-//! Compares the warm-up of a node whose store was killed with a `REPLICAOF` between two bare
-//! stores.
+//! Compares the warm-up of a node whose store was killed with a full sync (`REPLICAOF`) between two
+//! plain Redis servers.
 
 use std::fmt::Write as _;
 use std::thread;
@@ -29,13 +29,14 @@ pub struct OperatorOptions {
 /// The results of one round, in seconds.
 #[derive(Debug)]
 struct Round {
-    /// From the store's death until its node leaves the endpoints.
+    /// From the store's death until its node leaves the Service's endpoints.
     withdrawn: f64,
     /// How long the node reported that it was copying.
     copied: f64,
     /// From the store's death until its node is back in the endpoints.
     back: f64,
-    /// From `REPLICAOF` between two bare stores until the replica has finished its full sync.
+    /// From `REPLICAOF` between two plain Redis servers until the replica has finished its full
+    /// sync.
     bare: f64,
     /// The sidecar's largest resident memory, MiB.
     resident: f64,
@@ -91,8 +92,8 @@ fn publish(page: Page, mebibytes: u64, rounds: &[Round]) -> Result<()> {
     page.publish("warm-up", &picture)
 }
 
-/// The manifest of a ring of two racks with one node each, without volumes, and with enough memory
-/// for the data.
+/// The YAML of a ring of two racks with one node each, without volumes, and with enough memory for
+/// the data.
 fn ring(mebibytes: u64) -> String {
     format!(
         "apiVersion: dynomite.io/v1alpha1
@@ -108,7 +109,8 @@ spec:
     )
 }
 
-/// Two stores of the ring's image with the settings that warm-ups use.
+/// The YAML of two pods with plain Redis servers. They have the ring's store image, and the
+/// replication settings that warm-ups use.
 fn bare(mebibytes: u64) -> Result<String> {
     let image = variable("DYNOMITE_E2E_STORE_IMAGE")?;
     let mut text = String::new();
@@ -198,7 +200,7 @@ impl Bench<'_> {
         })
     }
 
-    /// A full copy between the bare stores.
+    /// Measures a full sync between the two plain Redis servers.
     fn bare(&self, keys: &str) -> Result<Duration> {
         let donor = self.ring.address("bare-0")?;
         let copy = |args: &[&str]| -> Result<String> {

@@ -1,5 +1,5 @@
-//! Compares local writes in a following datacenter with writes in a ring that has no remote
-//! datacenter.
+//! Measures *local writes*, which a datacenter other than the home acknowledges itself and sends to
+//! the home later. The baseline is a ring that has no remote datacenter.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -17,20 +17,20 @@ const KINDS: [(&str, Writes); 3] = [
     ("EXPIRE", Writes::Extensions),
 ];
 const TURNS: usize = 3;
-/// The size of the journal of local writes. It is large enough not to fill up during the partition,
-/// at any write rate.
+/// How many bytes of local writes may wait to reach the home. It is large enough for the whole
+/// network partition, at any write rate.
 const JOURNAL_BYTES: u64 = 1 << 30;
 
-/// In each pair, the first value is for a ring without a remote datacenter, and the second is for
-/// local writes.
+/// The measurements of one kind of write. In each pair, the first value is for a ring without a
+/// remote datacenter, and the second is for local writes.
 #[derive(Default)]
 struct Row {
     turns: Vec<[WriteFigures; 2]>,
-    /// Writes per second.
+    /// The writes per second in each burst.
     bursts: Vec<[f64; 2]>,
 }
 
-/// The tables for one rate.
+/// The result tables for one write rate.
 pub struct Tables {
     pub summary: String,
     pub details: String,
@@ -43,9 +43,9 @@ pub fn measure(bench: &DatacentersBench, rate: u32, time: Duration) -> Tables {
         bench.reserve_for(&both.following);
         equal_after = equal_after.max(time_until_equal(&both, rate, time));
         let deliver = || wait_for_all(&both.following, "no write is pending", |it| it.pending == 0);
-        // The two rings are measured alternately, because a machine's speed changes within seconds.
-        // `rest` waits for work that one load has left pending, so that this work does not slow
-        // down the next load.
+        // Measure the two rings alternately, because a machine's speed changes within seconds. Call
+        // `rest` after each load to wait for its pending work, so that this work does not slow down
+        // the next load.
         let mut each_kind = |column: usize, rest: &dyn Fn()| {
             for ((_, writes), row) in KINDS.into_iter().zip(&mut rows) {
                 let rings = [&single, &both.following];

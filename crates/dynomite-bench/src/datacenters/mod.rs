@@ -26,9 +26,9 @@ pub struct DatacentersOptions {
     /// The one-way network latency between the datacenters, in milliseconds.
     #[arg(long, default_value_t = 50)]
     delay_ms: u64,
-    /// The length of each load in seconds; loads of local writes take an eighth of that. Engines
-    /// close a connection that is unresponsive for 5 s, so the time to catch up includes a
-    /// reconnect.
+    /// The length of each load in seconds; the loads for local writes take an eighth of that. It is
+    /// also the length of the network partition. Engines close a connection that is unresponsive
+    /// for 5 s, so the default makes the time to catch up include a reconnect.
     #[arg(long, default_value_t = 8, value_parser = value_parser!(u64).range(1..))]
     seconds: u64,
 }
@@ -49,10 +49,12 @@ struct WriteFigures {
 }
 
 struct Round {
-    /// Without a remote datacenter, at the home, and in the following datacenter.
+    /// The results for writes to three rings: one without a remote datacenter, the home, and the
+    /// datacenter that follows the home.
     writes: [WriteFigures; 3],
     lag: Percentiles,
-    /// Writes per second.
+    /// The writes per second at which the following datacenter catches up after a network
+    /// partition.
     catch_up: f64,
     switchover: Percentiles,
 }
@@ -75,7 +77,7 @@ pub fn run(
         rounds: common.rounds_or(3),
         reserved,
     };
-    // Everything else runs on the other CPUs, so that the measured ring does not compete with the
+    // Run everything else on the other CPUs, so that the measured ring does not compete with the
     // other datacenter.
     machine::stay_on(&others);
     let rounds: Vec<_> = (0..bench.rounds).map(|_| bench.round(rate, time)).collect();

@@ -1,4 +1,5 @@
-//! The real or simulated disk that a candidate writes to, and a count of its fsync calls.
+//! Provides the real or simulated disk that the benchmarked servers write to, and counts their
+//! fsync calls.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,7 +14,7 @@ const PAGE_BYTES: u64 = 4096;
 pub enum Disk {
     /// The disk of the temporary directory, which all servers share.
     Real,
-    /// Each server has its own disk, whose syncs take 2 ms.
+    /// Each server has its own simulated disk, on which an fsync takes 2 ms.
     Imitated(Dir),
 }
 
@@ -25,8 +26,8 @@ impl Disk {
         }
     }
 
-    /// Returns the path of a launcher that runs `program` on this disk. The program keeps the
-    /// launcher's process id.
+    /// Returns the path of an executable that runs `program` on this disk. For the simulated disk,
+    /// the executable is a wrapper, and `program` takes over its process id.
     pub fn launcher(&self, program: &Path) -> Result<PathBuf> {
         let Self::Imitated(dir) = self else {
             return Ok(program.to_owned());
@@ -47,9 +48,9 @@ impl Disk {
         Ok(launcher)
     }
 
-    /// The number of syncs that a process has done so far. For the real disk this is an upper
-    /// bound: Linux counts the pages that a process dirties, and the last page of a log is counted
-    /// again after each sync.
+    /// The number of fsyncs that a process has done so far. For the real disk this is an upper
+    /// bound, computed from the number of pages that the process has dirtied. Each fsync counts at
+    /// least once, because the next write dirties the last page of the log again.
     pub fn syncs(&self, process: Pid) -> u64 {
         let id = process.as_raw_nonzero();
         match self {

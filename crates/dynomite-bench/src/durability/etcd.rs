@@ -1,4 +1,4 @@
-//! Three members of etcd with its default settings.
+//! Runs an etcd cluster of three members with default settings, as a baseline for durable writes.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

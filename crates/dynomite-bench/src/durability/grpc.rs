@@ -1,5 +1,5 @@
-//! Just enough HTTP/2 for etcd's `Put`. A full gRPC client would take CPU time away from the
-//! servers.
+//! Implements just enough HTTP/2 to call etcd's `Put`. A full gRPC client would take CPU time away
+//! from the servers.
 
 use std::io;
 
@@ -17,13 +17,13 @@ const ACK: u8 = 1;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 
-/// Method, scheme, path, authority and content type in HPACK. The server adds the last three to its
-/// dynamic table, so later calls send only their indexes.
+/// The headers of the first call, in HPACK: method, scheme, path, authority and content type. The
+/// server adds the last three to its dynamic table, so later calls send only their indexes.
 const FIRST_HEADERS: &[u8] =
     b"\x83\x86\x44\x14/etcdserverpb.KV/Put\x41\x04etcd\x5f\x10application/grpc";
 const LATER_HEADERS: &[u8] = b"\x83\x86\xc0\xbf\xbe";
 
-/// The call that one connection repeats.
+/// The etcd `Put` call that one connection sends repeatedly.
 pub struct Put {
     message: Vec<u8>,
     stream_id: u32,
@@ -50,7 +50,8 @@ impl Put {
             headers = FIRST_HEADERS;
             bytes.extend(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
             bytes.extend(frame(SETTINGS, 0, 0, &[]));
-            // This flow-control window is large enough for all replies of one measurement.
+            // Open a flow-control window that is large enough for all replies of one measurement,
+            // so that it never needs an update.
             bytes.extend(frame(WINDOW_UPDATE, 0, 0, &(1_u32 << 30).to_be_bytes()));
         }
         bytes.extend(frame(HEADERS, END_HEADERS, self.stream_id, headers));
@@ -58,7 +59,7 @@ impl Put {
         self.stream_id += 2;
         stream.write_all(&bytes).await?;
 
-        // A failed call ends without a message.
+        // Track whether the reply has a message, because a failed call ends without one.
         let (mut head, mut has_message) = ([0; 9], false);
         loop {
             stream.read_exact(&mut head).await?;

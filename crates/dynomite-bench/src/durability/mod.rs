@@ -1,6 +1,6 @@
-//! Measures writes that are acknowledged only once a majority has them on disk. A ring with `Disk`
-//! is compared with a Redis primary with two replicas, with etcd, and with the same ring without
-//! `Disk`.
+//! Measures writes that are acknowledged only once a majority has them on disk. A ring with
+//! `durability: Disk` is compared with three baselines: a Redis primary with two replicas, etcd,
+//! and the same ring without that setting.
 
 mod disk;
 mod etcd;
@@ -117,7 +117,8 @@ fn start(
     });
     let primary = || {
         let primary = Candidate::primary(&store, None, "appendonly yes\nappendfsync always");
-        // A new replica first rewrites its AOF, and syncs no write until the rewrite has finished.
+        // Wait until both replicas fsync, because a new replica first rewrites its AOF and syncs no
+        // write until then.
         eventually("both replicas sync a write", || {
             primary
                 .client()

@@ -1,4 +1,5 @@
-//! The three replicas of a candidate, and the check that they keep its writes.
+//! Wraps the three replicas of a benchmarked setup, and checks that they store and fsync its
+//! writes.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -34,8 +35,8 @@ impl Servers {
         }
     }
 
-    /// Writes new keys after the load, one at a time, and returns the syncs of all replicas meanwhile.
-    /// Each replica must then have these keys and the load's keys.
+    /// Writes new keys one at a time, and returns how many fsyncs all replicas did meanwhile. Also
+    /// checks that each replica has these keys and the keys of the preceding load.
     pub async fn check(&self, request: Request, disk: &Disk, is_durable: bool) -> Result<u64> {
         let count = || (0..3).map(|it| disk.syncs(self.pid(it))).sum::<u64>();
         let (address, before, keys) = (self.address(), count(), CONNECTIONS + CHECKED_WRITES);

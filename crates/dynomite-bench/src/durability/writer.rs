@@ -1,5 +1,6 @@
-//! Clients that write independently of each other. `UniformLoad` does not fit here: it reads its
-//! connections one after another, so one slow `WAITAOF` would block all of them.
+//! Runs clients that write independently of each other. The benchmarks' usual client,
+//! `UniformLoad`, does not fit here. It reads its connections one after another, so one slow
+//! `WAITAOF` would block all of them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -94,7 +95,8 @@ impl Writer {
     }
 }
 
-/// Acknowledged writes per second, after a warm-up.
+/// Runs the writers, and returns their acknowledged writes per second. A short initial period is
+/// not counted.
 pub async fn rate(
     address: SocketAddr,
     request: Request,

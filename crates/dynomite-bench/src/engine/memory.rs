@@ -1,4 +1,4 @@
-//! The memory of a proxy with idle clients.
+//! Measures the memory that a proxy needs for idle clients.
 
 use anyhow::{Result, ensure};
 use dynomite_rig::{Connection, Shape, usage};
@@ -11,7 +11,7 @@ use crate::samples::median;
 
 pub fn measure(bench: &EngineBench) -> String {
     let clients = bench.options.clients;
-    // New processes, because a proxy may keep the buffers of earlier loads.
+    // Start new processes for each round, because a proxy may keep the buffers of earlier loads.
     let round = |_| {
         let nutcracker = with_idle_clients(bench.nutcracker(), clients, Candidate::client);
         [
@@ -47,7 +47,8 @@ pub fn with_idle_clients(
     let resident = || f64::from(u32::try_from(usage::kibibytes(process, "VmRSS")).unwrap());
     let (before, mut idle) = (resident(), Vec::new());
     while idle.len() < clients as usize {
-        // A batch saves round trips, and fits into the proxy's listen backlog.
+        // Connect 100 clients at a time. That saves round trips, and still fits into the proxy's
+        // TCP listen backlog.
         let first = idle.len();
         idle.resize_with((clients as usize).min(first + 100), || connect(&candidate));
         for client in &mut idle[first..] {

@@ -1,4 +1,5 @@
-//! Compares the engine with nutcracker (twemproxy), a bare store and Netflix's engine, on loopback.
+//! Compares the engine with nutcracker (twemproxy), a plain Redis server and Netflix's engine. All
+//! processes run on this machine.
 
 mod memory;
 mod threads;
@@ -22,7 +23,8 @@ use crate::{Common, machine};
 
 /// The value size that is used for the summary, the chart, and the tables about threads and TLS.
 const TYPICAL_BYTES: usize = 512;
-/// Few keys, so that writing all of them before a `GET` load takes no time.
+/// The number of keys in a load. It is small, so that writing all keys before a `GET` load takes no
+/// time.
 const KEYS: u32 = 1000;
 
 #[derive(clap::Args)]
@@ -37,8 +39,8 @@ pub struct EngineOptions {
     /// The number of idle clients that are connected while memory is measured.
     #[arg(long, default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=10_000))]
     clients: u32,
-    /// The number of idle CPUs that the measurement of threads needs; with fewer, it is skipped.
-    /// The engine gets two of them.
+    /// The number of idle CPUs that are needed to measure how the engine scales to two threads.
+    /// With fewer, that measurement is skipped. The engine gets two of these CPUs.
     #[arg(long, default_value_t = 4)]
     free_processors: u32,
 }
@@ -146,8 +148,8 @@ impl EngineBench<'_> {
 
     fn loads(&self) -> Samples<Cost> {
         let mut samples = Samples::new();
-        // Each load runs on all candidates before the next load starts, so that noise affects all
-        // candidates equally.
+        // Run each load on all setups before the next load starts, so that noise affects all setups
+        // equally.
         let mut run = |candidates: &[Candidate], commands: &[&str], requests: u32| {
             for (row, (load, factor)) in
                 workloads().filter(|(_, it)| commands.contains(&it.0.command))
@@ -179,7 +181,8 @@ impl EngineBench<'_> {
                 &["GET", "SET"],
                 self.options.requests,
             );
-            // Three racks run alone, and are several times slower. `bench writes` measures their `SET`.
+            // Run the ring of three racks alone and with fewer requests, because it is several
+            // times slower. Measure only `GET`, because `bench writes` covers its `SET`.
             run(
                 &[self.ring(THREE_RACKS, Shape::THREE_AT_QUORUM)],
                 &["GET"],
@@ -190,7 +193,7 @@ impl EngineBench<'_> {
     }
 }
 
-/// The median for a `GET` of a typical value.
+/// The median of one metric for a `GET` of a value of [`TYPICAL_BYTES`].
 fn typical(
     samples: &Samples<Cost>,
     pipeline: u32,
@@ -232,8 +235,8 @@ fn summary(samples: &Samples<Cost>) -> String {
     table("one node | measured", rows)
 }
 
-/// Returns a table with a row for each workload: each candidate's result, and then the ratio of the
-/// one-node ring to each baseline.
+/// Returns a table with a row for each workload. A row has the result of each setup, and then the
+/// ratio of the one-node ring to each baseline.
 fn comparison(
     samples: &Samples<Cost>,
     title: &str,

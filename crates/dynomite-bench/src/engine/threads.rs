@@ -1,5 +1,5 @@
-//! Measures `GET` at a node that is pinned to one CPU, and then to two CPUs. The store and the
-//! clients get the other CPUs.
+//! Measures the throughput of `GET` at an engine that is pinned to one CPU, and then to two CPUs.
+//! The store and the clients get the other CPUs.
 
 use std::thread;
 use std::time::Instant;
@@ -21,7 +21,7 @@ pub fn measure(bench: &EngineBench) -> String {
     machine::stay_on(others);
     let node = bench.ring(ONE_NODE, Shape::ONE_NODE);
     bench.benchmark.fill(&node, TYPICAL_BYTES);
-    // The loads last a second or more, because the engine begins to use its second thread only
+    // Make each load last a second or more, because the engine begins to use its second thread only
     // after a timer tick.
     let rows = [(1, 15), (16, 60)].map(|(pipeline, factor)| {
         let load = Workload::new("GET", TYPICAL_BYTES, pipeline);

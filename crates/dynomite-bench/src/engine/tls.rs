@@ -1,4 +1,5 @@
-//! The cost of TLS: at a bare store, at one node, and in three racks with TLS on their links too.
+//! Measures the cost of TLS for a plain Redis server, for one node, and for three racks that also
+//! use TLS between nodes.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -17,12 +18,13 @@ const LOADS: [Workload; 2] = [
     Workload::new("GET", TYPICAL_BYTES, 16),
     Workload::new("SET", TYPICAL_BYTES, 16),
 ];
-/// The limit on idle clients. It is lower than without TLS, because each client needs a handshake.
+/// The most idle clients for the measurement of memory. It is lower than without TLS, because each
+/// client needs a handshake.
 const MAX_IDLE: u32 = 1000;
 
 pub fn measure(bench: &EngineBench) -> String {
     let (credentials, clients) = (Credentials::new(), bench.options.clients.min(MAX_IDLE));
-    // Long enough that the 48 handshakes hardly count.
+    // Send so many requests that the TLS handshakes of the 48 connections hardly count.
     let requests = bench.options.requests * 20;
     let (mut times, mut idle) = (Samples::new(), Samples::new());
     let mut compare =
@@ -36,8 +38,8 @@ pub fn measure(bench: &EngineBench) -> String {
                 loads.iter().map(time).collect::<Vec<_>>()
             };
             bench.benchmark.fill(candidate, TYPICAL_BYTES);
-            // A warm-up run, because the replicated log allocates its memory during the first
-            // writes.
+            // Run the loads once without measuring, because the replicated log allocates its memory
+            // during the first writes.
             run(&bench.benchmark, candidate.address);
             let clear = run(&bench.benchmark, candidate.address);
             let tls = run(&bench.benchmark.with_tls(), turn_on_tls());
@@ -72,7 +74,7 @@ pub fn measure(bench: &EngineBench) -> String {
     for _ in 0..bench.rounds {
         let (bare, address) = start_store();
         compare(&bare, &LOADS, &|| address);
-        // `bench writes` measures a quorum `SET`.
+        // Measure only `GET` with three racks, because `bench writes` covers a quorum `SET`.
         for (name, shape, loads) in [
             (ONE_NODE, Shape::ONE_NODE, &LOADS[..]),
             (THREE_RACKS, Shape::THREE_AT_QUORUM, &LOADS[..1]),
@@ -80,7 +82,8 @@ pub fn measure(bench: &EngineBench) -> String {
             let (candidate, turn_on_tls) = start_ring(name, shape);
             compare(&candidate, loads, &turn_on_tls);
         }
-        // New processes, because a process reuses the buffers of earlier loads.
+        // Start new processes to measure memory, because a process would reuse the buffers of
+        // earlier loads.
         add_idle(start_store());
         let (node, turn_on_tls) = start_ring(ONE_NODE, Shape::ONE_NODE);
         add_idle((node, turn_on_tls()));

@@ -1,4 +1,4 @@
-//! Checks that a slow leader hands over its leadership, and that a leader which is merely saturated
+//! Checks that a slow leader hands over its leadership, and that a healthy leader under full load
 //! keeps it.
 
 mod slowdown;
@@ -14,7 +14,8 @@ use self::slowdown::Slowdown;
 use crate::page::table;
 use crate::{Common, programs};
 
-/// The seconds within which clients must regain half of their normal throughput.
+/// The time limit in seconds for clients to regain half of their normal throughput after their
+/// leader becomes slow.
 const RECOVERY_THRESHOLD_SECONDS: f64 = 15.0;
 
 #[derive(clap::Args)]
@@ -38,8 +39,8 @@ pub fn run(options: &SlowLeaderOptions, common: &Common) -> Result<()> {
     }
 
     let ring = Ring::start(&engine, &store, Shape::THREE_AT_QUORUM.on_volumes());
-    // The first rack is the preferred leader. Wait until it leads, so that its takeover is not
-    // counted as an election under load.
+    // Wait until the first rack leads, because it is the preferred leader and its takeover must not
+    // count as an election under load.
     dynomite_rig::eventually("the first rack leads", || ring.leader() == 0);
     let (before, seconds) = (term(&ring), options.load_seconds);
     let rate = under_load(&ring, &ring.racks().repeat(16), 16, |it| it.rate(seconds));
@@ -60,7 +61,8 @@ pub fn run(options: &SlowLeaderOptions, common: &Common) -> Result<()> {
     Ok(())
 }
 
-/// Returns the row of the table, and the seconds until the other racks had half of their rate again.
+/// Slows the leader down under load. Returns the row for the result table, and the seconds until
+/// the clients in the other racks had regained half of their write rate.
 fn slow_down(ring: &Ring, slowdown: Slowdown, seconds: u32) -> (String, Option<f64>) {
     let (leader, before) = (ring.leader(), term(ring));
     let (usual, rates) = under_load(ring, &ring.racks_without(leader).repeat(2), 1, |writes| {

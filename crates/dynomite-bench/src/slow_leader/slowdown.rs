@@ -1,4 +1,4 @@
-//! Makes one part of a node twenty times slower, without privileges.
+//! Makes a node's engine, store, disk or network twenty times slower. It needs no root privileges.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -14,7 +14,8 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::candidate::RACK_LATENCY;
 
-/// A disk whose syncs take 2 ms, or 40 ms once the store's directory has the file `slow`.
+/// The C source of a preloaded library that simulates a disk. Its `fdatasync` takes 2 ms, or 40 ms
+/// once the store's directory has a file called `slow`.
 const DISK: &str = r#"
 #include <unistd.h>
 
@@ -52,14 +53,14 @@ impl Slowdown {
             Self::Network => Ring::start(engine, store, shape.delayed(RACK_LATENCY)),
             Self::Disk => {
                 let ring = Ring::start(engine, &on_imitated_disk(store, dir)?, shape);
-                // Otherwise no write waits for the disk.
+                // Sync every write, because otherwise no write would wait for the slow disk.
                 ring.configure_stores("appendfsync", "always");
                 ring
             }
         })
     }
 
-    /// Slows a rack, at least until `stop` is set.
+    /// Slows down the node of this rack, at least until `stop` is set.
     pub fn apply(self, ring: &Ring, rack: usize, stop: &AtomicBool) {
         match self {
             Self::Engine => throttle(ring.node(rack).pid(), stop),
@@ -79,7 +80,7 @@ fn throttle(process: Pid, stop: &AtomicBool) {
     }
 }
 
-/// Writes a script that starts the store on [`DISK`].
+/// Writes a script that starts the store with the simulated disk of [`DISK`].
 fn on_imitated_disk(store: &Path, dir: &Path) -> Result<PathBuf> {
     let [source, library, script] = ["disk.c", "disk.so", "store"].map(|it| dir.join(it));
     fs::write(&source, DISK)?;

@@ -1,5 +1,5 @@
-//! The table that compares the current engine with the older engines of `--from`. It is printed,
-//! and never written to the page.
+//! Prints the table that compares the current engine with the older engines of `--from`. The table
+//! is never written to `performance.md`.
 
 use super::{RING, WritesBench};
 use crate::page::{cells, ratio, table};

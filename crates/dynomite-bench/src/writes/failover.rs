@@ -1,4 +1,4 @@
-//! How long a write waits when its leader fails.
+//! Measures how long a write waits when its leader fails.
 
 use std::thread;
 use std::time::Instant;
@@ -20,7 +20,8 @@ struct Fault {
     follows_write: bool,
 }
 
-/// A frozen engine keeps its connections open, so its peers detect the failure only by a timeout.
+/// The failures that are measured. A frozen engine keeps its connections open, so its peers detect
+/// that failure only by a timeout.
 const FAULTS: [Fault; 3] = [
     Fault {
         label: "frozen after a write",
@@ -39,7 +40,8 @@ const FAULTS: [Fault; 3] = [
     },
 ];
 
-/// Each failover needs a new ring, so this part has fewer rounds than the other parts.
+/// The most rounds of this measurement. It has fewer rounds than the others, because each failover
+/// needs a new ring.
 const MOST_ROUNDS: u32 = 3;
 
 pub(super) fn run(bench: &WritesBench<'_>) -> Result<()> {

@@ -19,11 +19,12 @@ const FAR_RING: &str = "ring, 2 ms round trip between racks";
 
 /// Writes per second while latency is measured.
 const STEADY_RATE: u32 = 2000;
-/// Writes per second with latency between racks. The rate is high enough that writes overlap, and
-/// low enough that the relays, which add the latency, do not saturate the CPUs.
+/// Writes per second when the racks have network latency between them. The rate is high enough that
+/// writes overlap. It is low enough that the TCP proxies which add the latency do not saturate the
+/// CPUs.
 const FAR_RATE: u32 = 500;
 
-/// The percentiles of each candidate.
+/// The latency percentiles of each benchmarked setup, by its name.
 type Latencies = BTreeMap<&'static str, Percentiles>;
 
 pub(super) fn run(bench: &WritesBench<'_>) -> Result<()> {
@@ -97,13 +98,14 @@ fn far(bench: &WritesBench<'_>, settings: &Settings) -> Latencies {
     })
 }
 
-/// The percentiles cover the writes of all rounds.
+/// Runs `write` on each setup in every round, and returns each setup's latency percentiles over all
+/// rounds.
 fn latencies(
     rounds: u32,
     candidates: impl Fn() -> Vec<Candidate>,
     write: impl Fn(&Candidate) -> Vec<Duration>,
 ) -> Latencies {
-    // A warm-up, because the first writes page in code and allocate memory.
+    // Write once without measuring, because the first writes page in code and allocate memory.
     for candidate in candidates() {
         write(&candidate);
     }
@@ -119,10 +121,10 @@ fn latencies(
         .collect()
 }
 
-/// Writes at a fixed rate, round robin over many connections, because `WAIT` blocks its connection.
-/// Returns the latency of each write, counted from the time at which the write was scheduled.
+/// Writes at a fixed rate, and returns the latency of each write, counted from its scheduled time.
+/// The writes go round robin over many connections, because `WAIT` blocks its connection.
 fn write_through_pool(candidate: &Candidate, rate: u32, time: Duration) -> Vec<Duration> {
-    /// The time for starting the threads.
+    /// The delay before the first write, in which all threads can start.
     const START_DELAY: Duration = Duration::from_millis(30);
     let (protocol, interval) = (candidate.protocol, Duration::from_secs(1) / rate);
     let mut clients: Vec<_> = (0..CONNECTIONS).map(|_| candidate.client()).collect();

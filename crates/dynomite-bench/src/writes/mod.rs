@@ -31,14 +31,15 @@ use servers::Settings;
 const RING: &str = "ring";
 const KVROCKS: &str = "ring of Kvrocks";
 
-/// A ring counts as idle after this time without a request, in which it finishes its startup work.
+/// How long a ring must be without requests before it counts as idle. It finishes its startup work
+/// in that time.
 const IDLE_DELAY: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// Throughput and memory without files, TLS and a password.
+    /// Throughput and memory without persistence, TLS or a password.
     Bare,
-    /// Throughput and memory with files, TLS and a password, as in the README's example ring.
+    /// Throughput and memory with persistence, TLS and a password, as in the README's example ring.
     Requests,
     /// The CPU time of the busiest process and the traffic between racks, with clients in all
     /// racks.
@@ -98,7 +99,8 @@ impl WritesOptions {
     }
 }
 
-/// The programs of a ring, and its name in tables.
+/// One combination of engine and store that is benchmarked as a ring, with its name in the result
+/// tables.
 #[derive(Clone)]
 struct Contender {
     name: &'static str,

@@ -14,7 +14,7 @@ use crate::uniform_load::{SET_THEN_GET, UniformLoad, Workload};
 
 const DATABASE_1: &str = "ring, database 1";
 const TWO_DATABASES: &str = "ring, databases 0 and 1";
-/// The order of the candidates in tables and charts.
+/// The order of the benchmarked setups in tables and charts.
 const ORDER: [&str; 5] = [RING, PRIMARY, KVROCKS, DATABASE_1, TWO_DATABASES];
 
 #[derive(Clone, Copy)]
@@ -142,7 +142,7 @@ fn measure(bench: &WritesBench<'_>, servers: &Servers, loads: &[Load]) -> Sample
     costs
 }
 
-/// The names of the candidates that have run, without the older engines.
+/// The names of the setups that have been measured, without the older engines.
 fn names(costs: &Samples<Cost>) -> Vec<&'static str> {
     let has_run = |name: &&'static str| costs.median(0, name, |it| it.rate).is_some();
     ORDER.into_iter().filter(has_run).collect()
@@ -191,8 +191,8 @@ fn picture(page: Page, labels: &[&str], costs: &Samples<Cost>) -> Result<String>
     )
 }
 
-/// A table with the CPU time of the ring's stores, and the client's CPU usage, which shows whether
-/// the client was the bottleneck.
+/// A table with the CPU time of the ring's stores and the CPU usage of the client. The client's
+/// usage shows whether the client was the bottleneck.
 fn details(labels: &[&str], costs: &Samples<Cost>) -> String {
     let rows = labels.iter().enumerate().map(|(row, label)| {
         let stores = costs.median(row, RING, |it| it.stores).unwrap_or_default();

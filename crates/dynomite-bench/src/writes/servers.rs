@@ -1,4 +1,4 @@
-//! Starts rings and a primary with the same settings.
+//! Starts the rings and the Redis primary that are compared, all with the same settings.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -27,7 +27,7 @@ impl Settings {
         }
     }
 
-    /// Starts a ring whose engines poll their seed list once a second, as they do in pods.
+    /// Starts a ring whose engines poll their list of peers once a second, as they do in pods.
     pub(super) fn ring(
         &self,
         Contender { engine, store, .. }: &Contender,
@@ -43,7 +43,8 @@ impl Settings {
     }
 }
 
-/// A ring of three nodes for each contender, and a primary.
+/// The servers that are compared: a ring of three nodes for each engine and store under test, and a
+/// Redis primary with two replicas.
 pub(super) struct Servers {
     pub(super) rings: Vec<(&'static str, Rc<Ring>)>,
     pub(super) primary: Candidate,
@@ -51,7 +52,7 @@ pub(super) struct Servers {
 
 impl Servers {
     pub(super) fn start(bench: &WritesBench<'_>, settings: &Settings) -> Self {
-        // Kvrocks always has files.
+        // Include Kvrocks only in the runs with persistence, because it always writes files.
         let kvrocks = settings.credentials().and(bench.kvrocks.as_ref());
         let start = |it: &Contender| (it.name, settings.ring(it, Shape::THREE_AT_QUORUM));
         Self {
@@ -60,8 +61,8 @@ impl Servers {
         }
     }
 
-    /// Returns the candidates, with clients at a follower. Each call finds the followers again,
-    /// because the leader changes if it is starved of CPU.
+    /// Returns the setups to measure. In each ring, clients connect to a follower. Each call finds
+    /// the followers again, because the leader changes if it is starved of CPU.
     pub(super) fn candidates(&self) -> Vec<Candidate> {
         let credentials = self.primary.credentials.as_ref();
         let rings = self
@@ -81,8 +82,8 @@ impl Servers {
         }
     }
 
-    /// The comparison is fair only if the primary waits once for each pipeline of writes. `write` returns
-    /// how many writes it has sent.
+    /// Checks that the primary gets exactly one `WAIT` for each pipeline of writes, because only
+    /// then is the comparison fair. `write` sends the writes, and returns their number.
     pub(super) fn check_primary(&self, pipeline: usize, write: impl FnOnce(&Candidate) -> usize) {
         self.primary.client().expect("CONFIG RESETSTAT", "+OK");
         let writes = write(&self.primary);
@@ -94,7 +95,7 @@ impl Servers {
     }
 }
 
-/// A memory size such as `VmRSS`, in MiB, of the engine for which it is largest.
+/// The highest value of a memory field such as `VmRSS` among the ring's engines, in MiB.
 pub(super) fn mebibytes(ring: &Ring, field: &str) -> f64 {
     let sizes = ring
         .members()

@@ -1,5 +1,5 @@
-//! Measures the cost of a write and the idle cost in rings of different *widths*, that is, numbers
-//! of nodes. The rings have three racks, and no TLS or files.
+//! Measures the cost of a write, and the cost of idling, in rings of different *widths* (numbers of
+//! nodes). The rings have three racks, and no TLS or persistence.
 
 use std::rc::Rc;
 use std::thread;
@@ -24,7 +24,8 @@ const LOADS: [(&str, Workload); 2] = [
     ("SET", Workload::new("SET", 100, 1)),
     ("SET, pipelined", Workload::new("SET", 100, 16)),
 ];
-/// Most periodic work of an engine repeats within this time.
+/// Most periodic work of an engine repeats within this time, so a measurement of an idle ring lasts
+/// a multiple of it.
 const PERIODIC_WORK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Parses a number of nodes from the command line. It cannot exceed the number of clients, because

@@ -24,17 +24,20 @@ use crate::page::{cells, table};
 use pods::Player;
 use sidecars::Nodes;
 
-/// `cargo xtask bench rings` creates this namespace, with its default service account.
+/// The namespace of the rings. `cargo xtask bench rings` creates it, with its default service
+/// account.
 const NAMESPACE: &str = "bench-rings";
 /// The address of the operator's metrics endpoint.
 const METRICS: &str = "127.0.0.1:18080";
-/// The timeout for all rings of a round to start serving.
+/// The timeout for all rings to start serving.
 const SERVE_TIMEOUT: Duration = Duration::from_hours(1);
-/// The quiet period before the operator is measured, in which its last timers expire.
+/// How long to wait before the idle operator is measured, so that its pending requeue timers
+/// expire.
 const SETTLE_DELAY: Duration = Duration::from_secs(70);
 /// The minimum length of the measurement.
 const MIN_MEASUREMENT_DURATION: Duration = Duration::from_mins(1);
-/// The operator checks all idle rings in a cycle. Each ring makes that cycle longer by this time.
+/// The operator reconciles all idle rings in a repeating cycle. Each ring makes that cycle longer
+/// by this time.
 const CYCLE_DURATION_PER_RING: Duration = Duration::from_millis(100);
 
 #[derive(clap::Args)]
@@ -42,7 +45,7 @@ pub struct RingsOptions {
     /// How many rings the operator manages.
     #[arg(long, default_value_t = 1000)]
     rings: usize,
-    /// Skips the round in which the pods are unschedulable.
+    /// Skips the measurement in which the pods are unschedulable.
     #[arg(long)]
     only_serving: bool,
     /// The path of the operator's binary. The default is the binary that is built for the image.
@@ -50,7 +53,7 @@ pub struct RingsOptions {
     operator: Option<PathBuf>,
 }
 
-/// The operator's cost for a number of rings.
+/// The results of one measurement of the operator's memory, CPU usage and start-up time.
 struct Round {
     /// The operator's peak memory while it set up all rings at once, MiB.
     rush: f64,
@@ -72,7 +75,7 @@ struct OperatorProcess(Child);
 
 impl Drop for OperatorProcess {
     fn drop(&mut self) {
-        // The process may have exited already.
+        // Ignore errors, because the process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -139,7 +142,7 @@ pub async fn run(arguments: &RingsOptions) -> Result<()> {
         head += " | pods are unschedulable";
     }
     player.make_room();
-    // Each round adds a ring.
+    // Count one more ring for each earlier measurement, because each measurement creates a ring.
     rounds.push(round(arguments, &player, arguments.rings + rounds.len()).await?);
 
     let row = |what: &str, unit: &str, figure: fn(&Round) -> f64| {
@@ -196,8 +199,8 @@ async fn round(arguments: &RingsOptions, player: &Player, rings: usize) -> Resul
     player.play_until_settled(SERVE_TIMEOUT).await?;
     sleep(SETTLE_DELAY).await;
     let (spent, passes) = (operator.spent()?, metric(PASSES).await?.0);
-    // After a restart the reconciles come in bursts, so a true average needs a whole number of
-    // cycles.
+    // Measure for a whole number of the operator's cycles over all rings. After a restart the
+    // reconciles come in bursts, so a partial cycle would distort the average.
     let cycle = CYCLE_DURATION_PER_RING * u32::try_from(rings + 1)?;
     let measured = cycle.mul_f64(MIN_MEASUREMENT_DURATION.div_duration_f64(cycle).ceil());
     sleep(measured).await;

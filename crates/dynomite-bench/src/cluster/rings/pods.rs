@@ -17,7 +17,7 @@ use tokio::time::sleep;
 
 use super::sidecars::Nodes;
 
-/// The revision that all pods have.
+/// The `controller-revision-hash` of all simulated pods.
 const REVISION: &str = "played";
 /// The limit on concurrent calls to the API server.
 const AT_ONCE: usize = 16;
@@ -255,7 +255,7 @@ impl Player {
     }
 }
 
-/// Group and version of our own kinds.
+/// The API path for the group and version of this project's custom resources.
 const CLUSTERS: &str = "apis/dynomite.io/v1alpha1";
 
 /// The status of a pod with running containers.

@@ -30,11 +30,11 @@ struct Node {
 #[derive(Debug, Default)]
 struct Shared {
     nodes: HashMap<IpAddr, Node>,
-    /// By the name of the ring.
+    /// The TLS certificate of each ring's nodes, by the ring's name.
     certificates: HashMap<String, Arc<CertifiedKey>>,
 }
 
-/// All sidecars.
+/// The simulated sidecars of all pods.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Nodes(Arc<Mutex<Shared>>);
 
