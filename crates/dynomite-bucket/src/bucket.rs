@@ -1,6 +1,6 @@
-//! A bucket: its provider, credentials and TLS settings, and the single requests that read, write,
-//! list and delete objects. A deletion reports what the bucket keeps anyway: locked objects and old
-//! versions.
+//! Opens a bucket with its provider's credentials and TLS settings, and sends the single requests
+//! that read, write, list and delete objects. A deletion also reports what the bucket keeps anyway,
+//! which is locked objects and old versions.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -46,7 +46,7 @@ pub struct Bucket {
     pub(crate) uploads: UploadListing,
     /// Whether listings are sorted by key.
     pub(crate) sorted: bool,
-    /// The bucket's name in messages.
+    /// The name by which error messages refer to this bucket.
     name: String,
     secrets: Secrets,
 }
@@ -87,8 +87,8 @@ impl Bucket {
         )
     }
 
-    /// Like [`open_with`](Self::open_with), with an explicit identity, which is used if the
-    /// credentials have no keys.
+    /// Like [`open_with`](Self::open_with), but the caller passes in the pod's cloud identity. That
+    /// identity is used if `credentials` holds no access keys.
     pub fn open_as(
         place: &BackupPlace,
         credentials: Option<&StoreCredentials>,
@@ -107,7 +107,8 @@ impl Bucket {
                 return Err(BucketError::new(FailureReason::CredentialsMissing, what));
             }
         };
-        // This fails harmlessly if a rustls crypto provider is already installed.
+        // Ignore the result, because this fails only if a rustls crypto provider is already
+        // installed.
         let _ = dynomite_tls::provider().install_default();
         let provider = place.provider.with_urls(ServiceUrl::for_requests);
         let client = client(&provider)?;
@@ -219,8 +220,8 @@ impl Bucket {
             return Ok(());
         };
         let error = self.explain("write", key, &error);
-        // A write is retried when its response was lost, and a write-once bucket rejects that
-        // retry. The write has succeeded if the object already has this content.
+        // Treat the rejection as success if the object already has this content. The HTTP client
+        // retries a write whose response was lost, and a write-once bucket rejects that retry.
         if (error.denied || error.reason == FailureReason::ObjectLocked)
             && self.get(key, content.len()).await == Ok(Some(content))
         {
@@ -286,7 +287,8 @@ impl Bucket {
         let mut found = BTreeMap::new();
         while let Some(object) = listed.next().await {
             let object = object.map_err(|error| self.explain("list", under, &error))?;
-            // Some services ignore the start offset, and always list from the first key.
+            // Skip the keys up to `after`, because some services ignore the start offset and always
+            // list from the first key.
             if after
                 .as_ref()
                 .is_some_and(|it| object.location.as_ref() <= it.as_ref())
@@ -341,7 +343,8 @@ impl Bucket {
             .zip(futures::stream::iter(keys));
         while let Some((deleted, key)) = deletions.next().await {
             match deleted {
-                // Some services report a locked object with a plain "access denied".
+                // Count "access denied" as a lock, because some services report a locked object
+                // that way.
                 Err(error) if error.denied || error.reason == FailureReason::ObjectLocked => {
                     locked.push(key.clone());
                 }
@@ -371,8 +374,9 @@ impl Bucket {
         futures::stream::iter(keys).map(delete).buffered(DELETIONS)
     }
 
-    /// The version ID of the first object. Google and Azure do not report whether a deletion keeps
-    /// the old version, so the caller checks after the deletion whether this version exists.
+    /// Returns the path and version ID of the first object in `keys`. Google and Azure do not
+    /// report whether a deletion keeps the old version, so the caller checks after the deletion
+    /// whether this version still exists.
     async fn sample_version(&self, keys: &[String]) -> Option<(Path, String)> {
         if !matches!(self.uploads, UploadListing::Hidden) {
             return None;
@@ -457,30 +461,33 @@ fn s3(place: &S3<'_>) -> object_store::Result<(Arc<dyn ObjectStore>, UploadListi
     let mut builder = AmazonS3Builder::new().with_http_connector(connector)
         .with_bucket_name(place.bucket)
         .with_region(&session.region)
-        // Not every S3-compatible service supports bulk deletion.
+        // Delete objects one by one, because not every S3-compatible service supports bulk
+        // deletion.
         .with_disable_bulk_delete(true)
         .with_client_options(place.client.clone())
         .with_retry(place.retry_policy.retry());
     let endpoint = place
         .endpoint
         .and_then(|endpoint| Url::parse(endpoint).ok());
-    // TLS protects the payload's integrity. Without TLS, the signature must cover the payload,
-    // which costs one more hash of each part.
+    // Sign the payload only without TLS, because signing costs one more hash of each uploaded part.
+    // With TLS, the payload's integrity is already protected.
     let protected = endpoint
         .as_ref()
         .is_none_or(|endpoint| endpoint.scheme() == "https");
     builder = builder.with_unsigned_payload(protected);
-    // A certificate for `*.host` does not cover bucket names with a dot.
+    // With TLS, keep a bucket name that has a dot out of the host name, because a certificate for
+    // `*.host` would not cover it.
     let certified = !protected || !place.bucket.contains('.');
     let mut virtual_hosted = !place.path_style && certified;
     if let Some(mut endpoint) = endpoint {
         let host = endpoint.host_str().unwrap_or_default().to_owned();
         let address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-        // An IP address has no subdomains.
+        // Keep the bucket name out of the host if the host is an IP address or `localhost`, because
+        // these have no subdomains.
         virtual_hosted &= !address && host != "localhost";
         if virtual_hosted {
             let host = format!("{}.{host}", place.bucket);
-            // If the host name is invalid, the first request fails and reports it.
+            // Ignore an invalid host name here, because the first request will fail and report it.
             let _ = endpoint.set_host(Some(&host));
         }
         builder = builder.with_endpoint(endpoint.as_str().trim_end_matches('/'));
@@ -508,7 +515,8 @@ fn google(
 ) -> object_store::Result<GoogleCloudStorage> {
     let mut builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(bucket)
-        // Bulk deletion needs Google's JSON API. All our other requests use its XML API.
+        // Delete objects one by one, because bulk deletion needs Google's JSON API. All our other
+        // requests use Google's XML API.
         .with_disable_bulk_delete(true)
         .with_client_options(client)
         .with_http_connector(connector)

@@ -1,11 +1,12 @@
-//! Large buffers for reuse. Each page of a new buffer costs a page fault, which in a virtual machine can
-//! take longer than compressing that page.
+//! Keeps large buffers for reuse, because new buffers are slow. Each page of a new buffer costs a
+//! page fault, which in a virtual machine can take longer than compressing that page.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
-/// The largest buffer that the pool keeps. A larger buffer was allocated for a single large value.
+/// The capacity of the largest buffer that the pool keeps. A larger buffer is freed, because it was
+/// allocated for a single large value.
 const LARGEST: usize = 16 << 20;
 
 /// A pool that keeps as many buffers as were ever in use at once. Clones share the buffers.
@@ -30,7 +31,8 @@ impl BufferPool {
         buffer
     }
 
-    /// The buffer returns to the pool when the last slice of the result is dropped.
+    /// Wraps `buffer` in `Bytes`. The buffer returns to the pool when the last slice of those
+    /// `Bytes` is dropped.
     pub fn share(&self, buffer: Vec<u8>) -> Bytes {
         let pool = self.clone();
         Bytes::from_owner(Loan { buffer, pool })

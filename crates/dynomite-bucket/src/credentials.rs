@@ -1,4 +1,5 @@
-//! Where credentials come from: the entries of a Secret, or the pod's environment.
+//! Takes the credentials for object storage from the entries of a Secret, or from the pod's
+//! environment.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -50,9 +51,9 @@ pub(crate) const METADATA_AZURE: &str = "IDENTITY_ENDPOINT";
 const METADATA_OFF_S3: &str = "AWS_EC2_METADATA_DISABLED";
 /// If this variable is `true`, Google's metadata service is not queried.
 const METADATA_OFF_GOOGLE: &str = "NO_GCE_CHECK";
-/// The region of the pod, set by Amazon's webhook.
+/// The environment variable with the pod's AWS region, which Amazon's webhook sets.
 pub(crate) const REGION_S3: &str = "AWS_REGION";
-/// The entry of a Secret for Google: a service account's key, JSON.
+/// The key of the Secret entry that holds a Google service account key in JSON.
 const ENTRY_GOOGLE: &str = "GOOGLE_SERVICE_ACCOUNT_KEY";
 /// Entries of a Secret for Azure: a key, a shared access signature, or a service principal.
 pub(crate) const ENTRIES_AZURE: [(&str, AzureConfigKey); 5] = [
@@ -115,8 +116,8 @@ impl PodIdentity {
         (value.eq_ignore_ascii_case("true") || value == "1").then_some(name)
     }
 
-    /// The identity of a pod that assumes `role`. If no role is given, returns the identity that
-    /// the cloud's webhook injected.
+    /// Returns an identity that assumes the AWS role `role`. Without a role, returns `self`, which
+    /// is the identity that the cloud's webhook injected.
     pub(crate) fn unless_role(&self, role: Option<&WebIdentity>) -> Self {
         let Some(role) = role else {
             return self.clone();

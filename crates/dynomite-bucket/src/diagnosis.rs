@@ -62,8 +62,8 @@ fn of_answer(error: &object_store::Error, text: &str) -> BucketError {
     let mut words = match (code, between(text, "<Message>", "</Message>")) {
         (Some(code), Some(message)) => format!("{code}: {message}"),
         (Some(code), None) => code.to_owned(),
-        // The text starts with the URL, which is so long that truncation would cut off the
-        // response. So keep only the response.
+        // Keep only the server's response. The text starts with the URL, which is so long that
+        // truncation would otherwise cut off the response.
         _ => match text.split_once("status code: ") {
             Some((_, answer)) => format!("the answer is {}", answer.trim_end_matches([':', ' '])),
             None => text.to_owned(),
@@ -131,7 +131,8 @@ fn reason_of_code(code: &str, message: &str) -> Option<FailureReason> {
             FailureReason::Full
         }
         "InvalidPart" if message.contains("same length") => FailureReason::RequestRejected,
-        // These come with a status of 4xx, but another attempt or another node may succeed.
+        // Treat these codes as transient despite their 4xx status, because a retry or another node
+        // may succeed.
         "RequestTimeout"
         | "RequestTimeTooSkewed"
         | "IncompleteBody"
@@ -148,7 +149,8 @@ fn reason_of(error: &object_store::Error, text: &str, code: Option<&str>) -> Fai
     use object_store::Error as Of;
     if asked_for_credentials(error, text) {
         return match (status(text), code) {
-            // The service is busy, or could not reach the issuer of the token.
+            // Treat this as transient, because the credentials service is only busy, or could not
+            // reach the issuer of the identity token.
             (Some(408 | 429), _) | (_, Some("IDPCommunicationError" | "Throttling")) => {
                 FailureReason::Unavailable
             }
@@ -193,8 +195,8 @@ fn reason_of(error: &object_store::Error, text: &str, code: Option<&str>) -> Fai
             Some(401 | 403) => FailureReason::Forbidden,
             Some(404) => FailureReason::NoSuchObject,
             Some(416) => FailureReason::Changed,
-            // A response to HEAD has no body, so a 400 without a body may mean that a token has
-            // just expired. That is worth a retry.
+            // Treat a 400 without a body as transient, because it may mean that an access token has
+            // just expired. A response to HEAD has no body that could say so.
             Some(400) if text.trim_end().ends_with("Bad Request:") => FailureReason::Unavailable,
             Some(400 | 405 | 411 | 413 | 501) => FailureReason::RequestRejected,
             Some(507) => FailureReason::Full,
@@ -225,7 +227,8 @@ pub(crate) fn chain(error: &(dyn StdError + 'static)) -> String {
 fn io_of(error: &object_store::Error) -> Option<ErrorKind> {
     match error {
         object_store::Error::PermissionDenied { .. } => Some(ErrorKind::PermissionDenied),
-        // Only local directories: the IO error of a connection is wrapped in an HTTP client's error.
+        // Look for an IO error only for a local directory. The IO error of a network connection is
+        // wrapped in an HTTP client's error.
         object_store::Error::Generic { store, .. } if *store == "LocalFileSystem" => {
             causes(error).find_map(|cause| cause.downcast_ref().map(std::io::Error::kind))
         }
@@ -234,7 +237,7 @@ fn io_of(error: &object_store::Error) -> Option<ErrorKind> {
 }
 
 fn status(text: &str) -> Option<u16> {
-    // Errors of Azure deletions use the second format.
+    // Also look for `(code: `, because Azure's deletion errors give the HTTP status that way.
     let (_, rest) = text
         .split_once("status code: ")
         .or_else(|| text.split_once("(code: "))?;
@@ -246,7 +249,7 @@ fn between<'a>(text: &'a str, begin: &str, end: &str) -> Option<&'a str> {
     rest.split_once(end).map(|(found, _)| found)
 }
 
-/// The text without secrets, on one line, cut to [`MAX_WORDS`].
+/// Returns the text without secrets, on one line, and truncated to [`MAX_WORDS`] characters.
 fn scrub(words: &str, secrets: &Secrets) -> String {
     let words = secrets.remove_from(words);
     let words: Vec<&str> = words.split_whitespace().collect();
@@ -281,8 +284,8 @@ impl Bucket {
                 self.failure(FailureReason::NoSuchObject, doing, key, "it does not exist")
             }
             Err(listing) if !listing.denied => error,
-            // When in doubt, never report the object as missing: retention deletes a backup whose
-            // manifest is missing.
+            // When in doubt, never report the object as missing. The cleanup of old backups deletes
+            // a backup if its manifest object is missing.
             _ => error.with_remedy(
                 "the object does not exist, or reading it is denied; the storage reports which only \
                  with permission to list (s3:ListBucket, storage.objects.list), so check the name \

@@ -4,10 +4,10 @@
 //! object   | being returned | prefetching | prefetching | not requested yet ...
 //! ```
 //!
-//! One connection to a large object storage is slower than a network or a disk. If the reader has
-//! to wait for it, several ranges are fetched at once and returned in order. A connection that is
-//! fast enough, or faster than the reader, stays the only connection: more would only cost CPU and
-//! memory.
+//! A single connection to a large object storage service is often slower than the network or the
+//! disk. If the caller has to wait for that connection, the download fetches several ranges at once
+//! and returns them in order. Otherwise the download keeps its single connection, because more
+//! would only cost CPU and memory.
 
 use std::collections::VecDeque;
 use std::os::unix::fs::FileExt as _;
@@ -36,14 +36,14 @@ const SLOW_CONNECTION_THRESHOLD: Duration = Duration::from_millis(50);
 /// The size of a range request: large enough that the time to its first byte matters little.
 const RANGE: u64 = 4 << 20;
 
-/// Ranges fetched at once; all may have to be held in memory.
+/// How many ranges are fetched at once. All of them may have to be held in memory.
 const AT_A_TIME: usize = 4;
 
 /// The read size for a local file. `object_store` would read only 8 KiB at a time, and hand each
 /// read to another thread.
 const PIECE: usize = 1 << 20;
 
-/// Pieces of a local file that are read ahead.
+/// How many pieces of a local file are read ahead of the caller.
 const AHEAD: usize = 2;
 
 /// An object that is being read from its beginning to its end.
@@ -51,7 +51,7 @@ pub struct Download {
     /// The first range. It covers the whole object, unless the download switches to parallel
     /// ranges.
     first: Range,
-    /// The following ranges that have been requested.
+    /// The ranges after `first` that background tasks are fetching, in order.
     coming: VecDeque<Prefetch>,
     /// The first byte that has not been requested.
     asked: u64,
@@ -74,7 +74,7 @@ struct Range {
     length: u64,
     /// The `ETag`, to detect that the object was replaced.
     tag: Option<String>,
-    /// Consecutive broken connections without progress.
+    /// How many times in a row the connection has broken without delivering a byte.
     cuts: usize,
 }
 
@@ -224,7 +224,7 @@ impl Range {
     async fn give(mut self, to: mpsc::UnboundedSender<Result<Bytes, BucketError>>) {
         while let Some(piece) = self.next().await.transpose() {
             let failed = piece.is_err();
-            // The receiver may have been dropped.
+            // Stop after an error, or if the download has dropped the receiver.
             if to.send(piece).is_err() || failed {
                 return;
             }
@@ -235,7 +235,7 @@ impl Range {
         loop {
             let end = self.end.unwrap_or(self.length);
             if self.at == end {
-                // Later bytes belong to the next range.
+                // Close the stream, because any later bytes belong to the next range.
                 self.stream = None;
                 return Ok(None);
             }

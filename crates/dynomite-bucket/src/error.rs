@@ -27,7 +27,7 @@ pub enum FailureReason {
     CertificateRefused,
     /// The proxy rejects the username and password, or requires them.
     ProxyRefused,
-    /// A lock, a hold or a retention policy protects the object.
+    /// An object lock, a legal hold or a retention policy protects the object.
     ObjectLocked,
     /// The object is in an archive tier, where it cannot be read.
     ObjectArchived,
@@ -104,7 +104,7 @@ impl FailureReason {
 #[error("{what}: {remedy}")]
 pub struct BucketError {
     pub reason: FailureReason,
-    /// The operation, its object, and the storage's answer.
+    /// What failed: the operation, the object's name, and the storage's response.
     pub what: String,
     remedy: &'static str,
     /// Whether the storage accepted the credentials but denied access.
@@ -121,9 +121,9 @@ impl BucketError {
         }
     }
 
-    /// The error for a local directory that denies access. File permissions are the cause, since a
-    /// directory has no credentials. A network share ignores `fsGroup`, so only its owner may
-    /// write.
+    /// The error for a local directory that denies access. It points to file permissions, because a
+    /// directory has no credentials. For example, a network share ignores `fsGroup`, so only the
+    /// directory's owner may write there.
     pub(crate) fn of_file_permissions(what: &str) -> Self {
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let ids = status.lines().find_map(|it| it.strip_prefix("Uid:"));

@@ -17,7 +17,7 @@ use crate::bucket::Bucket;
 use crate::error::{BucketError, FailureReason};
 use crate::s3::S3State;
 
-/// Uploads examined per call; the rest wait for the next call.
+/// The most incomplete uploads that one call examines. The rest wait for the next call.
 const AT_ONCE: usize = 1000;
 /// How long the signed URL of the listing is valid.
 const SIGNED_URL_TTL: Duration = Duration::from_mins(5);
@@ -31,8 +31,8 @@ pub(crate) enum UploadListing {
     S3(Arc<AmazonS3>, HttpClient, Arc<S3State>),
     /// In a local directory, incomplete uploads are files named `<key>#<number>`.
     Local(PathBuf),
-    /// The storage does not list them. Azure drops uncommitted blocks after a week, Google by a
-    /// lifecycle rule of the bucket.
+    /// The storage does not list incomplete uploads. Azure drops uncommitted blocks after a week.
+    /// Google drops them according to a lifecycle rule of the bucket.
     Hidden,
 }
 
@@ -43,9 +43,10 @@ struct IncompleteUpload {
 }
 
 impl Bucket {
-    /// Aborts the incomplete uploads under a prefix of whole path segments that `left` selects by
-    /// key and start time. Returns their number, which is 0 if the storage does not list uploads.
-    /// Some servers, such as `SeaweedFS`, list no start times.
+    /// Aborts incomplete uploads below `under`, which is a prefix of whole path segments. `left`
+    /// gets each upload's key and start time, and returns whether to abort it. Some servers, such
+    /// as `SeaweedFS`, list no start times. Returns the number of aborted uploads, which is 0 if
+    /// the storage does not list uploads.
     ///
     /// # Errors
     /// Any error of the storage; some uploads may be aborted by then.
@@ -67,7 +68,7 @@ impl Bucket {
                     let given_up = store.abort_multipart(&path, &upload.id).await;
                     match given_up.map_err(|error| self.explain("abort", &upload.key, &error)) {
                         Ok(()) => ended += 1,
-                        // Another process aborted it first.
+                        // Ignore a missing upload, because another process has aborted it first.
                         Err(error) if error.reason == FailureReason::NoSuchObject => {}
                         Err(error) => return Err(error),
                     }
@@ -129,7 +130,8 @@ fn read(body: &str) -> Vec<IncompleteUpload> {
         let text = |name: &str| {
             let (_, rest) = upload.split_once(&format!("<{name}>"))?;
             let (text, _) = rest.split_once(&format!("</{name}>"))?;
-            // Our keys need no XML escapes, so an escaped key is not ours.
+            // Skip text with an XML escape. Our object keys need no escapes, so such an upload is
+            // not ours.
             (!text.contains('&')).then(|| text.to_owned())
         };
         Some(IncompleteUpload {

@@ -1,4 +1,5 @@
-//! Access to object storage: uploads in parts, downloads that resume, small objects, typed errors.
+//! Reads and writes object storage for backups. It offers multipart uploads, resumable downloads,
+//! single requests for small objects, and typed errors.
 //!
 //! | files, in reading order | contents |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Which failures of a storage are retried, how often, and for how long.
+//! Decides which failed requests to object storage are retried, how often, and for how long.
 
 use std::time::Duration;
 
@@ -44,8 +44,8 @@ impl RetryPolicy {
     /// caller's timeout `limit` expires.
     #[must_use]
     pub fn within(self, limit: Duration) -> Self {
-        // The last attempt may start one backoff after `retry_timeout` has elapsed, and may then run for
-        // `read_timeout`. The three fractions add up to less than `limit`.
+        // Keep the sum of the three fractions below `limit`. The last attempt may start one backoff
+        // after `retry_timeout` has elapsed, and may then run for `read_timeout`.
         Self {
             retries: self.retries,
             max_backoff: self.max_backoff.min(limit / 10),

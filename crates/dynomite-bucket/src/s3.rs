@@ -1,5 +1,5 @@
-//! Additions to `object_store` for S3 buckets: checksums on demand, and detection of a wrong region
-//! or a versioned bucket from response headers.
+//! Extends `object_store` for S3 buckets. It adds checksums when a bucket demands them, and detects
+//! a wrong region or a versioned bucket from response headers.
 //!
 //! A bucket with Object Lock requires a checksum on every write. `Content-MD5` is the only checksum
 //! that all services support, but it is slow. So writes carry it only after the bucket has rejected
@@ -23,17 +23,18 @@ use object_store::client::{
 use crate::error::{BucketError, FailureReason};
 use crate::transport::{Connector, no_retry};
 
-/// Every signed request to S3 has this header; a request for credentials does not.
+/// The header with the payload's hash. It identifies requests to S3 itself: every signed request
+/// has it, and a request for credentials does not.
 const PAYLOAD_HASH: &str = "x-amz-content-sha256";
 
 #[derive(Debug, Default)]
 pub(crate) struct S3State {
     pub(crate) region: String,
-    /// The client, whose credentials are needed to sign a request again. The reference is weak
-    /// because the client owns this state.
+    /// The S3 client, whose credentials are needed to sign a request again after a checksum is
+    /// added. The reference is weak because the client owns this state.
     pub(crate) store: OnceLock<Weak<AmazonS3>>,
     pub(crate) wants_checksums: AtomicBool,
-    /// Whether a deletion has only added a delete marker.
+    /// Whether the bucket keeps old versions. Set once a deletion has only added a delete marker.
     pub(crate) keeps_versions: AtomicBool,
 }
 
@@ -75,8 +76,9 @@ impl HttpService for Client {
 fn may_want_checksum(answer: &Result<HttpResponse, HttpError>) -> bool {
     match answer {
         Ok(answer) => answer.status() == StatusCode::BAD_REQUEST,
-        // A server may reject a request on seeing its headers, and close the connection while the
-        // body is still being sent.
+        // A broken connection may also mean that a checksum is required. A server may reject a
+        // request on seeing its headers, and close the connection while the body is still being
+        // sent.
         Err(error) => {
             let cause = crate::diagnosis::diagnosis(error);
             cause.is_some_and(|cause| cause.reason.is_passing())

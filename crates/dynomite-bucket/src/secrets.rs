@@ -12,7 +12,8 @@ use crate::bucket::ENTRY_CA;
 
 const HIDDEN: &str = "***";
 
-/// Shorter values are not redacted: they match ordinary text, and would garble every message.
+/// The minimum length of a secret that is redacted. Shorter values would match ordinary text, and
+/// garble every message.
 const LENGTH_MIN: usize = 6;
 
 /// The labels, in lower case, that precede a credential in a query string or a header. These
@@ -36,7 +37,8 @@ const SHAPES: [&str; 3] = ["eyJ", "ya29.", "ASIA"];
 pub(crate) struct Secrets(Arc<[String]>);
 
 impl Secrets {
-    /// The values of a store's Secret, and of the query of its endpoint.
+    /// Collects the values to redact from the backup store's Secret, and from the query string of
+    /// its endpoint URL.
     pub(crate) fn new(entries: &BTreeMap<String, String>, provider: &Provider) -> Self {
         let public = [ENTRY_CA, StoreCredentials::PROXY_USERNAME];
         let hidden = entries
@@ -49,7 +51,8 @@ impl Secrets {
         let mut values = Vec::new();
         for value in given.chain(query.map(|(_, query)| query)) {
             values.push(value.to_owned());
-            // A shared access signature is a query, and a storage may echo one of its parameters.
+            // Redact each query parameter separately too. An Azure shared access signature is a
+            // query string, and the storage may echo just one of its parameters.
             let parameters = form_urlencoded::parse(value.as_bytes());
             values.extend(parameters.map(|(_, value)| value.into_owned()));
         }
@@ -76,8 +79,9 @@ impl Secrets {
     }
 }
 
-/// Redacts the word that starts `kept` bytes after the start of each `mark`. The search runs on
-/// `searched`, which is `text` converted to the letter case of `mark`.
+/// Redacts one word at each occurrence of `mark` in `text`. The word starts `kept` bytes after the
+/// start of the occurrence. `searched` is `text` converted to the letter case of `mark`, and is
+/// used to find the occurrences.
 fn hide(text: &str, searched: &str, mark: &str, kept: usize) -> String {
     let of_word = |c: char| c.is_ascii_alphanumeric() || "-_.~%+/=:".contains(c);
     let (mut clean, mut done) = (String::new(), 0);

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How much unused budget may be spent later. It is small, so that no burst follows an idle period.
+/// How much idle time a transfer may make up for by exceeding the rate. It is short, so that no
+/// large burst follows an idle period.
 const BURST_WINDOW: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]

@@ -80,8 +80,8 @@ impl Connector {
                 .https_only(!allow_http)
                 .http1_only()
                 .connect_timeout(CONNECT_TIMEOUT)
-                // A large transfer has no overall deadline. The read timeout detects a dead
-                // connection.
+                // Set only a read timeout, which detects a dead connection. A large transfer must
+                // have no overall deadline.
                 .read_timeout(self.read_timeout)
         };
         let remote = match &self.proxy {
@@ -124,7 +124,8 @@ fn proxy(text: &str, entries: &BTreeMap<String, String>) -> Result<reqwest::Prox
     // The error does not quote the URL, which may hold a password.
     let what = "proxy.url is not an address such as http://proxy.example.com:3128";
     let proxy = proxy.ok_or_else(|| BucketError::new(FailureReason::Invalid, what))?;
-    // `kubectl create secret --from-file` keeps the file's trailing newline.
+    // Trim line endings, because `kubectl create secret --from-file` keeps the file's trailing
+    // newline.
     let entry = |name| Some(entries.get(name)?.trim_end_matches(['\r', '\n']));
     let Some(user) = entry(StoreCredentials::PROXY_USERNAME) else {
         return Ok(proxy);
@@ -139,7 +140,8 @@ struct Transport {
     remote: HttpClient,
     local: HttpClient,
     settings: Connector,
-    /// Whether the metadata service has answered before: only then is a retry worth its time.
+    /// Whether the cloud metadata service has ever answered. If it has not, a failed request to it
+    /// is not retried.
     metadata_exists: AtomicBool,
 }
 
@@ -275,7 +277,8 @@ fn diagnose(error: &HttpError, host: &str, proxied: bool) -> BucketError {
 fn certificate_refused(host: &str, cause: &str) -> BucketError {
     let what = format!("the certificate of {host} is not trusted ({cause})");
     let error = BucketError::new(FailureReason::CertificateRefused, what);
-    // rustls writes `NotValidYet`, or `not valid yet` if it has details.
+    // Ignore case and spaces, because rustls writes `NotValidYet`, or `not valid yet` if it has
+    // details.
     let cause = cause.to_lowercase().replace(' ', "");
     if cause.contains("notvalidforname") {
         error.with_remedy(

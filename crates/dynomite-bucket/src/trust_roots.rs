@@ -1,4 +1,5 @@
-//! The trusted TLS certificates: the public authorities, and the Secret's `ca.crt`.
+//! Builds the TLS settings for object storage. They trust the public certificate authorities and
+//! the Secret's `ca.crt`.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use crate::error::{BucketError, FailureReason};
 pub(crate) fn config(bundle: &str) -> Result<ClientConfig, BucketError> {
     let given: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bundle.as_bytes()).collect();
     let given = given.map_err(invalid)?;
-    // The sidecar's image has no system certificates.
+    // Use built-in root certificates, because the sidecar's image has no system certificates.
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().cloned());
     for certificate in &given {
@@ -40,7 +41,8 @@ fn invalid(error: impl std::fmt::Display) -> BucketError {
     BucketError::new(FailureReason::CredentialsInvalid, what)
 }
 
-/// Verifies chains as usual, and also accepts a server certificate that is itself in the bundle.
+/// Verifies certificate chains as usual. It also accepts a server certificate that is itself listed
+/// in the Secret's `ca.crt`.
 ///
 /// `openssl req -x509` marks a self-signed certificate as a CA, and normal verification rejects a
 /// CA certificate as a server certificate. The host name, the validity period and possession of the

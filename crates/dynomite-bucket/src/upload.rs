@@ -19,8 +19,9 @@ const SMALLEST: usize = 5 << 20;
 const LARGEST: usize = 512 << 20;
 /// The part size is chosen so that an object of the expected size has at most this many parts.
 const PARTS: u64 = 4_000;
-/// This many parts have equal size, as Cloudflare R2 requires. That covers twice the expected
-/// object size. Later parts grow, because an object may have at most 10,000 parts.
+/// How many parts of an upload have the same size, as Cloudflare R2 requires. These parts cover
+/// twice the expected object size. Later parts grow, because an object may have at most 10,000
+/// parts.
 const EQUAL_PARTS: u64 = 2 * PARTS;
 /// After [`EQUAL_PARTS`] parts, the part size doubles each time this many more parts are sent.
 const DOUBLES_EVERY: u64 = 160;
@@ -35,8 +36,9 @@ pub struct Upload {
     parts_of: Option<Box<dyn MultipartUpload>>,
     part: usize,
     buffer: BytesMut,
-    /// Buffers of uploaded parts, for reuse. If they were freed, the allocator would either return
-    /// them to the system and request them again, or cache some for each thread.
+    /// The buffers of uploaded parts, kept for the next parts. If they were freed, the allocator
+    /// would either return the memory to the system and request it again, or cache some of it for
+    /// each thread.
     spare: Vec<BytesMut>,
     flying: JoinSet<object_store::Result<Bytes>>,
     parts: u64,
@@ -50,7 +52,7 @@ impl Bucket {
         let upload = self.store.put_multipart(&path).await;
         let upload = upload.map_err(|error| {
             let error = self.explain("write", key, &error);
-            // On a write, "not found" can only mean that the bucket does not exist.
+            // Report "not found" as a missing bucket, because on a write it can mean nothing else.
             if error.reason == FailureReason::NoSuchObject {
                 return BucketError::new(FailureReason::NoSuchBucket, error.what);
             }
@@ -127,8 +129,8 @@ impl Upload {
         match upload.complete().await {
             Ok(_) => Ok(self.stored),
             Err(error) => {
-                // The response to the first attempt may have been lost. The retry then fails
-                // because the upload is already complete. So check whether the object exists.
+                // Check whether the object exists despite the error. If the response to the first
+                // attempt was lost, the retry fails because the upload is already complete.
                 let made = self.bucket.head(&self.key).await;
                 if matches!(made, Ok(Some(made)) if made.bytes == self.stored) {
                     return Ok(self.stored);
@@ -176,8 +178,8 @@ impl Upload {
         Ok(())
     }
 
-    /// Reports an upload ID that the storage does not know as `Unavailable`, because a new upload
-    /// may succeed.
+    /// Converts an error of this upload. If the storage does not know the upload's ID, the reason
+    /// is `Unavailable`, because a new upload may succeed.
     fn failed(&self, doing: &str, error: &object_store::Error) -> BucketError {
         let error = self.bucket.explain(doing, &self.key, error);
         match error.reason {
@@ -193,8 +195,8 @@ impl Upload {
         match landed {
             Ok(Ok(part)) => {
                 self.stored += part.len() as u64;
-                // A connection may still hold the buffer. The next part then allocates a new
-                // buffer.
+                // Reuse the buffer only if no HTTP connection still holds it. Otherwise the next
+                // part allocates a new buffer.
                 if let Ok(mut memory) = part.try_into_mut() {
                     memory.clear();
                     self.spare.push(memory);

@@ -1,4 +1,5 @@
-//! Round trips and errors, with a bucket over HTTP and with a directory.
+//! Tests that objects can be written and read back, and that failures give the right errors. The
+//! tests use a bucket over HTTP and a local directory.
 
 mod pages;
 
@@ -66,7 +67,7 @@ async fn download(bucket: &Bucket, key: &str) -> Result<Vec<u8>, dynomite_bucket
     Ok(content)
 }
 
-/// Small and large objects, listings and deletions.
+/// Checks that `bucket` stores, lists and deletes small and large objects.
 async fn everything(bucket: &Bucket) {
     let content = bytes(12 * MIB + 5);
     let stored = upload(bucket, "a/large", &content).await.expect("goes up");
@@ -156,7 +157,8 @@ async fn a_part_that_fails_is_sent_again_from_memory() {
             Act::Part(4),
             Act::Complete,
         ] {
-            // After a failed request, it is unknown whether the upload was started.
+            // Fail this step twice. The upload must still succeed, even if the client cannot know
+            // whether the server has started it.
             let server = S3::start().await;
             server.fails(act, fault, 2);
             let bucket = open(&server);
@@ -203,7 +205,7 @@ async fn an_upload_that_dies_at_any_part_leaves_nothing() {
     }
 }
 
-/// A killed process leaves an incomplete upload behind.
+/// Tests that an incomplete upload, as a killed process leaves it behind, is found and aborted.
 #[tokio::test]
 async fn uploads_that_nobody_completes_are_ended() {
     let content = bytes(6 * MIB);
@@ -214,7 +216,7 @@ async fn uploads_that_nobody_completes_are_ended() {
         for key in ["ring/b1/5-0.rdb", "ring/b1/7-0.rdb", "other/b1/5-0.rdb"] {
             let mut upload = bucket.upload(key, 0).await.expect("begins");
             upload.push(&content).await.expect("goes up");
-            // As in a killed process, no destructor runs.
+            // Leak the upload to simulate a killed process, in which no destructor aborts it.
             std::mem::forget(upload);
         }
         bucket
@@ -265,11 +267,11 @@ async fn a_download_goes_on_where_it_was_cut() {
     assert!(download(&bucket, "x").await.expect("comes down") == content);
     let asked = server.inside().acts.len();
     assert!(asked >= 6, "it was cut: {asked} requests");
-    // Retries end when no bytes arrive.
+    // If the server sends no bytes at all, the download must stop retrying and fail.
     server.fails(Act::Get, Fault::Mute, usize::MAX);
     let error = download(&bucket, "x").await.expect_err("never comes");
     assert_eq!(error.reason, FailureReason::Unavailable);
-    // A replaced object is detected, even if the storage ignores `If-Match`.
+    // The download must detect a replaced object, even if the storage ignores `If-Match`.
     for (careless, other, words) in [
         (
             false,
@@ -308,7 +310,8 @@ async fn a_slow_download_uses_several_connections_and_keeps_its_order() {
     assert!(download(&bucket, "x").await.expect("comes down") == content);
     server.inside().lag = Duration::from_millis(20);
     server.inside().acts.clear();
-    // The second connection breaks and resumes.
+    // Break one connection in the middle of the download. The download must resume, and keep the
+    // bytes in order.
     let mut coming = bucket.download("x").await.expect("begins");
     let mut back = coming
         .next()
@@ -445,8 +448,8 @@ async fn a_directory_is_made_in_its_volume_and_nowhere_else() {
         }
         Bucket::open(&place, None)
     };
-    // The pod was created before the backup store, so it has not mounted the store's volume. Files
-    // written to that path would be lost with the pod.
+    // Opening must fail if the backup store's volume is not mounted, because files written to that
+    // path would be lost with the pod. This happens if the pod was created before the backup store.
     let error = within("unmounted").expect_err("there is no volume");
     assert_eq!(error.reason, FailureReason::NoSuchBucket);
     assert!(!path.path().join("unmounted").exists());
@@ -457,7 +460,8 @@ async fn a_directory_is_made_in_its_volume_and_nowhere_else() {
     assert!(path.path().join("nas/team/backups/ring/x").is_file());
 }
 
-/// The identity from the cloud's webhook applies only if the `BackupPlace` sets no role.
+/// Tests that the role in the `BackupPlace` is used if there is one. Only otherwise does the
+/// identity from the cloud's webhook apply.
 #[tokio::test]
 async fn a_place_is_opened_by_the_role_that_it_names() {
     let server = S3::start().await;

@@ -1,5 +1,5 @@
-//! Memory limits that many connections share. Counted bytes are released when their [`Charge`] is
-//! dropped.
+//! Enforces memory limits that many connections share. Bytes count against a limit until their
+//! [`Charge`] is dropped.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;

@@ -1,5 +1,5 @@
-//! Error replies that several modules send. Where Netflix's engine has the same error, the text is
-//! identical, because clients compare it.
+//! Defines the error replies that several modules send. Where Netflix's Dynomite has the same
+//! error, the text is identical, because clients compare it.
 //!
 //! `cargo xtask crds` lists every error text of the engine in `docs/reference/errors.md`. In the
 //! comment above a text, a paragraph that begins with "Executed:" gives the outcome and the advice
@@ -16,8 +16,9 @@ use dynomite_protocol::resp::write;
 /// Follow the runbook `unavailable.md` if this lasts.
 pub const STATE: &[u8] = b"-ERR Dynomite: Dynomite's current state does not allow this request\r\n";
 
-/// The answer to a numbered write that the node already got with its copy of the data, or that it
-/// stopped waiting for. The sender does not count the write as missed.
+/// The answer to a peer's write that arrives too late. Either the write was already in the data
+/// that this node copied from its donor, or the node has stopped waiting for it. The sender does
+/// not count the write as missed.
 ///
 /// Executed: internal. Only our engines get this reply.
 pub const PAST: &[u8] =
@@ -42,13 +43,15 @@ pub const UNKNOWN_OUTCOME: &[u8] =
 pub const ANSWER_TOO_LARGE: &[u8] =
     b"-ERR Dynomite: The request was executed, but the answers in flight exceed 256 MiB: ask for less at a time\r\n";
 
-/// The log has this text in place of a large answer, which was sent only to the replica that asked.
+/// The replicated log holds this error in place of a large answer. The leader sends the real answer
+/// only to the replica that forwarded the request.
 ///
 /// Executed: yes. Do not repeat a write. You can repeat a read.
 pub const ANSWER_LOST: &[u8] =
     b"-ERR Dynomite: The request was executed, but its large answer was lost when a node failed\r\n";
 
-/// A replica failed while it executed a heavy request, so the request may have caused the failure.
+/// A replica failed while it executed an expensive request, so the request may have caused the
+/// failure.
 ///
 /// Executed: maybe. Retry only if the request is safe to repeat. If the error returns, send smaller
 /// requests, or raise the stores' memory limit.
@@ -62,7 +65,7 @@ pub const NOT_SENT_AGAIN: &[u8] =
 pub const OUT_OF_STEP: &[u8] =
     b"-ERR Dynomite: The store's answers were out of step, so this request may or may not have been executed: repeat it only if that is safe\r\n";
 
-/// A search index would also find the keys of databases 1 to 15.
+/// Refuses a search index, because the index would also find the keys of databases 1 to 15.
 ///
 /// Executed: no.
 pub const OTHER_DATABASES: &[u8] =
@@ -86,19 +89,22 @@ pub const INDEX_INCOMPLETE: &[u8] =
 pub const NO_ROOM: &[u8] =
     b"-OOM Dynomite: Not executed: a store needs up to four times the size of a request to replicate it: send less at once, or give the stores more memory\r\n";
 
-/// A store needs the remaining space of its volume for deletions, AOF rewrites and compactions.
+/// Refuses a write because the store's volume is nearly full. The store needs the remaining space
+/// for deletions, AOF rewrites and compactions.
 ///
 /// Executed: no. Grow the volumes, as the runbook `full.md` describes. Deleting keys rarely helps,
 /// because deletions are written to the volume too.
 pub const VOLUME_FULL: &[u8] =
     b"-OOM Dynomite: Not executed: the store's volume is nearly full: grow the volume (spec.storage.size)\r\n";
 
-/// The journal of local writes has reached its limit.
+/// The journal is full. It holds the writes that this datacenter has acknowledged, until the home
+/// datacenter confirms them.
 ///
 /// Executed: no.
 pub const JOURNAL_FULL: &[u8] = b"-OOM Dynomite: Not executed: this write and those that wait for the home datacenter would exceed spec.home.journalSize: raise that size, write less at once, or repair the link if it is down\r\n";
 
-/// The store has too few databases to keep local writes apart from the home's data.
+/// The store has too few databases to keep this datacenter's unconfirmed writes apart from the data
+/// that comes from the home datacenter.
 ///
 /// Executed: no.
 pub const NO_OVERLAYS: &[u8] = b"-ERR Dynomite: Not executed: local writes need a store with 3 databases: raise the store's setting databases\r\n";
@@ -127,7 +133,8 @@ pub const STORE_REFUSED: &[u8] = b"-ERR Storage: Datastore refused connection\r\
 /// Executed: no. Send the script with `EVAL`. Most client libraries do that automatically.
 pub const NO_SCRIPT: &[u8] = b"-NOSCRIPT No matching script. Please use EVAL.\r\n";
 
-/// The engine does not cache such a long script, so `EVALSHA` could not use its digest.
+/// Refuses `SCRIPT LOAD` for a very long script. The engine does not cache such a script, so
+/// `EVALSHA` could not use its digest.
 ///
 /// Executed: no.
 pub const LONG_SCRIPT: &[u8] =
@@ -139,13 +146,14 @@ pub const LONG_SCRIPT: &[u8] =
 pub const MOVING: &[u8] =
     b"-TRYAGAIN Dynomite: Not executed: the keys are moving to a node that does not answer; try again\r\n";
 
-/// The leader is about to transfer its leadership, so the coordinator must send the `WATCH` again.
+/// The leader is about to transfer its leadership, so the node that forwarded a `WATCH` must send
+/// it again.
 ///
 /// Executed: internal. No client gets this reply.
 pub const WATCH_LATER: &[u8] = b"-TRYAGAIN Dynomite: The leader takes no new watch\r\n";
 
-/// A write that copies or deletes keys for a rescale arrived after an election or after the
-/// rescale.
+/// Rejects an outdated write that copies or deletes keys for a rescale. The write arrived after a
+/// leader election, or after the rescale had ended.
 ///
 /// Executed: internal. No client gets this reply.
 pub const OLD_STAMP: &[u8] =
@@ -163,14 +171,15 @@ pub const OLD_CURSOR: &[u8] =
 pub const SORT_SPANS: &[u8] =
     b"-ERR Dynomite: BY and GET of SORT name keys that may be on other nodes: read them with MGET\r\n";
 
-/// While a request was in flight, the ring switched to classical replication, or an engine was
-/// replaced.
+/// The request needs a leader. But while it was in flight, the ring switched to leaderless
+/// replication, or an engine was replaced.
 ///
 /// Executed: no. Retry. If the error stays, set `spec.consistency.order` to `One`.
 pub const NO_DECIDER: &[u8] =
     b"-ERR Dynomite: Not executed: this request needs one order of writes (spec.consistency.order), and the ring has none now\r\n";
 
-/// In a memcached ring, no replica of the key is available to execute the request first.
+/// In a memcached ring, one replica must execute the request before the others. No replica of the
+/// key is available for that.
 ///
 /// Executed: no.
 pub const NO_REPLICA: &[u8] =
@@ -218,7 +227,7 @@ pub const TOO_MANY_SUBSCRIPTIONS: &[u8] =
 pub const CLIENTS_ONLY: &[u8] =
     b"-ERR Dynomite: This port is for clients; peers connect to that of dyn_listen, 8101 by default\r\n";
 
-/// Netflix's engine closes the connection when it sees an empty key.
+/// Refuses an empty key, because Netflix's Dynomite closes the connection when it sees one.
 ///
 /// Executed: no.
 pub const EMPTY_KEY: &[u8] =
@@ -228,7 +237,7 @@ pub fn reply(text: &'static [u8]) -> Bytes {
     Bytes::from_static(text)
 }
 
-/// The error of a follower datacenter that cannot forward a request to its home.
+/// The error for a request that this datacenter must forward to the home datacenter, but cannot.
 pub fn no_home(home: &AbsentHome, was_sent: bool) -> Bytes {
     let name = home.name.as_ref().map_or_default(|it| format!(" {it}"));
     let cause = if home.is_reachable {

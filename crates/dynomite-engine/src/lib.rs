@@ -1,7 +1,8 @@
-//! The Dynomite proxy as a state machine without IO.
+//! Implements the Dynomite proxy as a state machine without IO.
 //!
-//! A driver reports events (`Engine::handle_*`) and carries out the outputs ([`Engine::poll_output`]).
-//! Time, wall clock included, is an argument; nothing here sleeps, reads a clock or uses randomness.
+//! The caller's IO loop, the *driver*, reports events (`Engine::handle_*`) and carries out the
+//! outputs ([`Engine::poll_output`]). It also passes in the time, including the wall clock. Nothing
+//! here sleeps, reads a clock or uses randomness.
 //!
 //! # The path of a quorum `SET`
 //!
@@ -40,8 +41,9 @@
 //! └ Sessions::poll_output                       Output::Send with "+OK"
 //! ```
 //!
-//! Most reads at `DC_ONE`, and all requests of a classical ring, leave this path in
-//! `Replication::launch` for `Classical::distribute`, and join it again at `Jobs::finish_part`.
+//! Most reads at `DC_ONE`, and all requests of a leaderless ("classical") ring, take another path.
+//! They branch off in `Replication::launch` to `Classical::distribute`, and rejoin at
+//! `Jobs::finish_part`.
 //!
 //! # Layers
 //!
@@ -50,11 +52,11 @@
 //! | module | part | contents |
 //! |---|---|---|
 //! | `engine` | [`Engine`] | owns the parts, and passes events between them |
-//! | [`archive`] | | the backlog's entries and their writes, for the sidecar |
+//! | [`archive`] | | decodes the writes in archived log entries, for the sidecar |
 //! | `feature` | `Features` | transactions, scripts, blocking, subscribers, tracking, local commands |
 //! | `route` | | turns a command and the ring into a plan |
-//! | `rescale` | `Rescale` | the ring map, and moves of ranges between groups |
-//! | `replicate` | `Replication` | one order, classical replication, other datacenters |
+//! | `rescale` | `Rescale` | the map of key owners, and the migration of key ranges between tokens |
+//! | `replicate` | `Replication` | replication with leaders, without leaders, and to other datacenters |
 //! | `job` | `Jobs` | the requests in flight, and quorums |
 //! | `users` | `Users` | logins and permissions |
 //! | `session` | `Sessions` | accepted connections, and the order of their answers |

@@ -8,7 +8,8 @@ use dynomite_protocol::limits::Limits;
 /// pauses.
 pub const MAX_SESSION_IN_FLIGHT: usize = 2048;
 
-/// How many requests a new client may have in flight. Each small answer raises this window by one.
+/// How many requests a new client may have in flight. Each small answer raises that client's limit
+/// by one.
 pub const FIRST_WINDOW: usize = 32;
 
 /// An answer of at least this size shrinks the number of requests that its client may have in
@@ -35,25 +36,27 @@ pub const MAX_OUTPUT_BYTES: usize = 256 * 1024 * 1024;
 /// connection with the most unread output is closed.
 pub const MAX_ALL_OUTPUT_BYTES: usize = 1024 * 1024 * 1024;
 
-/// Unsent bytes on one link at which clients are paused.
+/// Clients are paused while the connection to the store or to one peer has this many unsent bytes.
 pub const BUSY_BYTES: usize = 16 * 1024 * 1024;
 
-/// Unanswered requests on one link at which clients are paused.
+/// Clients are paused while the connection to the store or to one peer has this many unanswered
+/// requests.
 pub const BUSY_REQUESTS: usize = 50_000;
 
-/// How long a link, or a client that is sending a large request, may make no progress before other
-/// clients stop waiting for it.
+/// Clients may be paused while a store, a peer or a client with a large request catches up. If it
+/// makes no progress for this long, the paused clients continue.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Bytes of incomplete requests at which only one client at a time may continue to send.
+/// When partly received requests add up to this many bytes, only one client at a time may continue
+/// to send.
 pub const PARTIAL_BYTES_OF_ALL: usize = 64 * 1024 * 1024;
 
 /// The most unsent bytes for one peer or for the store. At this limit, the peer or store counts as
 /// unreachable.
 pub const MAX_LINK_UNSENT_BYTES: usize = 64 * 1024 * 1024;
 
-/// The most unanswered requests on one link. At this limit, the peer or store counts as
-/// unreachable.
+/// The most unanswered requests to one peer or to the store. At this limit, the peer or store
+/// counts as unreachable.
 pub const MAX_LINK_IN_FLIGHT: usize = 100_000;
 
 pub const MAX_HELD_WRITES: usize = 100_000;
@@ -75,7 +78,8 @@ pub const STORE_RECONNECT_DELAY: Duration = Duration::from_millis(50);
 /// After a store has missed a write, reads go to other racks for this long.
 pub const STALE_READ_BYPASS_DURATION: Duration = Duration::from_secs(30);
 
-/// How often a node compares its number of clients with the other nodes of its rack.
+/// How often a node compares its number of clients with the other nodes of its rack, to balance the
+/// load.
 pub const SHARE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// For this long after nodes were added to its rack, a node closes client connections to balance
@@ -88,41 +92,41 @@ pub const SHARE_MIN: u64 = 4;
 
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a node must have had no work to count as idle. It spans two rounds of probes.
+/// How long a node must have had no work before it enters its CPU-saving idle mode. This spans two
+/// rounds of health probes.
 pub const IDLE_THRESHOLD: Duration = Duration::from_secs(2);
 
-/// A node sends an alarm to the idle nodes if a peer that it watches has left requests unanswered
-/// for this long.
+/// If a monitored peer has left requests unanswered for this long, a node alerts all its peers.
+/// Idle nodes, which probe only a few peers, then probe all of them.
 pub const ALARM_DELAY: Duration = Duration::from_millis(100);
 
-/// How often an idle node adds a timestamp to its heartbeats. Peers need that timestamp only for
-/// requests.
+/// How often an idle node adds a timestamp to its heartbeats. This can be rare, because peers need
+/// that timestamp only for requests.
 pub const IDLE_TIMESTAMP_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The upper bound of the time for which a link may leave requests unanswered before reads go to
-/// other replicas.
+/// Reads go to other replicas when a store or peer has left requests unanswered for a while. This
+/// is the upper bound of that timeout.
 pub const MAX_SUSPECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The lower bound of the time for which a link may leave requests unanswered before reads go to
-/// other replicas.
+/// The lower bound of the timeout after which reads bypass an unresponsive store or peer.
 pub const MIN_SUSPECT_TIMEOUT: Duration = Duration::from_millis(50);
 
-/// The lower bound of the time for which a link with unanswered requests may receive nothing before
-/// it is reconnected.
+/// A connection to a peer is replaced when it has unanswered requests and receives nothing for a
+/// while. This is the lower bound of that timeout.
 pub const MIN_RECONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often to call [`crate::Engine::handle_tick`].
 pub const TICK: Duration = dynomite_order::limits::TICK;
 
-/// A postponed tick is dropped if it is this late. The process was probably suspended, and must
-/// read its input before it checks any timeouts.
+/// A timer tick that an idle node has slept through is dropped if it is this late. The process was
+/// probably suspended, and must read its input before it checks any timeouts.
 pub const MAX_POSTPONED_TICK_AGE: Duration = Duration::from_millis(150);
 
 pub const MAX_CLIENT_NAME: usize = 256;
 
 pub const MAX_PEER_SESSIONS: usize = 8192;
 
-/// The most pending cuts, and so the most nodes that can finish a warm-up from one donor at a time.
+/// The most nodes that can be at the cutover of their warm-up from one donor at the same time.
 pub const MAX_CUTS: usize = 8;
 
 pub const MAX_SCRIPTS: usize = 1024;
@@ -132,47 +136,50 @@ pub const MAX_SCRIPTS_BYTES: usize = 8 * 1024 * 1024;
 /// The size limit of one cached script. A longer script cannot be called by its digest.
 pub const MAX_SCRIPT_BYTES: usize = 256 * 1024;
 
-/// How many bytes a request may grow by before it is forwarded: the engine replaces a script's
-/// digest with its text, adds guard code, and replaces relative TTLs with absolute times.
+/// How many bytes a request may grow by before it is forwarded. The engine replaces a script's
+/// digest with its text, adds Lua checks, and replaces relative TTLs with absolute times.
 pub const MAX_GROWTH: usize = MAX_SCRIPT_BYTES + 4096;
 
 /// The most bytes of requests that the engine keeps for its clients, such as queued transactions.
 pub const MAX_KEPT_BYTES: usize = 256 * 1024 * 1024;
 
-/// The overhead that is counted for each kept item, in addition to its content.
+/// The memory overhead that is counted for each item that the engine keeps, such as a key or a
+/// queued command, in addition to its content.
 pub const BOOKKEEPING_BYTES: usize = 160;
 
-/// The most watches at one store, each of which uses a connection. Above this limit, the `EXEC` of
-/// the oldest watch fails.
+/// The most clients that can have a `WATCH` at one store, because each uses its own connection.
+/// Above this limit, the `EXEC` of the oldest watch fails.
 pub const MAX_WATCHES: u32 = 1024;
 
-/// The most searches that a store runs at once, each on its own connection. The next constant
-/// limits the searches that wait.
+/// The most search queries that a store runs at once, each on its own connection. The next constant
+/// limits the queries that wait.
 pub const MAX_SIDE_READS: u32 = 32;
 pub const MAX_WAITING_SIDE_READS: usize = 4096;
 
-/// How long a query waits for an index that is being built. The resulting error must arrive before
-/// the usual request timeout.
+/// How many timer ticks a search query waits for an index that is being built. It is short enough
+/// that the resulting error arrives before the usual request timeout.
 pub const INDEX_BUILD_TIMEOUT_TICKS: u32 = 2 * dynomite_order::limits::SECOND;
 
-/// How long a planned step, such as a shutdown or a handover, waits for open transactions.
+/// How long a planned interruption, such as a shutdown or the handover of a key range, waits for
+/// open transactions.
 pub const TRANSACTION_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
-/// Connections to the store that stay open for later watches.
+/// How many unused connections to the store stay open for later `WATCH` commands.
 pub const IDLE_WATCH_CONNECTIONS: usize = 32;
 
 /// How often a blocked client's command is retried even if nothing has woken the client.
 pub const BLOCKED_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long a replica keeps reporting which writes it has, after a coordinator has asked on behalf
-/// of a client in `WAIT`.
+/// How long a replica keeps reporting which writes it has, after a node has asked for that on
+/// behalf of a client in `WAIT`.
 pub const HOLDING_REPORT_WINDOW: Duration = Duration::from_millis(250);
 
-/// How long a replica's report for `WAIT` stays valid if no newer report arrives.
+/// How long a replica's report of which writes it has stays valid for `WAIT`, if no newer report
+/// arrives.
 pub const HOLDING_REPORT_TTL: Duration = Duration::from_secs(1);
 
-/// For this long, a client in `WAIT` is checked again at each report of a replica. After that it is
-/// checked only at ticks, so that long waits stay cheap.
+/// For this long, a client's `WAIT` is checked again whenever a replica reports its progress. After
+/// that it is checked only at timer ticks, so that long waits stay cheap.
 pub const PROMPT_WAIT_WINDOW: Duration = Duration::from_millis(250);
 
 /// How long a `WAIT` may take on a connection that is about to close.
@@ -181,11 +188,12 @@ pub const CLOSING_WAIT_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// How long a client's write must be missing from the leader's log before `WAIT` fails.
 pub const MISSING_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The most writes of one connection and token that are tracked separately, because they are not
-/// known to be in the same log history. Above this limit, `WAIT` fails.
+/// For `WAIT`, the engine remembers a client's last write to each token. It also remembers earlier
+/// writes that are not known to be in the same log history. If there are more than this many,
+/// `WAIT` fails.
 pub const MAX_UNRELATED_WRITES: usize = 16;
 
-/// The most bytes of keys for which one node queues blocked clients. Further clients are not
+/// The memory limit for the queues of blocked clients that one node keeps. Further clients are not
 /// queued, and rely on periodic retries.
 pub const MAX_LINES_BYTES: usize = 16 * 1024 * 1024;
 
@@ -193,8 +201,8 @@ pub const MAX_LINES_BYTES: usize = 16 * 1024 * 1024;
 /// number of keys that fit into [`MAX_LINES_BYTES`].
 pub const TRACKED_KEYS: usize = MAX_LINES_BYTES / BOOKKEEPING_BYTES + 10_000;
 
-/// If a coordinator has been unresponsive for this long, its blocked clients are skipped when
-/// clients are woken.
+/// If a node has been unresponsive for this long, its blocked clients are skipped when an element
+/// arrives for them.
 pub const UNRESPONSIVE_COORDINATOR_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The most bytes of the subscriptions of one node's clients. Further subscriptions are refused.
@@ -203,8 +211,8 @@ pub const MAX_TOPIC_BYTES: usize = 32 * 1024 * 1024;
 /// How often the engine checks for clients that are idle, or above a soft limit of unread output.
 pub const CLIENT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A peer with this many unread bytes gets no more pub/sub messages, and then disconnects the
-/// subscribers of those messages.
+/// A peer with this many unread bytes gets no more pub/sub messages. That peer then disconnects its
+/// clients that subscribe to the dropped messages.
 pub const MAX_PEER_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
 
 /// A `MONITOR` client is disconnected at this many unread bytes, on its own connection or between
@@ -215,18 +223,19 @@ pub const MAX_MONITOR_BYTES: usize = 8 * 1024 * 1024;
 /// How long a subscription waits for unresponsive nodes before it is confirmed anyway.
 pub const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The most bytes of the keys that one node remembers for tracking clients. Above this limit, keys
-/// are invalidated.
+/// The most bytes of keys that one node remembers for clients with `CLIENT TRACKING`. Above this
+/// limit, the node forgets keys, and sends invalidations for them.
 pub const MAX_TRACKED_BYTES: usize = 32 * 1024 * 1024;
 
-/// The most bytes of the prefixes of one tracking client.
+/// The most bytes of key prefixes that one client may register with `CLIENT TRACKING ... BCAST`.
 pub const MAX_PREFIX_BYTES: usize = 16 * 1024;
 
-/// The size limit of one list of changed keys from a store. A longer list invalidates all keys.
+/// The size limit of one `CLIENT TRACKING` message from a store. After a longer message, clients
+/// must drop all cached keys.
 pub const MAX_REPORT_BYTES: usize = 1024 * 1024;
 
-/// How often tracking clients must drop their caches while a node answers reads but does not report
-/// its changes.
+/// How often clients with `CLIENT TRACKING` must drop their caches while some node answers reads
+/// but does not report its changed keys.
 pub const UNREPORTED_CACHE_TTL: Duration = Duration::from_secs(1);
 
 pub const MAX_LEARNED_COMMANDS: usize = 2048;
@@ -239,8 +248,8 @@ pub const BUSY_PROBE_DELAY: Duration = Duration::from_millis(100);
 /// suspended.
 pub const SLOW_REQUEST_THRESHOLD: Duration = Duration::from_millis(250);
 
-/// The size limit of one message between replicas. A log entry is as large as the effects of its
-/// requests.
+/// The size limit of one message between replicas. It is very high because one log entry holds all
+/// the changes that its requests have made.
 pub const MAX_ORDER_MESSAGE: usize = u32::MAX as usize;
 
 /// The most unanswered requests that bypass a running script, such as `SCRIPT KILL`.
@@ -264,13 +273,13 @@ pub const FULL_NODE_LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the engine checks for clients that have not authenticated in time.
 pub const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A memcached replica remembers the timestamp of the last write for at least this many keys. Twice
-/// as many keys take 4.3 MiB.
+/// The minimum number of keys for which a memcached replica remembers the timestamp of the last
+/// write. Remembering twice as many keys takes 4.3 MiB.
 pub const STAMPED_KEYS: usize = 114_000;
 
 /// The most unanswered writes of one memcached client. The next write waits for their answers.
 pub const MAX_OPEN_MEMCACHED_WRITES: usize = 256;
 
-/// The size limit of one reply of memcached. The replica that decides a write answers with two
-/// replies, which must fit into one message between peers.
+/// The size limit of one reply from memcached. When one replica executes a write ahead of the
+/// others, it answers with two replies. Both must fit into one message between peers.
 pub const MAX_MEMCACHED_REPLY: usize = 128 * 1024 * 1024;

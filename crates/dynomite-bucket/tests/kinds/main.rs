@@ -1,5 +1,5 @@
-//! The kinds of buckets and networks that users have. Every address here is a listener that the
-//! test starts.
+//! Tests that the client works with the kinds of buckets and networks that users have. Every
+//! address here is a listener that the test starts.
 
 mod network;
 mod service;

@@ -1,4 +1,5 @@
-//! The network path to a bucket: certificates, proxies and metadata services.
+//! Tests how the client handles the network path to a bucket, including certificates, proxies and
+//! cloud metadata services.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The quirks of real services, as middleware in front of the test's S3 server.
+//! Tests that the client copes with the quirks of real storage services. Middleware in front of the
+//! test's S3 server imitates each quirk.
 
 use axum::body::to_bytes;
 use axum::extract::Request;
@@ -12,12 +13,12 @@ use md5::{Digest as _, Md5};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-/// The status, code and message of a refusal.
+/// The HTTP status, error code and message with which the fake service rejects a request.
 pub(crate) type Refusal = (u16, &'static str, &'static str);
 
 pub(crate) const DENIED: Refusal = (403, "AccessDenied", "Access Denied");
 
-/// How a service differs from the plain server.
+/// A quirk of a real storage service, which the test's S3 server imitates.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Habit {
     Plain,
@@ -64,8 +65,8 @@ fn header(request: &Request, name: &str) -> String {
 
 async fn serve(habit: Habit, parts: Parts, mut request: Request, next: Next) -> Response {
     let signature = header(&request, "authorization");
-    // Authorises the Google and Azure clients too. They read and write small objects with the same
-    // requests as S3 clients.
+    // Set the S3 access key on every request, so that the test server also accepts the Google and
+    // Azure clients. They read and write small objects with the same requests as S3 clients.
     let key = ACCESS_KEY.parse().expect("a header");
     request.headers_mut().insert("authorization", key);
     let (method, uri) = (request.method().clone(), request.uri().to_string());
@@ -107,7 +108,8 @@ async fn serve(habit: Habit, parts: Parts, mut request: Request, next: Next) -> 
             let status = StatusCode::from_u16(status).expect("a status");
             (status, [("x-amz-bucket-region", "eu-central-1")]).into_response()
         }
-        // Google reports an object generation even if the bucket keeps no old versions.
+        // Add a generation header, because Google reports an object generation even if the bucket
+        // keeps no old versions.
         _ => ([("x-goog-generation", "7")], next.run(request).await).into_response(),
     }
 }
@@ -122,7 +124,8 @@ fn completes_unequal(parts: &Parts, request: &Request) -> bool {
     request.method() == Method::POST && parts.values().rev().skip(1).any(|size| *size != parts[&1])
 }
 
-/// Azure deletes in batches, and answers each deletion inside the body.
+/// Imitates Azure's batch deletion, which reports the result of each deletion inside the response
+/// body.
 async fn delete_at_azure(habit: Habit, request: Request) -> Response {
     let asked = to_bytes(request.into_body(), usize::MAX)
         .await

@@ -1,4 +1,4 @@
-//! Listings that span more than one page.
+//! Tests that a listing of objects is complete when it spans more than one page.
 
 use bytes::Bytes;
 use dynomite_api::contract::PAGE_OBJECTS;

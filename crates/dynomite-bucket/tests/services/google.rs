@@ -81,7 +81,8 @@ async fn google_takes_objects_in_parts() {
     let (Some((endpoint, authority)), Some(key)) = (identity::moto(), service("MOTO_KEY")) else {
         return;
     };
-    // Google's client escapes a hyphen in a bucket's name, and moto does not decode it.
+    // Use a bucket name without a hyphen, because Google's client escapes hyphens and the emulator
+    // moto does not decode them.
     let made = identity::client(&authority)
         .put(format!("{endpoint}/ofgoogle"))
         .send();

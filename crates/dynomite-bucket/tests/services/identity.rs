@@ -1,7 +1,9 @@
-//! Assumes an IAM role with a pod's service account token, without any access key.
+//! Tests that the client can assume an IAM role with a pod's service account token, without any
+//! access key.
 //!
-//! moto issues credentials to any caller for any role, and remembers the account of each. So a test
-//! STS in front of it checks what a cloud checks: it accepts one role and one token.
+//! The AWS emulator moto issues credentials to any caller for any role, and remembers which AWS
+//! account they belong to. So the test puts its own security token service (STS) in front of moto.
+//! Like a real cloud, that STS checks the role and the token.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,14 +28,14 @@ use tokio_rustls::server::TlsStream;
 
 use super::{ACCESS_KEY, BUCKET, SECRET_KEY, keeps_what_it_is_given, place, s3, secret, service};
 
-/// The role of the account that the bucket belongs to.
+/// An IAM role in the AWS account that owns the bucket.
 const ROLE: &str = "arn:aws:iam::111122223333:role/backups";
-/// A role that trusts the token, in an account without access to the bucket.
+/// An IAM role that trusts the pod's token, but whose AWS account has no access to the bucket.
 const STRANGER: &str = "arn:aws:iam::444455556666:role/backups";
-/// A role that does not trust the token.
+/// An IAM role that does not trust the pod's token.
 const REFUSES: &str = "arn:aws:iam::111122223333:role/refuses";
 
-/// The address of moto, and the CA of its certificate.
+/// The address of the AWS emulator moto, and the CA of its certificate.
 pub(crate) fn moto() -> Option<(String, String)> {
     let endpoint = service("MOTO")?;
     let authority = std::fs::read_to_string(service("MOTO_CA")?).expect("a file");
@@ -42,14 +44,14 @@ pub(crate) fn moto() -> Option<(String, String)> {
 
 /// A client that trusts moto's certificate.
 pub(crate) fn client(authority: &str) -> Client {
-    // Another test may have installed the crypto provider already.
+    // Ignore the result, because another test may have installed the crypto provider already.
     let _ = dynomite_tls::provider().install_default();
     let certificate = Certificate::from_pem(authority.as_bytes()).expect("a certificate");
     let client = Client::builder().tls_certs_only([certificate]);
     client.build().expect("a client")
 }
 
-/// The state of the test STS.
+/// The state of the test's fake AWS security token service (STS).
 #[derive(Clone)]
 struct Sts {
     moto: String,
@@ -86,7 +88,7 @@ async fn assume(
     let token = asked["WebIdentityToken"].trim().to_owned();
     let fresh = *sts.fresh.lock().expect("no test panics with it") == token;
     sts.seen.lock().expect("no test panics with it").push(token);
-    // Some proxies echo the request.
+    // The errors below echo the request, including its token, as some proxies do.
     if asked["RoleArn"] == REFUSES {
         let why = "Not authorized to perform sts:AssumeRoleWithWebIdentity";
         return failure(StatusCode::FORBIDDEN, "AccessDenied", why, &query);
@@ -137,7 +139,7 @@ impl axum::serve::Listener for Tls {
     }
 }
 
-/// Starts the STS. Returns its address and the CA of its certificate.
+/// Starts the fake AWS security token service. Returns its address and the CA of its certificate.
 async fn start(sts: Sts) -> (String, String) {
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("is made");
     let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).expect("a key");
@@ -176,7 +178,7 @@ async fn make_bucket(sts: &Sts) {
     let answer = sts.credentials(query).await;
     let (_, rest) = answer.split_once("<AccessKeyId>").expect("credentials");
     let (key, _) = rest.split_once("</AccessKeyId>").expect("credentials");
-    // moto reads the access key and ignores the signature.
+    // A dummy signature is enough, because the AWS emulator moto reads only the access key.
     let authorization = format!(
         "AWS4-HMAC-SHA256 Credential={key}/20261123/us-east-1/s3/aws4_request, \
          SignedHeaders=host, Signature=0"
@@ -190,7 +192,7 @@ async fn make_bucket(sts: &Sts) {
 /// A backup location that can be opened only with the pod's identity.
 struct Place {
     moto: String,
-    /// The CAs of both certificates, moto's and the STS's.
+    /// The CA certificates of the AWS emulator moto and of the fake security token service.
     trusted: StoreCredentials,
     sts: String,
     file: String,
@@ -310,9 +312,10 @@ async fn a_role_is_taken_with_the_token_that_lies_there_now() {
     refusal(&nobody.open(ROLE), FailureReason::Unavailable, &words).await;
 }
 
-/// Tests against moto as a second S3 service. Orphaned uploads are listed through a signed URL, and
-/// moto does not read from that URL who signed it. So this test uses access keys, which moto
-/// assigns to its default account. moto reports the same start time for all uploads.
+/// Tests the client against a second S3 implementation, the emulator moto. The test uses access
+/// keys, which moto assigns to its default AWS account. A role would not work, because orphaned
+/// uploads are listed through a signed URL, and moto does not read from that URL who signed it.
+/// Also, moto reports the same start time for all uploads.
 #[tokio::test]
 async fn moto_keeps_what_it_is_given_by_keys() {
     let Some((moto, authority)) = moto() else {

@@ -1,4 +1,5 @@
-//! Tests against real services and their emulators: objects are stored, and errors are explained.
+//! Tests that real storage services and their emulators store our objects, and that their errors
+//! are explained.
 //!
 //! `cargo xtask test services` starts the services and passes their addresses in environment
 //! variables.
@@ -26,7 +27,8 @@ const BUCKET: &str = "backups";
 /// The access key of the S3 server that xtask starts.
 const ACCESS_KEY: &str = "AKIDEXAMPLE";
 const SECRET_KEY: &str = "canary-secret-of-services";
-/// Azurite's built-in account. Its key is published in Azurite's documentation.
+/// The built-in storage account of the Azure emulator Azurite. Its key is published in Azurite's
+/// documentation.
 const AZURITE_ACCOUNT: &str = "devstoreaccount1";
 const AZURITE_KEY: &str =
     "Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw==";
@@ -67,7 +69,7 @@ fn secret(entries: &[(&str, &str)]) -> StoreCredentials {
     }
 }
 
-/// Sends a request that our client does not offer, to create the bucket.
+/// Sends a raw HTTP request. Tests use it to create the bucket, which our client cannot do.
 async fn ask(
     method: Method,
     url: &str,
@@ -133,7 +135,7 @@ async fn ends_what_was_left(bucket: &Bucket) {
         std::mem::forget(upload);
     }
     let now = Timestamp::now();
-    // The clock of a service is off by less than an hour.
+    // Accept start times within an hour of now, because the service's clock may be off.
     let hour = jiff::SignedDuration::from_hours(1);
     let begun_now = |key: &str, begun: Option<Timestamp>| {
         assert_eq!(key, "ring/left.rdb", "only of that prefix");

@@ -1,4 +1,4 @@
-//! Scans that can continue at any node of the ring.
+//! Encodes `SCAN` cursors so that a client can continue its scan at any node of the ring.
 //!
 //! A store's cursor is invalid in any other store, and in the same store after a restart, because
 //! each process orders its keys differently. A client may request the next page through another
@@ -10,7 +10,7 @@
 //!   bits 31..0    cursor of the node's store
 //! ```
 //!
-//! These are 53 bits, because some clients keep a cursor as a floating-point number.
+//! The cursor has only 53 bits, because some clients keep a cursor as a floating-point number.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{reply, write};
@@ -22,7 +22,8 @@ pub(crate) const PREFIX_SHIFT: u32 = 32;
 
 pub(crate) const PREFIXES: u64 = (1 << 21) - 1;
 
-/// The largest supported node count. It leaves eight bits of the prefix for the digest.
+/// The largest number of nodes in a datacenter that a cursor can encode. It leaves eight of the
+/// cursor's upper bits for the digest.
 pub(crate) const MAX_PLACES: u64 = PREFIXES >> 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,8 +34,8 @@ pub(crate) struct ScannedNode {
 }
 
 impl ScannedNode {
-    /// The upper part of a cursor. `run` is the store's `run_id`, or empty before the store's first
-    /// page.
+    /// Returns the upper bits of a client's cursor, which identify this node and its store process.
+    /// `run` is the store's `run_id`, or empty before the store's first page.
     pub(crate) fn prefix(self, run: &str) -> u64 {
         let places = u64::from(self.places);
         let digest = u64::from(digest(self.ring_digest, run.bytes())) % (PREFIXES / places);
@@ -42,17 +43,18 @@ impl ScannedNode {
     }
 }
 
-/// FNV-1a. Engines of all releases must get the same result.
+/// Hashes `bytes` with FNV-1a. Engines of all releases must get the same result, because the hash
+/// is part of clients' cursors.
 pub(crate) fn digest(start: u32, bytes: impl IntoIterator<Item = u8>) -> u32 {
     let add = |digest: u32, byte| (digest ^ u32::from(byte)).wrapping_mul(0x0100_0193);
     bytes.into_iter().fold(start, add)
 }
 
-/// Translates the cursor in a store's answer.
+/// The data needed to turn the cursor in a store's answer into the cursor that the client gets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Continuation {
     pub node: ScannedNode,
-    /// The upper part of the client's cursor; 0 for the store's first page.
+    /// The upper bits of the cursor that the client sent, or 0 for the store's first page.
     pub given: u32,
     /// Whether the scan continues at the next node after this store's last page.
     pub has_next: bool,

@@ -22,16 +22,17 @@ const ELSEWHERE: &[&[u8]] = &[
 /// space or replicas. The client gets such an error, and that node has not stored the write.
 const NOT_WRITTEN: &[&[u8]] = &[b"-OOM", b"-MISCONF", b"-NOREPLICAS"];
 
-/// Why a ring refuses a request that a single Redis server would accept.
+/// A kind of limitation that makes a ring refuse a request which a single Redis server would
+/// accept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum RingLimit {
     SeveralNodes,
     Unsupported,
 }
 
-/// Substrings of the errors that a retry cannot fix, because they come from a limitation of the
-/// ring. The check that the engine adds to a script fails inside the store, so such errors can only
-/// be recognised by their text.
+/// Substrings of the errors that come from a limitation of the ring, so that a retry cannot help.
+/// They must be recognised by their text, because some arise inside the store, in the check that
+/// the engine adds to a script.
 const RING_LIMITS: &[(&str, RingLimit)] = &[
     ("CROSSSLOT Dynomite", RingLimit::SeveralNodes),
     ("cannot span multiple nodes", RingLimit::SeveralNodes),
@@ -47,8 +48,8 @@ const RING_LIMITS: &[(&str, RingLimit)] = &[
     (error_text::NO_SENTINEL, RingLimit::Unsupported),
 ];
 
-/// How many bytes at the start of an error are searched. The rest of a longer error is the text of
-/// a script.
+/// How many bytes at the start of an error are searched for the substrings above. The rest of a
+/// longer error is the text of a script.
 const SEARCHED_BYTES: usize = 1024;
 
 #[inline]
@@ -73,8 +74,9 @@ pub(crate) fn is_missed_write(reply: &[u8]) -> bool {
 }
 
 /// Whether the store did not execute a write that another rack may have executed. Unlike
-/// [`is_missed_write`], this includes `NOSCRIPT`, which only the tracking by write numbers counts
-/// as a miss: a script that no rack has loaded must not cause a warm-up.
+/// [`is_missed_write`], this includes `NOSCRIPT`. Only the code that tracks writes by their
+/// sequence numbers may count `NOSCRIPT` as a miss, because a script that no rack has loaded must
+/// not cause a warm-up.
 pub(crate) fn is_lost_write(reply: &[u8]) -> bool {
     is_missed_write(reply) || reply.starts_with(b"-NOSCRIPT")
 }

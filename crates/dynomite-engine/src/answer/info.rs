@@ -1,5 +1,5 @@
-//! `INFO` for clients: the `INFO` of the contacted node's store, with the key counts of the whole
-//! ring.
+//! Builds the `INFO` answer for clients. It is the `INFO` of the contacted node's store, with the
+//! key counts of the whole ring.
 //!
 //! Clients use `INFO` as a health check, so it must work during failures. If a token has no replica
 //! in service, the answer omits the key counts. If this node's store is down, another replica
@@ -16,8 +16,8 @@ use crate::error_text;
 
 const HEADING: &str = "# Keyspace\r\n";
 
-/// The replication section of a primary that has never had replicas. `ROLE` describes every node in
-/// the same way.
+/// The replication section that clients see in `INFO`. It describes a primary that has never had
+/// replicas, as the answer to `ROLE` does on every node.
 const REPLICATION: &str = "# Replication\r\nrole:master\r\nconnected_slaves:0\r\n\
     master_failover_state:no-failover\r\n\
     master_replid:0000000000000000000000000000000000000000\r\n\
@@ -127,7 +127,7 @@ pub(crate) fn with_counts(info: &Bytes, line: Option<&str>) -> Bytes {
     let Some((before, rest)) = text.and_then(|text| text.split_once(HEADING)) else {
         return info.clone();
     };
-    // Kvrocks has further lines in this section, before and after the counts.
+    // Keep the section's other lines, because Kvrocks has some before and after the key counts.
     let after: String = rest
         .split_inclusive('\n')
         .filter(|line| !is_count(line))

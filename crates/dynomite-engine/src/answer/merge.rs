@@ -23,9 +23,10 @@ pub(crate) enum Merge {
     /// For each element of the merged array: the index of its part, and its index in that part's
     /// answer.
     Array(Vec<(u32, u32)>),
-    /// The hits of a memcached retrieval, in the order of the requested keys.
+    /// Merges the items that a memcached multi-key `get` found, in the order of the requested keys.
     Hits(Box<HitOrder>),
-    /// One part, for a meta command of memcached.
+    /// There is one part, a memcached meta command. `MetaForm` turns the store's answer into the
+    /// client's answer.
     Meta(Box<MetaForm>),
     /// The lists of all parts are concatenated.
     Lists,
@@ -35,24 +36,25 @@ pub(crate) enum Merge {
     Sum,
     /// All parts give the same answer, such as `+OK`.
     AllOk,
-    /// The store's `INFO`, as a primary would give it, and the key counts of all tokens. The token at this
-    /// index has databases 1 to 15.
+    /// The store's `INFO`, rewritten to look like a primary's, plus the key counts of all tokens.
+    /// The index identifies the token that holds databases 1 to 15.
     Info(KeyCounts, Option<usize>),
     /// The local store's answer to `CONFIG` or `COMMAND`.
     Question(Box<StoreQuestion>),
-    /// An answer that may contain the code of function libraries, from which the engine's guards
-    /// must be removed.
+    /// An answer that may contain the source code of Redis function libraries. The checks that the
+    /// engine has added to that code must be removed.
     Libraries,
     Transaction(Box<ExecLayout>),
-    /// One part, for a client's first `WATCH`, which the leader may defer.
+    /// There is one part, a client's first `WATCH`. The leader may defer this request.
     Watch(Box<Request>),
-    /// One part: a non-blocking attempt on behalf of the blocked client with this ticket.
+    /// There is one part, the non-blocking form of a blocked client's command, such as `LPOP` for
+    /// `BLPOP`. The number identifies the blocked client.
     Attempt(u64),
-    /// One part, which the engine itself has sent during a rescale, to move keys or to delete keys
-    /// that have moved.
+    /// There is one part, which no client has sent. The engine sends it during a rescale, to
+    /// migrate keys or to delete keys that have migrated.
     OwnRequest,
-    /// Like the inner merge, but each part's answer is first filtered to the keys in that part's
-    /// range.
+    /// Like the inner `Merge`, but first drops from each part's answer the keys outside that part's
+    /// hash range.
     Owned(Box<(Merge, Vec<Range>)>),
 }
 
@@ -63,19 +65,20 @@ pub(crate) enum AnswerSource {
     Info,
     /// Like `Info`, and the engine also removes the key counts, which cover only one node.
     InfoWithoutCounts,
-    /// The store answers, and the engine removes its guards from the code of function libraries.
+    /// The store answers, and the engine removes the checks that it had added to the code of
+    /// function libraries.
     Libraries,
     /// The coordinator answers this command itself, after the store has executed the transaction.
     Engine(&'static Command, Request),
 }
 
-/// How the store's answer to a transaction's block of commands becomes the client's answer to
-/// `EXEC`.
+/// Describes how to build the client's answer to `EXEC` from the store's answer to the transaction.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ExecLayout {
     pub answers: Vec<(AnswerSource, Shape)>,
     pub resp3: bool,
-    /// Whether the store gets a command that is not [frequent](super::resp3::is_frequent).
+    /// Whether the transaction has a command for the store that is not on the short list of
+    /// [frequent commands](super::resp3::is_frequent).
     pub has_rare_command: bool,
 }
 
@@ -110,7 +113,8 @@ impl Merge {
     }
 }
 
-/// `None` if an answer does not have the expected form.
+/// Merges the answers as `merge` prescribes. Returns `None` if an answer does not have the expected
+/// form.
 fn merged(merge: &Merge, answers: &[Bytes]) -> Option<Bytes> {
     let lists = || {
         answers

@@ -1,6 +1,6 @@
-//! Hides the keys that a store holds but whose range its replica group does not own. During a
-//! rescale, these are keys that are still being copied in, or keys that have moved away and are not
-//! yet deleted.
+//! Hides from clients the keys that a store holds outside its own hash range. Such keys exist
+//! during a rescale. They are either still being copied in, or have migrated away and are not yet
+//! deleted.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{reply, write};

@@ -1,4 +1,5 @@
-//! The answers to `CONFIG` and `COMMAND` that come from the contacted node's store.
+//! Answers `CONFIG` and `COMMAND` by asking the contacted node's store, and hides secret and
+//! internal settings.
 
 use std::collections::BTreeSet;
 
@@ -70,8 +71,8 @@ impl StoreQuestion {
     }
 
     pub(crate) fn answer(&self, of_store: &Bytes) -> Bytes {
-        // Stores before Redis 7 do not support some of these subcommands, or some of their
-        // arguments.
+        // Use the engine's fallback answer if the store rejects the subcommand. Stores before Redis
+        // 7 do not support some of these subcommands, or some of their arguments.
         let is_unknown = of_store
             .get(..23)
             .is_some_and(|it| it.eq_ignore_ascii_case(b"-ERR unknown subcommand"));
@@ -97,7 +98,8 @@ impl StoreQuestion {
             let (name, wanted) = (request.arg(at), request.arg(at + 1));
             match settings.iter().find(|it| it[0].eq_ignore_ascii_case(name)) {
                 Some([name, value]) if is_same(name, value, wanted) => {}
-                // The answer must not confirm a guess at a secret.
+                // Report an unknown setting only if its name is not secret. A secret setting always
+                // gets the same answer, so that a client cannot confirm a guessed password.
                 None if !is_secret(name) => {
                     let name = shown(name);
                     return write::error_reply(&if is_before_redis_7 {
@@ -156,8 +158,8 @@ fn is_same(name: &[u8], one: &[u8], other: &[u8]) -> bool {
     one.eq_ignore_ascii_case(&other) || bytes.is_some() && bytes == parse_bytes(&other)
 }
 
-/// The value that `CONFIG GET` shows for a client limit. The engine enforces these limits and has
-/// lifted them in the store, so the store's value would be misleading.
+/// The value that `CONFIG GET` shows for a client limit such as `maxclients`. The store's value
+/// would be misleading, because the engine enforces these limits and has lifted them in the store.
 fn shown_limit(limits: &ClientLimits, name: &str, of_store: &str) -> Option<String> {
     Some(match name {
         MAX_CLIENTS => limits.max_clients?.to_string(),

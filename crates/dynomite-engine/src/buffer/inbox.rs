@@ -2,9 +2,9 @@
 
 use bytes::BytesMut;
 
-/// Splits received bytes after the `missing` bytes that complete a partly received string. That
-/// string is usually the end of its message, so parsing the first piece empties the inbox. The
-/// second piece then becomes the inbox without being copied.
+/// Splits received bytes in two, to avoid a copy. The first piece has the `missing` bytes that
+/// complete a partly received string. That string usually ends its message, so parsing it empties
+/// the inbox. The second piece can then become the inbox without being copied.
 pub(crate) fn pieces(mut bytes: BytesMut, missing: usize) -> impl Iterator<Item = BytesMut> {
     let first = (1..bytes.len()).contains(&missing);
     let first = first.then(|| bytes.split_to(missing));

@@ -1,4 +1,4 @@
-//! The unsent bytes of one connection.
+//! Queues the bytes that one connection has yet to send.
 
 use std::collections::VecDeque;
 
@@ -6,11 +6,11 @@ use bytes::{Bytes, BytesMut};
 use dynomite_protocol::dnode;
 use dynomite_protocol::dnode::{Header, Kind, Tag};
 
-/// Smaller chunks are copied into one buffer, so that one socket write sends many of them. Chunks
-/// of at least this size are queued without a copy.
+/// The size below which a chunk is copied into a shared buffer, so that one socket write sends many
+/// chunks. Larger chunks are queued without a copy.
 const COPY_BELOW: usize = 16 * 1024;
-/// Like [`COPY_BELOW`], but for requests and log entries. An uncopied slice keeps its whole buffer
-/// in memory, which costs nothing as long as the request or entry keeps that buffer anyway.
+/// Like [`COPY_BELOW`], but for requests and log entries. It is lower because their buffers stay in
+/// memory anyway. So it costs nothing that an uncopied slice keeps its whole buffer alive.
 const SHARE_FROM: usize = 2 * 1024;
 
 /// The size limit of a buffer into which small chunks are copied. A buffer that kept growing would
@@ -21,15 +21,15 @@ const PIECE_BYTES: usize = 64 * 1024;
 pub(crate) struct Outgoing {
     whole: VecDeque<Bytes>,
     tail: BytesMut,
-    /// The length of the last buffer of copied chunks. It is the capacity of the next buffer, which
-    /// is usually as long.
+    /// The length of the previous buffer of copied chunks. The next buffer is allocated with this
+    /// capacity, because it usually grows as long.
     last_piece: usize,
     /// Bytes that were pushed and not yet reported as sent.
     unsent: usize,
     /// Whether the owner has put this connection on its list of connections with bytes to send.
     listed: bool,
-    /// Nothing may be sent: the bytes are kept for the connection that replaces the current
-    /// connection.
+    /// Whether sending is paused. The bytes are then kept for a new connection that will replace
+    /// the current connection.
     is_held: bool,
 }
 
@@ -81,7 +81,8 @@ impl Outgoing {
         &mut self.tail
     }
 
-    /// Takes the whole buffer, so that an idle connection holds no memory.
+    /// Takes the buffer of copied chunks together with its allocation, so that an idle connection
+    /// holds no memory.
     fn take_tail(&mut self) -> Option<Bytes> {
         if self.tail.is_empty() {
             return None;

@@ -1,5 +1,5 @@
-//! The commands that this node knows: the built-in command table, and the additional commands that
-//! the local store lists, such as commands of newer releases and of modules.
+//! Looks up the commands that this node knows. These are the commands of the built-in table, plus
+//! any others that the local store lists, such as commands of newer Redis releases and of modules.
 
 use std::collections::HashMap;
 
@@ -18,12 +18,12 @@ use super::{
 use crate::error_text;
 use crate::limits::MAX_LEARNED_COMMANDS;
 
-/// The error for a module's command before the store has listed its commands. Clients would treat
-/// "unknown command" as a permanent error.
+/// The error for a module's command that arrives before the store has listed its commands. It is a
+/// `LOADING` error, because clients would treat "unknown command" as permanent.
 const NO_MODULES_YET: &[u8] =
     b"-LOADING Dynomite: Not executed: this node's store has not listed its modules yet; try again, or use another node\r\n";
 
-/// Something that not every store can do.
+/// A feature that only some kinds or releases of stores have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StoreAbility {
     /// `SET ... PXAT`, which Redis 6.2 introduced together with `GETEX`.
@@ -51,8 +51,9 @@ impl StoreAbility {
     ];
 }
 
-/// Flags of commands that could disturb the shared connection to the store, or whose keys have no
-/// fixed positions.
+/// The flags in `COMMAND` that make the engine refuse a command which only the store knows. Such a
+/// command could disturb the store connection that all clients share, or its keys have no fixed
+/// positions.
 const UNSUITABLE: &[&str] = &["admin", "blocking", "movablekeys", "noscript", "pubsub"];
 
 #[derive(Debug)]
@@ -63,7 +64,8 @@ pub(crate) struct Catalog {
     /// The abilities that the store does not have. A store that does not list its commands is
     /// assumed to have all abilities.
     lacks: Vec<StoreAbility>,
-    /// See [`Greeting::fatal_commands`].
+    /// The commands that would make the store close its connection. `None` for a store that
+    /// tolerates unknown commands. See [`Greeting::fatal_commands`].
     fatal_commands: Option<Vec<&'static str>>,
     wording: Wording,
     has_touch: bool,
@@ -72,7 +74,7 @@ pub(crate) struct Catalog {
     is_greeted: bool,
 }
 
-/// The name of an element of the answer to `COMMAND`, in lower case.
+/// Returns the command's name, in lower case, from one element of the answer to `COMMAND`.
 pub(crate) fn name_of(description: &Bytes) -> Option<String> {
     let name = reply::string(reply::elements(description)?.first()?)?;
     String::from_utf8(name.to_ascii_lowercase()).ok()
@@ -92,8 +94,8 @@ fn described(name: &str, description: &Bytes) -> Option<Command> {
         .map_or(&[][..], |it| categories_in(it, has(&"write")));
     if let Some(known) = lookup(name.as_bytes()) {
         return Some(Command {
-            // A module that declares no arity checks the arguments itself. Keep the table's arity
-            // then, because the engine needs the keys to be present.
+            // Keep the built-in table's arity if the module declares none (-1). Such a module
+            // checks the arguments itself, but the engine needs the keys to be present.
             arity: if arity == -1 { known.arity } else { arity },
             needs_decider: in_table(name.as_bytes()).is_none(),
             categories,
@@ -110,8 +112,9 @@ fn described(name: &str, description: &Bytes) -> Option<Command> {
         _ if name.starts_with("ft.") => Class::Refused(Refusal::OfModule(NOT_OFFERED)),
         _ if UNSUITABLE.iter().any(has) => Class::Refused(Refusal::NotBuilt),
         ([1, 1, _], _) => Class::Keyed(Keys::First),
-        // Writes with other key positions are refused unless they come from a module, because the
-        // repair of a replica assumes that the first argument of an unknown write is its only key.
+        // Accept other key positions only for reads and for module commands. The code that repairs
+        // a replica's diverged keys assumes that the first argument of an unknown write is its only
+        // key.
         ([first @ (1..), last, step @ (1..)], _) if access == Access::Read || is_of_module => {
             let keys = Keys::Declared(
                 first.try_into().ok()?,
@@ -123,7 +126,8 @@ fn described(name: &str, description: &Bytes) -> Option<Command> {
         _ => Class::Refused(Refusal::NotBuilt),
     };
     Some(Command {
-        // The command may be non-deterministic, so one store must execute it for all replicas.
+        // Let a single store execute the command for all replicas, because it may be
+        // non-deterministic.
         needs_decider: true,
         categories,
         ..row("", arity, access, class)
@@ -211,8 +215,8 @@ impl Catalog {
                 && self.by_name.len() < MAX_LEARNED_COMMANDS
                 && let Some(command) = described(&name, description)
             {
-                // Requests hold `&'static` references to their commands. The leak is bounded, and
-                // happens once per name.
+                // Leak the command, because requests hold `&'static` references to their commands.
+                // The leak is bounded, and happens once per name.
                 let name: &'static str = name.leak();
                 let command = Box::leak(Box::new(Command { name, ..command }));
                 self.by_name.insert(name.into(), command);
@@ -239,15 +243,16 @@ impl Catalog {
             .chain(self.by_name.values().copied())
     }
 
-    /// Whether the store's modules are Redis' own. Valkey's modules give the same answers in RESP2
-    /// and RESP3.
+    /// Whether the store's modules are Redis' own, whose answers differ between RESP2 and RESP3.
+    /// Valkey's modules give the same answers in both protocols.
     pub(crate) fn has_redis_modules(&self) -> bool {
         self.has_redis_modules
     }
 
-    /// Whether the store has the Search module with the settings that a ring needs. The module
-    /// alone is not enough: the Redis 8 image loads it by default, and a ring that uses this image
-    /// must keep its numbered databases.
+    /// Whether the store has the Search module, configured with the settings that a ring needs for
+    /// search. The module alone does not count, because the Redis 8 image loads it by default. A
+    /// ring that merely uses this image must keep its numbered databases, which a ring with search
+    /// gives up.
     pub(crate) fn has_search(&self) -> bool {
         self.has_search
     }

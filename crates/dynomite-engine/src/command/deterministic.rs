@@ -1,5 +1,6 @@
-//! Makes writes deterministic before the coordinator sends them to all racks. The racks execute a
-//! write at different times, and must still end up with the same data.
+//! Makes writes deterministic before the node that received them (the coordinator) sends them to
+//! all racks. The racks execute a write at different times, and must still end up with the same
+//! data.
 //!
 //! Relative TTLs become absolute expiry times by the coordinator's wall clock, and the coordinator
 //! chooses the id of a new stream entry. This cannot fix `SPOP`, or scripts that use the time or
@@ -11,8 +12,8 @@ use dynomite_protocol::resp::{Request, RequestParser};
 
 use crate::interface::Now;
 
-/// The last stream id that this coordinator has generated. It keeps the coordinator's ids
-/// increasing.
+/// The last id that this node has generated for an `XADD`. It is kept so that the node's ids always
+/// increase.
 #[derive(Debug, Default)]
 pub(crate) struct StreamClock {
     millis: u64,
@@ -52,9 +53,11 @@ pub(crate) fn rewrite(
     }
 }
 
-/// Parses a request in wire form, if it has one of these names. Other requests are not copied.
+/// Parses a RESP-encoded request if its command is in `names`. Returns `None` for other requests,
+/// without copying them.
 pub(crate) fn parse_if_named(payload: &[u8], names: &[&str], limits: &Limits) -> Option<Request> {
-    // A `SET` without options is the most frequent write, and has nothing to rewrite.
+    // Skip a `SET` without options early, because it is the most frequent write and has nothing to
+    // rewrite.
     let is_plain_set = payload.starts_with(b"*3\r") && super::is_named(payload, &["set"]);
     if is_plain_set || !super::is_named(payload, names) {
         return None;
@@ -149,8 +152,8 @@ fn add_to_stream(request: &Request, now: Now, streams: &mut StreamClock) -> Opti
 }
 
 /// Rewrites `SET ... PXAT` to `SET ... PX`, because stores before Redis 6.2 have no `PXAT`. Returns
-/// `None` for every other request. The node that owns the store translates the write, not the
-/// coordinator, because during an upgrade the coordinator's store may be newer.
+/// `None` for every other request. Each node does this for its own store. The node that received
+/// the write cannot decide it, because during an upgrade the stores run different releases.
 pub(crate) fn without_pxat(payload: &Bytes, limits: &Limits, now: Now) -> Option<Bytes> {
     let request = parse_if_named(payload, &["set"], limits)?;
     let option = (3..request.len()).find(|&at| request.arg_is(at, "pxat"))?;

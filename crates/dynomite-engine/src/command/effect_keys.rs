@@ -1,6 +1,6 @@
-//! Which keys a command writes when it appears in a store's replication stream.
+//! Determines which keys a command writes when it appears in a store's replication stream.
 
-/// Commands that have arguments but no keys.
+/// The commands in a store's replication stream that have arguments but no keys.
 pub(crate) const KEYLESS_EFFECTS: &[&str] =
     &["function", "publish", "script", "select", "spublish"];
 

@@ -1,6 +1,8 @@
-//! The glob patterns of Redis: `*`, `?`, `[a-c]`, `[^a]`, and `\` before a literal character.
+//! Matches the glob patterns of Redis: `*`, `?`, `[a-c]`, `[^a]`, and `\` before a literal
+//! character.
 
-/// Matches the first element of a pattern, which is not `*`. Returns the rest of the pattern.
+/// Matches `byte` against the first element of `pattern`, which must not be `*`. Returns the rest
+/// of the pattern if it matches.
 pub(crate) fn step(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     match pattern {
         [] => None,

@@ -1,5 +1,5 @@
-//! The handshake with the store: the commands that the driver sends over a new connection, before
-//! any request.
+//! Defines the handshake with the store. The engine's IO loop sends these commands over each new
+//! store connection, before any request.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::reply;
@@ -17,9 +17,9 @@ pub struct Greeting {
     pub server: Bytes,
     pub switches: Bytes,
     pub unknown: Bytes,
-    /// Set if the store closes its connection when it gets an unknown command. Lists the commands
-    /// from [`trials`](Self::trials) that make the store do so. For such a store, all other fields
-    /// are empty.
+    /// `Some` if the store closes its connection when it gets an unknown command. It lists those of
+    /// the probed commands (see [`trials`](Self::trials)) that made the store close the connection.
+    /// For such a store, all other fields are empty.
     pub fatal_commands: Option<Vec<&'static str>>,
 }
 
@@ -38,12 +38,13 @@ impl Greeting {
         &[UNKNOWN_NAME],
     ];
 
-    /// No store has this command.
+    /// A command name that no store has. It is sent to learn how the store reacts to unknown
+    /// commands.
     pub const UNKNOWN: &str = UNKNOWN_NAME;
 
-    /// The commands with which the driver probes a store that closes its connection at unknown
-    /// commands. Clients may send these commands to a store, and without arguments they change
-    /// nothing.
+    /// The commands to probe one by one, if the store closes its connection at unknown commands.
+    /// These are the commands that clients could send to the store. Probing is safe, because
+    /// without arguments they change nothing.
     pub fn trials() -> impl Iterator<Item = &'static str> {
         let of_store = all().filter(|it| {
             matches!(

@@ -1,4 +1,4 @@
-//! The wrapper around a request for a database other than 0:
+//! Wraps a request for a database other than 0, so that the request carries its database number:
 //!
 //! ```text
 //!   dyno_database <the client's database number, as one byte> <the request, or a transaction's block>

@@ -7,8 +7,8 @@ use smallvec::SmallVec;
 use super::{Class, Command, Keys, Scanned, Split};
 
 impl Keys {
-    /// The first key, the last key and the step, as in `COMMAND`. Keys without a fixed position are
-    /// left out.
+    /// The positions of the first and the last key, and the step between keys, as `COMMAND` reports
+    /// them. Keys without a fixed position are left out.
     pub(crate) fn fixed_places(self) -> (i64, i64, i64) {
         match self {
             Self::First | Self::FirstAndStore | Self::CountedWithDestination => (1, 1, 1),
@@ -135,7 +135,8 @@ fn counted(request: &Request, at: usize) -> Option<SmallVec<usize, 4>> {
     (count > 0 && end <= request.len()).then(|| (at + 1..end).collect())
 }
 
-/// Compares an option as a store does: only up to the first NUL.
+/// Whether argument `at` is the option `word`. Like a store, this ignores case and compares only up
+/// to the first NUL byte.
 pub fn is(request: &Request, at: usize, word: &[u8]) -> bool {
     let split = request.arg(at).split_at_checked(word.len());
     split
@@ -180,8 +181,8 @@ pub(super) fn is_set_with_expiry(request: &Request) -> bool {
     request.len() == 5 && words.iter().any(|word| is(request, 3, word))
 }
 
-/// The position of an option of `XREAD` or `XREADGROUP`. The names of groups, consumers and streams
-/// are skipped, because they may look like options.
+/// The position of the option `word` in an `XREAD` or `XREADGROUP`. The search skips the names of
+/// consumer groups, consumers and streams, because they may look like options.
 pub fn stream_option(request: &Request, word: &[u8]) -> Option<usize> {
     let mut at = 1;
     while at < request.len() {

@@ -46,7 +46,8 @@ pub(crate) use self::wording::Wording;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// Sent to one rack, or to as many as the consistency level needs.
+    /// The command only reads. It is sent to one rack, or to as many racks as the consistency level
+    /// needs.
     Read,
     Write,
 }
@@ -80,17 +81,18 @@ pub enum Keys {
     FirstAndStore,
     /// The first half of the arguments after `STREAMS`.
     Streams,
-    /// The first key, the last key and the step, as `COMMAND` gives them. A negative last key counts from the end.
+    /// The positions of the first and the last key, and the step between keys, as `COMMAND` reports
+    /// them. A negative last position counts from the end.
     Declared(u8, i8, u8),
 }
 
 /// How a command with keys on several nodes is split by node, and how the replies are merged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Split {
-    /// One element per key, in the order of the keys.
+    /// The merged reply is an array with one element per key, in the order of the keys (`MGET`).
     Array,
     Sum,
-    /// Pairs of key and value; every part must be `+OK`.
+    /// The arguments are pairs of key and value (`MSET`). Every node must reply `+OK`.
     Pairs,
     /// Like `Array`, and the last argument, a JSON path, is sent to every node (`JSON.MGET`).
     Documents,
@@ -104,11 +106,14 @@ pub enum Compare {
     Bytes,
     /// As sets: two nodes may return the same set in different orders.
     AsSets,
-    /// One value per key or field; each value needs its own majority.
+    /// The answer has one value per key or field, and a majority of the replicas must agree on each
+    /// value separately.
     ByElement,
-    /// The hits of memcached are compared key by key. A key without a majority counts as a miss.
+    /// The items that memcached has found are compared key by key. If no majority of the replicas
+    /// agrees on a key, it counts as a cache miss.
     ByHit,
-    /// The replies are random or change over time: replicas must only agree on whether there is a value.
+    /// The replies are random or change over time, so replicas only have to agree on whether there
+    /// is a value.
     ByPresence,
 }
 
@@ -127,7 +132,7 @@ pub enum Gather {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scanned {
     Ring,
-    /// The elements of one key.
+    /// The scan iterates over the elements of one key, as `HSCAN` does.
     Key,
 }
 
@@ -155,12 +160,13 @@ pub enum Class {
     Script,
     /// Sent to every node of one rack.
     WholeRing(Gather),
-    /// A command of the Search module. The ring must have a single token, whose leader gets the
-    /// command at quorum consistency.
+    /// A command of the Search module. The ring must have a single token. The command is sent to
+    /// that token's leader, at quorum consistency.
     Search(IndexUse),
-    /// Deletes all keys of every token, through the token's leader or only replica.
+    /// `FLUSHALL` or `FLUSHDB`. It is sent to every token's leader, or to the token's only replica.
     Flush,
-    /// Reads the function libraries of one token, or changes the libraries of every token.
+    /// `FUNCTION`. A read goes to one token, and a change of the function libraries goes to every
+    /// token.
     Function,
     /// Answered page by page, with a cursor.
     Scan(Scanned),
@@ -188,8 +194,8 @@ pub struct Command {
     pub class: Class,
     /// How the answers of two nodes are compared.
     pub compare: Compare,
-    /// Whether a single store must execute the command on behalf of all racks, for example because
-    /// it is non-deterministic.
+    /// Whether a single store must execute the command, instead of every rack's store executing it
+    /// separately. A non-deterministic command needs this, for example.
     pub needs_decider: bool,
     /// The subcommands that a ring serves, in lower case; empty if there is no restriction.
     pub subcommands: &'static [&'static str],
@@ -209,8 +215,8 @@ impl Command {
         known.any(|it| word.eq_ignore_ascii_case(it.as_bytes()))
     }
 
-    /// The table row that applies to this request. Some subcommands have a row of their own, and
-    /// any store can answer `HELP`.
+    /// Returns the entry of the command table that applies to this request. That is `self`, except
+    /// for `HELP`, which any store can answer, and for subcommands with their own entry.
     pub fn for_request(&'static self, request: &Request) -> &'static Self {
         if self.subcommands.is_empty() {
             return self;
@@ -258,8 +264,8 @@ const MAX_NAME: usize = 32;
 /// rare.
 const PLACES: usize = 512;
 
-/// The bucket of a name, ignoring case. A simple hash is safe, because the table is fixed and
-/// clients cannot add collisions.
+/// The hash table bucket of a command name, ignoring case. A simple hash is safe, because the table
+/// is fixed and clients cannot add collisions.
 fn place_of(name: &[u8]) -> usize {
     let mix = |sum: usize, byte: &u8| sum.wrapping_mul(31).wrapping_add(usize::from(byte | 0x20));
     name.iter().fold(0, mix) % PLACES

@@ -1,10 +1,10 @@
-//! What the engine must know about the commands of modules, beyond what the store reports in
-//! `COMMAND`.
+//! Lists what the engine must know about the commands of Redis modules, beyond what the store
+//! reports in `COMMAND`.
 //!
-//! Clients can use such a command only if the store lists it. But replicated effects are also
-//! parsed where no store is available to ask, so every write has a row here. For a write without a
-//! row, any argument is treated as a possible key. Writes that use the clock or random numbers are
-//! listed in `store/redis/order/faults/table.rs`.
+//! Clients can use a module's command only if the store lists it. Still, every write has an entry
+//! here, because replicated commands are also parsed where there is no store to ask. For a write
+//! without an entry, any argument is treated as a possible key. Writes that use the clock or random
+//! numbers are listed in `store/redis/order/faults/table.rs`.
 
 use super::Access::{Read, Write};
 use super::Class::{Keyed, Refused, Split, WholeRing};
@@ -28,21 +28,23 @@ const fn reads_all(name: &'static str) -> Command {
 
 #[rustfmt::skip]
 const COMMANDS: &[Command] = &[
-    // Some module releases declare only the first key of these commands, or declare a write as a
-    // read.
+    // These entries override the store's description. Some module releases declare only the first
+    // key of these commands, or declare a write as a read.
     row("json.mset", -4, Write, Keyed(Triples)), row("ts.deleterule", 3, Write, Keyed(FirstTwo)),
     row("cms.merge", -4, Write, Keyed(CountedWithDestination)),
     row("tdigest.merge", -4, Write, Keyed(CountedWithDestination)), writes("cf.compact"),
     only(&["depth", "fields", "memory"], row("json.debug", -2, Read, Keyed(Second))),
-    // Each sample succeeds or fails by itself.
+    // `TS.MADD` may be split across nodes, because each of its samples succeeds or fails by itself.
     row("ts.madd", -4, Write, Split(super::Split::Samples)),
-    // These commands select their keys by labels.
+    // These commands select their keys by labels, so they work only if one node has all keys.
     reads_all("ts.mget"), reads_all("ts.mrange"), reads_all("ts.mrevrange"), reads_all("ts.queryindex"),
     row("ts.createrule", -1, Write, Refused(Refusal::OfModule(RULES))),
     row("ts.read", -1, Read, Refused(Refusal::OfModule(BLOCKS))),
-    // valkey-bloom replicates this command as an insertion of the whole payload as one item.
+    // Refuse `BF.LOAD`, because valkey-bloom replicates it as an insertion of the whole payload as
+    // one item.
     row("bf.load", -1, Write, Refused(Refusal::OfModule(LOADS))),
-    // The JSON writes that Netflix's engine knows are in the main table.
+    // The remaining writes, whose only key is their first argument. The JSON writes that Netflix's
+    // Dynomite knows are in `table.rs`.
     writes("json.arrpop"), writes("json.arrtrim"), writes("json.clear"), writes("json.forget"), writes("json.merge"),
     writes("json.numincrby"), writes("json.nummultby"), writes("json.numpowby"), writes("json.strappend"),
     writes("json.toggle"), writes("bf.add"), writes("bf.insert"), writes("bf.loadchunk"),

@@ -1,5 +1,5 @@
-//! The requests that Netflix's engine understands. If a peer sends anything else, that engine
-//! closes the connection, and all requests in flight on it are lost.
+//! Checks whether Netflix's original Dynomite understands a request. If it gets any other request
+//! from a peer, it closes the connection, and all requests in flight on that connection are lost.
 
 use dynomite_protocol::resp::Request;
 
@@ -50,7 +50,8 @@ fn understands(request: &Request) -> bool {
     }
 }
 
-/// Whether every peer understands a request.
+/// Whether `request` may be sent to peers. If some peers run Netflix's Dynomite, it must be a
+/// request that they understand.
 pub(crate) fn may_send(settings: &Settings, request: &Request) -> bool {
     !settings.netflix_peers || understands(request)
 }

@@ -1,5 +1,5 @@
-//! The commands that a following datacenter may answer locally, without waiting for the home
-//! datacenter.
+//! Decides which commands a datacenter other than the home may answer itself, without waiting for
+//! the home datacenter.
 
 use dynomite_order::WriteKind;
 use dynomite_protocol::resp::Request;
@@ -7,9 +7,9 @@ use dynomite_protocol::resp::Request;
 use super::keys::{is, is_set_with_expiry};
 use super::{Access, Class, Command, lookup};
 
-/// What a *plain* write does to each of its keys. A write is plain if it may be acknowledged as a
-/// local write. Returns `None` for a write whose result only the home datacenter can decide, such
-/// as `SET ... NX`.
+/// Returns what a *plain* write does to each of its keys. A write is plain if a datacenter may
+/// acknowledge it at once and send it to the home datacenter later. Returns `None` for a write
+/// whose result only the home can decide, such as `SET ... NX`.
 pub(crate) fn plain_kind(command: &Command, request: &Request) -> Option<WriteKind> {
     let is_any = |at, words: &[&str]| words.iter().any(|it| is(request, at, it.as_bytes()));
     match command.name {
@@ -38,8 +38,8 @@ pub(crate) fn plain_kind(command: &Command, request: &Request) -> Option<WriteKi
 pub(crate) fn may_be_local(command: &Command, request: &Request) -> bool {
     match (command.access, command.class) {
         (Access::Write, _) => plain_kind(command, request).is_some(),
-        // A replica finds a read's keys through the built-in table, which does not have the
-        // commands that were learned from a store.
+        // Allow only reads from the built-in command table, because a replica uses that table to
+        // find a read's keys. The table lacks the commands that were learned from a store.
         (Access::Read, Class::Keyed(_) | Class::Split(_)) => {
             command.name != "sort_ro" && lookup(request.arg(0)).is_some()
         }

@@ -1,5 +1,5 @@
-//! The commands that a ring refuses, and why. If a store would refuse the request too, `wording.rs`
-//! supplies the store's error text.
+//! Lists the commands that a ring refuses, and why. If a store would refuse the request too,
+//! `wording.rs` supplies the store's error text.
 //!
 //! For a command with subcommands, `table.rs` lists the allowed subcommands. All other subcommands
 //! are refused.
@@ -74,9 +74,9 @@ const fn no(name: &'static str, reason: Refusal) -> Command {
 }
 
 impl Command {
-    /// The error for a request that must not reach a store, whether it comes from a client or a
-    /// peer. All requests share one connection to the store, so no request may change that
-    /// connection's mode, as `SCRIPT DEBUG` would.
+    /// Returns an error if the request's subcommand must not reach a store. This applies to
+    /// requests from clients and from peers. All requests share one connection to the store, so no
+    /// request may change that connection's mode, as `SCRIPT DEBUG` would.
     pub fn objection(&self, request: &Request) -> Option<Bytes> {
         let word = request.arg(1);
         let allowed = self.subcommands.is_empty() || request.len() == 1 || self.serves(word);
@@ -116,7 +116,7 @@ pub enum Refusal {
     /// The command belongs to Redis Cluster. Clients recognise a standalone server by the exact
     /// error text.
     NoCluster,
-    /// A command of the store that a ring cannot route.
+    /// The store has this command, but the engine cannot tell to which node it should go.
     NotBuilt,
     /// The ring's kind of store cannot support the command, for this reason.
     KindOfStore(&'static str),

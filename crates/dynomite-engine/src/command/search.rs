@@ -1,4 +1,4 @@
-//! The commands of the Search module that a ring supports.
+//! Lists and checks the commands of the Search module that a ring supports.
 //!
 //! An index is derived from the keys, so only its definition is replicated. Replicas with the same
 //! keys can still return different scores and nearest neighbours, so the leader answers every
@@ -16,7 +16,8 @@ use super::{Class, Command, first_words, is};
 pub enum IndexUse {
     /// The command reads documents, so the index must be completely built.
     Query,
-    /// The command reads only the definition or the statistics, or continues a query.
+    /// The command reads only the index's definition or statistics, or fetches the next page of a
+    /// query.
     Report,
     Change,
 }
@@ -41,14 +42,15 @@ pub(super) const COMMANDS: &[Command] = &[
     query("ft.search"), query("ft.aggregate"), query("ft.hybrid"), query("ft.profile"), query("ft.spellcheck"),
     query("ft.tagvals"),
     report("ft.info"), report("ft._list"), report("ft.explain"), report("ft.explaincli"),
-    // `FT.CURSOR` counts as a write. A read may be executed twice, which would skip a page.
+    // Treat `FT.CURSOR` as a write, because the engine may execute a read twice, which would skip a
+    // page.
     row("ft.cursor", -2, Write, Class::Search(IndexUse::Report)),
     change("ft.create"), change("ft.alter"), change("ft.dropindex"), change("ft.aliasadd"), change("ft.aliasdel"),
     change("ft.aliasupdate"),
 ];
 
-/// Whether an effect changes the definition of an index. Stores replicate each such change as an
-/// internal `_FT.` command.
+/// Whether a command in the store's replication stream changes the definition of a search index.
+/// Stores replicate each such change as an internal `_FT.` command.
 pub(crate) fn is_definition(name: &[u8]) -> bool {
     name.get(..4)
         .is_some_and(|it| it.eq_ignore_ascii_case(b"_ft."))

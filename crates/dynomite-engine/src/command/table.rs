@@ -1,4 +1,4 @@
-//! The supported commands. The refused commands are in `refusal.rs`.
+//! Lists the commands that a ring supports. The refused commands are in `refusal.rs`.
 
 use dynomite_protocol::rescale::OBSTACLES_COMMAND;
 
@@ -26,8 +26,8 @@ pub(crate) const fn row(name: &'static str, arity: i16, access: Access, class: C
     }
 }
 
-/// A command that one store must execute for all racks: it depends on the store's clock, or engines
-/// of older releases do not forward it.
+/// Builds the table entry of a command that a single store must execute on behalf of all racks.
+/// Either the command depends on the store's clock, or engines of older releases do not forward it.
 const fn decided(name: &'static str, arity: i16, access: Access, class: Class) -> Command {
     Command {
         needs_decider: true,
@@ -35,7 +35,7 @@ const fn decided(name: &'static str, arity: i16, access: Access, class: Class) -
     }
 }
 
-/// A ring serves only these subcommands.
+/// Restricts `command` to these subcommands. A ring refuses its other subcommands.
 pub(super) const fn only(subcommands: &'static [&'static str], command: Command) -> Command {
     Command {
         subcommands,
@@ -43,7 +43,7 @@ pub(super) const fn only(subcommands: &'static [&'static str], command: Command)
     }
 }
 
-/// A read that returns one value per key or field.
+/// Builds the table entry of a read that returns one value per key or field.
 const fn list(name: &'static str, arity: i16, class: Class) -> Command {
     Command {
         compare: Compare::ByElement,
@@ -51,7 +51,7 @@ const fn list(name: &'static str, arity: i16, class: Class) -> Command {
     }
 }
 
-/// A read that returns a set.
+/// Builds the table entry of a read whose elements may come in any order.
 const fn set(name: &'static str, arity: i16, class: Class) -> Command {
     Command {
         compare: Compare::AsSets,
@@ -59,7 +59,7 @@ const fn set(name: &'static str, arity: i16, class: Class) -> Command {
     }
 }
 
-/// A read that two stores with the same data may answer differently.
+/// Marks a read that two stores with the same data may answer differently.
 const fn varying(command: Command) -> Command {
     Command {
         compare: Compare::ByPresence,
@@ -195,7 +195,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("multi", 1, Read, Transaction), row("exec", 1, Read, Transaction),
     row("discard", 1, Read, Transaction), row("watch", -2, Read, Transaction),
     row("unwatch", 1, Read, Transaction),
-    // JSON module, as Netflix's engine passes it on
+    // The commands of the JSON module that Netflix's Dynomite also forwards
     row("json.set", -4, Write, Keyed(First)), row("json.get", -2, Read, Keyed(First)),
     row("json.del", -2, Write, Keyed(First)), row("json.type", -2, Read, Keyed(First)),
     row("json.arrappend", -4, Write, Keyed(First)), row("json.arrinsert", -5, Write, Keyed(First)),
@@ -208,11 +208,11 @@ pub(crate) const COMMANDS: &[Command] = &[
     decided("fcall", -3, Write, Script), decided("fcall_ro", -3, Read, Script),
     only(&["delete", "dump", "flush", "kill", "list", "load", "restore", "stats"],
         row("function", -2, Read, Function)),
-    // The whole ring
+    // Commands that concern the keys of the whole ring
     row("dbsize", 1, Read, WholeRing(Gather::Sum)), row("keys", 2, Read, WholeRing(Gather::Lists)),
     row("randomkey", 1, Read, WholeRing(Gather::Any)), row("scan", -2, Read, Scan(Scanned::Ring)),
     row("flushall", -1, Write, Flush), row("flushdb", -1, Write, Flush),
-    // The contacted node only
+    // Commands that go only to the store of the contacted node
     row("info", -1, Read, Store), row("ping", -1, Read, Store), row("time", 1, Read, Store),
     row("lastsave", 1, Read, Store), row("lolwut", -1, Read, Store),
     only(&["get", "len", "reset"], row("slowlog", -2, Read, Store)),

@@ -66,8 +66,8 @@ fn requests_without_the_keys_they_announce_are_refused() {
     }
 }
 
-/// Checks every Redis command that has subcommands: a new subcommand could disturb the shared
-/// connection.
+/// Tests that only explicitly allowed subcommands reach a store, for every Redis command that has
+/// subcommands. An unknown subcommand could disturb the store connection that all clients share.
 #[test]
 fn subcommands_reach_a_store_by_name_only() {
     for name in [

@@ -1,4 +1,5 @@
-//! How the commands of a kind of store differ from the built-in command table.
+//! Describes how the commands of one kind of store, such as Kvrocks, differ from the built-in
+//! command table.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::Request;
@@ -11,9 +12,9 @@ type Review = fn(&'static Command, &Request) -> Result<&'static Command, Bytes>;
 
 #[derive(Debug)]
 pub(crate) struct Vocabulary {
-    /// Additional commands, and replacements for rows of the table.
+    /// The store's additional commands, and entries that replace those of the built-in table.
     pub commands: &'static [Command],
-    /// A command that only this kind of store has.
+    /// A command that only this kind of store has, by which the engine can recognise the store.
     pub signature: Option<&'static str>,
     pub lacks: &'static [StoreAbility],
     pub review: Option<Review>,

@@ -1,4 +1,4 @@
-//! Which requests may have crashed a store.
+//! Decides which requests are expensive enough that they may have crashed a store.
 //!
 //! When a store runs out of memory and dies, the engine cannot tell which request caused that. A
 //! retry could kill the next replica too. So the store's unanswered requests are retried only if

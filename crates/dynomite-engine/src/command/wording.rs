@@ -1,8 +1,8 @@
-//! The store's exact error texts for an unknown command or a wrong number of arguments.
+//! Reproduces the store's exact error texts for an unknown command or a wrong number of arguments.
 //!
-//! Clients compare these texts, but such a request must not reach the shared connection to the
-//! store. So the engine learns the store's wording from the [`Greeting`](super::Greeting), and
-//! returns the error itself.
+//! Clients compare these texts, but such a request must not reach the store connection that all
+//! clients share. So the engine learns the store's wording from its handshake with the store
+//! ([`Greeting`](super::Greeting)), and returns the error itself.
 
 use std::collections::{HashMap, HashSet};
 
@@ -39,7 +39,7 @@ pub(crate) struct Wording {
     /// Whether the store's error for an unknown command without arguments ends right after the
     /// command's name.
     omits_no_arguments: bool,
-    /// The rows of [`PROTECTED`] that the store refuses to remote clients.
+    /// The entries of [`PROTECTED`] whose commands this store has disabled for remote clients.
     closed: Vec<(&'static str, &'static [&'static str])>,
 }
 
@@ -147,9 +147,9 @@ impl Wording {
         (has_subcommands && request.len() > 1).then(|| format!("{name}|{word}"))
     }
 
-    /// The error that the store itself would return, if any, for a request that has a subcommand or
-    /// that a ring refuses. The engine serves the subcommands that it implements even if the store
-    /// does not have them.
+    /// Returns the error that the store itself would give for this request, if any. It is called
+    /// for commands that have subcommands, and for commands that a ring refuses. A subcommand that
+    /// the engine implements is not reported as unknown, even if the store lacks it.
     pub(super) fn objection(&self, command: &'static Command, request: &Request) -> Option<Bytes> {
         let is_refused = matches!(command.class, Class::Refused(_));
         let is_served = || command.for_request(request).objection(request).is_none();
@@ -164,8 +164,10 @@ impl Wording {
                 return Some(self.wrong_arity(command, request));
             }
             None if subcommand.is_some() && (is_refused || !is_served()) => {
-                // A store before Redis 7 does not list its subcommands. For `CLUSTER`, it reports
-                // that cluster support is disabled before it checks the subcommand.
+                // A store before Redis 7 does not list its subcommands, so use the engine's own ACL
+                // table to tell whether this subcommand exists. Skip that for a refused command
+                // such as `CLUSTER`, where the store reports that cluster support is disabled
+                // before it checks the subcommand.
                 let lacks = if self.arities.is_empty() || self.is_before_redis_7 {
                     !is_refused && AclCommand::named(name.as_bytes()).is_none()
                 } else {

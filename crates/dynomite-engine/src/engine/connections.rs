@@ -51,15 +51,16 @@ impl Engine {
         self.users.trust(&mut self.sessions, id);
     }
 
-    /// A client or peer has closed its sending side. It may still read, so it gets its outstanding
-    /// answers.
+    /// Handles a client or peer that has closed its sending side. It may still read, so it gets its
+    /// outstanding answers.
     pub fn handle_session_eof(&mut self, now: Now, id: SessionId) {
         self.end_source(now, id);
         self.sessions.end_input(id, &mut self.counters);
         self.settle(now);
     }
 
-    /// A client or peer disconnected. Its requests continue, and their answers are dropped.
+    /// Handles a client or peer that has disconnected. Its requests still run, and their answers
+    /// are dropped.
     pub fn handle_session_closed(&mut self, now: Now, id: SessionId) {
         self.sessions.count_loss(id, &mut self.counters);
         if !self.sessions.keep_for_parked(id) {
@@ -68,7 +69,8 @@ impl Engine {
         self.settle(now);
     }
 
-    /// Records that a coordinator sends nothing more over this connection.
+    /// Tells the replication and the features that no more requests will arrive over this
+    /// connection.
     fn end_source(&mut self, now: Now, id: SessionId) {
         let (replication, cx) = self.replication(now);
         replication.end_session(&cx, id);
@@ -87,14 +89,15 @@ impl Engine {
         replication.close_lane(&mut cx, id);
     }
 
-    /// Stops reading requests from one session. The session closes when its answers have been sent.
+    /// Stops reading requests from one accepted connection. The connection closes when its answers
+    /// have been sent.
     pub fn finish_session(&mut self, now: Now, id: SessionId) {
         self.sessions.close_after_answers(id);
         self.settle(now);
     }
 
-    /// Stops reading requests, except to finish an open transaction. Every session closes when its
-    /// answers have been sent.
+    /// Begins a graceful shutdown. The engine stops reading requests, except to finish an open
+    /// transaction. Each accepted connection closes when its answers have been sent.
     pub fn handle_drain(&mut self, now: Now) {
         self.sessions.begin_drain(now);
         let (replication, mut cx) = self.replication(now);
@@ -128,8 +131,9 @@ impl Engine {
         }
     }
 
-    /// Passes an event on an additional connection to the store to the component that has opened
-    /// that connection. Returns whether the connection is still wanted.
+    /// Passes on an event from one of the extra connections to the store, which exist beside the
+    /// shared one. The component that opened the connection gets the event. Returns whether the
+    /// connection is still wanted.
     pub(super) fn handle_side_link(
         &mut self,
         now: Now,
@@ -166,19 +170,20 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether the driver must lift the store's client limits, and report the original limits to
-    /// the engine.
+    /// Whether the IO loop must lift the store's client limits, such as `maxclients`. It must then
+    /// report the original limits to the engine, which enforces them.
     pub fn lifts_store_limits(&self) -> bool {
         self.catalog.has(StoreAbility::LiftedLimits)
     }
 
-    /// Reports that the store is using CPU time, so it is busy with a request and not frozen.
+    /// Tells the engine that the store process is using CPU time. So the store is busy with a
+    /// request, and not frozen.
     pub fn note_store_works(&mut self, now: Now) {
         self.take_link_event(now, LinkEvent::StoreWorks);
     }
 
-    /// Reports the CPU usage. Call this about once a second, so that a leader under heavy load is
-    /// not mistaken for a slow leader.
+    /// Tells the engine the current CPU usage. Call this about once a second, so that a leader
+    /// under heavy load is not mistaken for a slow leader.
     pub fn set_processor_use(&mut self, used: CpuUsage) {
         self.replication.replica_io().set_processor_use(used);
     }

@@ -1,4 +1,5 @@
-//! What the sidecar and the admin port change: the ring, the settings, and the steps of a warm-up.
+//! The methods through which the sidecar and the admin port control the engine. They change its
+//! peers and settings, and run the steps of a warm-up.
 
 use std::time::Duration;
 
@@ -43,10 +44,11 @@ impl Engine {
         }
     }
 
-    /// Sets whether the ring should use one order (leader-based replication). `feed` is the address
-    /// at which the driver accepts the store's connection as a
-    /// [`SessionKind::Store`](crate::SessionKind::Store). One order cannot start without that
-    /// address.
+    /// Sets whether the ring should use leader-based replication ("one order"). `feed` is the
+    /// address to which the store connects in order to replicate from this engine, as a Redis
+    /// replica would. The IO loop accepts that connection as a
+    /// [`SessionKind::Store`](crate::SessionKind::Store). Leader-based replication cannot start
+    /// without this address.
     pub fn set_order(
         &mut self,
         now: Now,
@@ -81,8 +83,8 @@ impl Engine {
         self.timeout = timeout * self.timeout_factor;
     }
 
-    /// Sets the factor by which the timeout is multiplied. It is clamped to 1 to 10, as in
-    /// Netflix's engine.
+    /// Sets the factor by which the request timeout is multiplied. It is clamped to 1 to 10, as in
+    /// Netflix's Dynomite.
     pub fn set_timeout_factor(&mut self, factor: u32) {
         self.timeout_factor = factor.clamp(1, 10);
         self.set_timeout(self.settings.timeout);
@@ -106,24 +108,26 @@ impl Engine {
         self.settle(now);
     }
 
-    /// Changes the run state. Writes that were held back are sent to the store as soon as the new
-    /// state and the store allow it. In `STANDBY` they are refused.
+    /// Changes the engine's run state, such as `STANDBY` or `NORMAL`. Writes that the engine has
+    /// buffered during a warm-up go to the store as soon as the new state and the store allow it.
+    /// In `STANDBY` they are refused.
     pub fn handle_state(&mut self, now: Now, state: RunState) {
         let (replication, mut cx) = self.replication(now);
         replication.set_state(&mut cx, state);
         self.settle(now);
     }
 
-    /// Starts the cutover of a warm-up at the donor: asks the store for its replication offset,
-    /// between two writes. [`Output::Cut`](crate::Output::Cut) delivers the result.
+    /// On the donor, marks the point at which a warming node switches from copying to live writes.
+    /// For this it asks the store for its replication offset, between two writes.
+    /// [`Output::Cut`](crate::Output::Cut) delivers the result.
     pub fn handle_cut(&mut self, now: Now) -> Result<CutId, CutRefused> {
         let (replication, mut cx) = self.replication(now);
         replication.cut(&mut cx)
     }
 
-    /// Completes the cutover of a warm-up: the store has become a copy with exactly the writes in
-    /// `donor`. Sends the held-back writes that the copy does not have to the store, in order, and
-    /// enters `RESUMING`. After an error, nothing has changed.
+    /// On a warming node, switches from copying to live writes. The store must by now hold exactly
+    /// the writes listed in `donor`. The engine sends the store the buffered writes that it still
+    /// lacks, in order, and enters `RESUMING`. After an error, nothing has changed.
     pub fn handle_commit(&mut self, now: Now, donor: &Received) -> Result<Committed, NotCaptured> {
         let (replication, mut cx) = self.replication(now);
         let committed = replication.commit(&mut cx, donor)?;
@@ -131,16 +135,16 @@ impl Engine {
         Ok(committed)
     }
 
-    /// Announces that the store of a memcached ring is about to get a copy of a donor's items.
-    /// `offset` is the offset of the donor's cut. A write that is older than that cut and arrives
-    /// later only deletes its key.
+    /// Tells the engine of a memcached ring that its store is about to get a copy of a donor's
+    /// items. `offset` is the donor's newest write timestamp at the moment of the copy. If an older
+    /// write arrives afterwards, the engine only deletes that write's key.
     pub fn handle_copy_floor(&mut self, offset: u64) {
         self.links.begin_copy(offset);
     }
 
-    /// Starts to resume from the log position in the store's files.
-    /// [`order_facts`](Self::order_facts) shows the progress. Returns false unless the engine is in
-    /// `STANDBY` and is configured for one order.
+    /// Starts to catch up after a restart, from the log position that is saved in the store's
+    /// files. [`order_facts`](Self::order_facts) shows the progress. Returns false unless the
+    /// engine is in `STANDBY` and is configured for leader-based replication.
     pub fn handle_resume(&mut self, now: Now) -> bool {
         self.replication.replica_io().resume(now)
     }
@@ -151,7 +155,8 @@ impl Engine {
         self.replication.replica_io().open_volume(hard_state);
     }
 
-    /// Reports the outcome of an [`Output::Volume`](crate::Output::Volume).
+    /// Tells the engine the outcome of a disk operation that it has requested with
+    /// [`Output::Volume`](crate::Output::Volume).
     pub fn handle_volume(&mut self, now: Now, event: VolumeEvent) {
         self.replication
             .replica_io()
@@ -167,7 +172,8 @@ impl Engine {
 
 #[cfg(any(test, feature = "mutations"))]
 impl Engine {
-    /// Runs without one protection, so that a test can show what it prevents. Call it once.
+    /// Disables one safety mechanism, so that a test can show what that mechanism prevents. Call it
+    /// once.
     pub fn take_out(&mut self, protection: crate::interface::Protection) {
         self.protections.without = Some(protection);
         self.replication.take_out(protection);
@@ -183,7 +189,8 @@ impl Engine {
         self.replication.replica_mut().check_invariants()
     }
 
-    /// Makes a link's send buffer seem full, or empty again, without allocating that memory.
+    /// For tests: makes the send buffer of an outgoing connection seem full, or empty again,
+    /// without allocating that memory.
     pub fn set_congested(&mut self, link: crate::interface::LinkId, congested: bool) {
         let bytes = usize::from(congested) * crate::limits::MAX_LINK_UNSENT_BYTES;
         self.links.pretend_unsent(link, bytes);

@@ -1,6 +1,6 @@
-//! A node of a healthy ring with one order is *idle* after [`IDLE_THRESHOLD`] without work. To save
-//! CPU, an idle node probes few peers, polls its store less often, and processes two ticks in one
-//! wake-up.
+//! Saves CPU while a node has nothing to do. In a healthy ring with leader-based replication, a
+//! node is *idle* after [`IDLE_THRESHOLD`] without work. An idle node probes few peers, polls its
+//! store less often, and processes two timer ticks in one wake-up.
 
 use std::time::Duration;
 
@@ -15,8 +15,9 @@ use crate::session::{AnyRequest, Input};
 #[derive(Debug, Default)]
 pub(super) struct Idleness {
     active_at: Duration,
-    /// This and the next two fields are from the last tick: its time, the last log index if the
-    /// replica group was healthy, and the number of clients.
+    /// The time of the last timer tick. The next two fields are also from that tick. `steady_end`
+    /// is the last log index, if the token's replicas were healthy, and `clients` is the number of
+    /// clients.
     ticked_at: Duration,
     steady_end: Option<LogIndex>,
     clients: usize,
@@ -24,8 +25,9 @@ pub(super) struct Idleness {
     late_at: Duration,
 }
 
-/// Whether an input ends idleness. Health checks and heartbeats do not. Nor do messages between
-/// replicas: replicated writes are noticed by the growth of the log.
+/// Whether an input counts as work, so that the node is no longer idle. Health checks and
+/// heartbeats do not count. Messages between replicas do not count either, because the node notices
+/// replicated writes by the growth of its log.
 pub(super) fn is_work(input: &Input) -> bool {
     match input {
         Input::Request(_, AnyRequest::Resp(request), _) => !request.arg_is(0, "ping"),
@@ -40,12 +42,12 @@ impl Engine {
         self.links.is_idle()
     }
 
-    /// Whether the driver may sleep through the next tick. When the driver wakes, it must deliver
-    /// the missed tick before any input. Unresponsive peers are then detected as if it had not
-    /// slept.
+    /// Whether the IO loop may sleep through the next timer tick. When the loop wakes, it must
+    /// deliver the missed tick before any input. Unresponsive peers are then detected as if the
+    /// loop had not slept.
     pub fn may_postpone_tick(&self) -> bool {
-        // A slow leader is detected by how late its ticks are, so no tick is skipped after a recent
-        // late tick.
+        // Skip no tick soon after a late tick, because a slow leader is detected by how late its
+        // ticks are.
         self.is_idle()
             && self.idleness.ticked_at >= self.idleness.late_at + IDLE_THRESHOLD
             && !self.links.await_answers()

@@ -4,10 +4,10 @@
 //! | files | contents |
 //! |---|---|
 //! | `mod` | requests, replies, outputs and the tick |
-//! | `connections` | opening and closing sessions and links |
+//! | `connections` | opening and closing accepted connections (sessions) and outgoing connections (links) |
 //! | `control` | what the sidecar and the admin port change |
 //! | `idleness` | how an idle node saves CPU |
-//! | `moves` | during a rescale: the ring map, and the key range whose requests must wait |
+//! | `moves` | during a rescale: the map of key owners, and the key range whose requests must wait |
 //! | `report` | the state and counters that the sidecar and the admin port read |
 
 mod connections;
@@ -43,15 +43,17 @@ use crate::{feature, replicate};
 
 pub use self::report::Report;
 
-/// The proxy. See the crate's page for the path of a request.
+/// The proxy's state machine, which does no IO itself. See the crate's page for the path of a
+/// request.
 ///
-/// A driver reports each event by a `handle_*` method. Before it sleeps, it calls
-/// [`poll_output`](Self::poll_output) until that returns `None`.
+/// The caller's IO loop reports each event through a `handle_*` method. Before the loop sleeps, it
+/// calls [`poll_output`](Self::poll_output) until that returns `None`.
 #[derive(Debug)]
 pub struct Engine {
     settings: Settings,
     timeout_factor: u32,
-    /// The timeout of the settings, times the factor.
+    /// The effective request timeout: the timeout from the settings, multiplied by
+    /// `timeout_factor`.
     timeout: Duration,
     catalog: Catalog,
     ring: Ring,
@@ -66,12 +68,12 @@ pub struct Engine {
     features: Features,
     idleness: Idleness,
     counters: Counters,
-    /// The sizes of requests.
+    /// A histogram of request sizes in bytes.
     payload: Histogram,
 }
 
 impl Engine {
-    /// Creates an engine without connections. The first tick opens them.
+    /// Creates an engine without connections. The first timer tick opens them.
     pub fn new(settings: Settings) -> Self {
         let seeds = settings.seeds.clone();
         let catalog = Catalog::new(&StoreProfile::of(settings.store_kind).vocabulary);
@@ -100,8 +102,8 @@ impl Engine {
         engine
     }
 
-    /// Bytes have arrived over an accepted connection: from a client, from a peer, or from a
-    /// follower's store, which connects as a Redis replica.
+    /// Handles bytes that have arrived over an accepted connection. They come from a client, from a
+    /// peer, or from a follower's store, which connects as a Redis replica.
     pub fn handle_session_bytes(&mut self, now: Now, id: SessionId, bytes: BytesMut) {
         if !self.sessions.takes_input(id) {
             return;
@@ -119,15 +121,16 @@ impl Engine {
             self.sessions.receive(now, id, piece);
             self.settle(now);
         }
-        // The input limit does not apply to other replicas, because a log entry of any size must
-        // get through.
+        // Close a connection that exceeds the input limit, unless it comes from another replica. A
+        // log entry of any size must get through.
         if self.sessions.overflows_input(id) && !self.replication.order().is_replica(id) {
             self.sessions.abort(id);
         }
     }
 
-    /// Does all the follow-up work after an event. Every event handler that may finish a job or
-    /// wake a session calls this at its end.
+    /// Does the follow-up work after an event: delivers finished answers, and continues the
+    /// connections that were waiting. Every event handler that may finish a request or unblock a
+    /// connection calls this at its end.
     fn settle(&mut self, now: Now) {
         self.take_link_events(now);
         if self
@@ -150,7 +153,8 @@ impl Engine {
         self.rescale.touch(now);
     }
 
-    /// Processes a session's messages until its input is empty or the session must wait.
+    /// Processes the messages of one accepted connection, until its input is empty or the
+    /// connection must wait.
     fn take_requests(&mut self, now: Now, id: SessionId) {
         loop {
             self.deliver_answers(now);
@@ -216,7 +220,7 @@ impl Engine {
         }
     }
 
-    /// Continues the request for which a client is parked (suspended).
+    /// Continues a request for which the engine had suspended (*parked*) its client.
     fn resume(&mut self, now: Now, id: SessionId, step: ParkedStep) {
         let (features, mut cx) = self.features(now);
         match step {
@@ -230,10 +234,11 @@ impl Engine {
         }
     }
 
-    /// The next thing to do, or `None` until something happens.
+    /// Returns the next action for the IO loop, or `None` if there is nothing to do until the next
+    /// event.
     pub fn poll_output(&mut self) -> Option<Output> {
-        // The replicated log advances only here, so that all requests from one iteration of the
-        // driver's loop share a batch.
+        // Advance the replicated log only here, so that all requests from one iteration of the IO
+        // loop share a batch.
         loop {
             if let Some(now) = self.replication.due_at() {
                 let (replication, mut cx) = self.replication(now);
@@ -248,8 +253,9 @@ impl Engine {
                 break;
             }
         }
-        // A follower feeds its store over a session. Those bytes must be sent before an output
-        // closes that session.
+        // Return the accepted connections' bytes before the outputs that close connections. A
+        // follower sends replicated writes to its store over such a connection, and they must go
+        // out before it closes.
         self.links
             .poll_output()
             .or_else(|| self.sessions.poll_bytes())
@@ -257,7 +263,7 @@ impl Engine {
             .or_else(|| self.sessions.poll_output())
     }
 
-    /// Bytes have arrived over a connection that this engine has opened.
+    /// Handles bytes that have arrived over a connection that this engine has opened.
     pub fn handle_link_bytes(&mut self, now: Now, id: LinkId, attempt: Attempt, bytes: BytesMut) {
         if id.is_side_link() {
             self.handle_side_link(now, id, attempt, SideEvent::Bytes(bytes));
@@ -310,7 +316,7 @@ impl Engine {
         }
     }
 
-    /// Passes the results of finished jobs on to their sessions.
+    /// Passes the answer of each finished request to the connection that sent the request.
     fn deliver_answers(&mut self, now: Now) {
         while let Some(job) = self.jobs.poll_finished() {
             if matches!(job.merge, Merge::OwnRequest) {
@@ -327,7 +333,8 @@ impl Engine {
         }
     }
 
-    /// The operating system accepted bytes of an [`Output::Send`].
+    /// Tells the engine that the operating system has accepted `count` bytes of an
+    /// [`Output::Send`].
     pub fn handle_sent(&mut self, now: Now, to: Conn, count: usize) {
         match to {
             Conn::Session(id) if !self.sessions.is_store(id) => self.sessions.note_sent(id, count),
@@ -339,24 +346,27 @@ impl Engine {
         self.settle(now);
     }
 
-    /// When to call [`send_deferred`](Self::send_deferred), as a time since the start.
+    /// When the IO loop must call [`send_deferred`](Self::send_deferred), as a time since the
+    /// engine's start. `None` if no message is waiting to be batched.
     pub fn deferred_until(&self) -> Option<Duration> {
         let feed = self.replication.order().collects_until();
         self.links.deferred_until().into_iter().chain(feed).min()
     }
 
-    /// Turns the messages that have waited long enough into outputs.
+    /// Releases the messages that were delayed for batching and have waited long enough. They
+    /// become outputs.
     pub fn send_deferred(&mut self, now: Now) {
         self.links.send_deferred(now);
         self.replication.replica_io().feed_collected(now);
     }
 
-    /// Whether heartbeats from a leader will wake the driver about once per tick anyway.
+    /// Whether heartbeats from a leader will wake the IO loop about once per timer tick anyway.
     pub fn expects_heartbeat(&self) -> bool {
         self.replication.order().expects_heartbeat()
     }
 
-    /// Reconnects links, probes peers and expires requests. Call it every [`crate::limits::TICK`].
+    /// Reconnects broken connections, probes peers and times out requests. Call it every
+    /// [`crate::limits::TICK`].
     pub fn handle_tick(&mut self, now: Now) {
         self.review_idleness(now);
         self.links.tick(now, self.timeout, &mut self.counters);
@@ -378,7 +388,8 @@ impl Engine {
         self.settle(now);
     }
 
-    /// The features, and a context with the components that they may use.
+    /// Borrows the component that implements client features such as pub/sub and transactions, and
+    /// a context with the other components that it may use.
     fn features(&mut self, now: Now) -> (&mut Features, feature::Context<'_>) {
         let context = feature::Context {
             now,
@@ -398,7 +409,7 @@ impl Engine {
         (&mut self.features, context)
     }
 
-    /// The replication, and a context with the components that it may use.
+    /// Borrows the replication component, and a context with the other components that it may use.
     fn replication(&mut self, now: Now) -> (&mut Replication, replicate::Context<'_>) {
         let context = replicate::Context {
             now,

@@ -1,5 +1,6 @@
-//! Passes events to [`Rescale`], and applies its results to the other components: the ring map, and
-//! the *hold*, which is the key range whose requests must wait while its owner changes.
+//! Passes events to [`Rescale`], and applies its results to the engine's other components. One
+//! result is the *ring map*, which says who owns each key range. The other is the *hold*, a key
+//! range whose requests must wait while its owner changes.
 
 use dynomite_protocol::rescale::DesiredRescale;
 
@@ -11,16 +12,16 @@ use crate::session::WatchEnd;
 use crate::{replicate, rescale};
 
 impl Engine {
-    /// Sets the ring map and the operator's rescale task. Call this for each answer of the seeds
-    /// provider, before [`handle_seeds`](Self::handle_seeds). The engine keeps its current map
-    /// until a newer map arrives.
+    /// Sets the ring map and the operator's rescale task. Call this each time the engine has
+    /// fetched its list of peers, before [`handle_seeds`](Self::handle_seeds). The engine keeps its
+    /// current map until a newer map arrives.
     pub fn set_rescale(&mut self, now: Now, desired: Option<DesiredRescale>) {
         self.with_rescale(now, |rescale, cx| rescale.set_desired(cx, desired));
         self.settle(now);
     }
 
-    /// Runs `act` and applies its results. Returns whether the map has changed or a hold has ended,
-    /// so that waiting requests may continue.
+    /// Runs `act` on the rescale component, and applies the results. Returns whether waiting
+    /// requests may continue, because the ring map has changed or a key range is no longer paused.
     pub(super) fn with_rescale(
         &mut self,
         now: Now,

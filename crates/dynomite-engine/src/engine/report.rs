@@ -1,4 +1,4 @@
-//! The engine's state and counters, as the admin port reads them.
+//! Reports the engine's state and counters to the admin port.
 
 use std::time::Duration;
 
@@ -27,14 +27,14 @@ pub struct Report<'a> {
     /// The racks that count for a quorum; empty means all.
     pub quorum_racks: &'a [String],
     pub order: OrderFacts,
-    /// Why this replica counts as slow. The next field counts how often it has handed over
-    /// leadership for being slow.
+    /// Why this replica counts as slow, if it does. `slow_handovers` counts how often it has
+    /// transferred its leadership because it was slow.
     pub bottleneck: Option<Bottleneck>,
     pub slow_handovers: u64,
-    /// Log entries that this replica has acknowledged on receipt, before its store had executed
-    /// them.
+    /// The number of log entries that this replica has acknowledged as soon as they arrived, before
+    /// its store had executed them.
     pub confirmed_on_receipt: u64,
-    /// Follower reads: quorum reads that this replica has answered from its own store, as a
+    /// The number of quorum reads that this replica has answered from its own store while it was a
     /// follower.
     pub rack_reads: u64,
 
@@ -46,22 +46,24 @@ pub struct Report<'a> {
     pub in_flight: usize,
     pub in_flight_bytes: usize,
     pub held_writes: usize,
-    /// Whether the ring is known, from the file or from a seeds provider.
+    /// Whether the engine knows its peers, from its configuration file or from the service that
+    /// lists them (the seeds provider).
     pub topology_known: bool,
     /// The connections to the store and to the peers.
     pub links: Vec<LinkReport>,
     pub link_statistics: &'a LinkStatistics,
-    /// The traffic between a leader and its store. That traffic does not use the store's ordinary
-    /// link.
+    /// Statistics of the traffic between a leader and its own store. They are separate because that
+    /// traffic does not use the ordinary store connection.
     pub leader_traffic: StoreTraffic,
     pub datacenters: &'a [Datacenter<LinkId>],
-    /// Writes that did not arrive here, judged by gaps in the coordinators' write numbers. Only the
-    /// gaps that are still remembered count.
+    /// The number of writes from other nodes that never arrived here. Each node numbers the writes
+    /// that it sends, so a gap shows a missing write. Only the gaps that are still remembered
+    /// count.
     pub missing_writes: u64,
-    /// Coordinators that this node tracks writes for, including itself.
+    /// The number of nodes whose numbered writes this node tracks, including itself.
     pub sources: usize,
-    /// Connections to the store that were closed because an answer was missing, was surplus, or did
-    /// not match its request.
+    /// How often a connection to the store was closed because an answer was missing, was surplus,
+    /// or did not match its request.
     pub store_out_of_step: u64,
     pub refused: Vec<RefusedRequests>,
     /// Counters since the start.
@@ -133,34 +135,34 @@ impl Engine {
         }
     }
 
-    /// The numbered writes that this node has received; an error if some engine does not number its
-    /// writes.
+    /// Returns which writes this node has received, by the sequence numbers that their senders gave
+    /// them. Fails if some engine does not number its writes.
     pub fn received(&self, now: Now) -> Result<Received, NotCounted> {
         self.replication.received(now, self.view())
     }
 
-    /// Checks that the held-back writes continue, without a gap, a copy that has exactly the writes
-    /// in `donor`.
+    /// Checks that a warm-up loses no write. `donor` lists the writes that are in the donor's copy.
+    /// The writes that this node has buffered must follow them without a gap.
     pub fn check_capture(&self, now: Now, donor: &Received) -> Result<(), NotCaptured> {
         self.replication.check_capture(now, self.view(), donor)
     }
 
     /// Whether the store and every peer of the datacenter have each answered or failed at least
-    /// once. Until then, a new engine would refuse requests that it can answer a moment later, so
-    /// the driver lets clients wait.
+    /// once. Until then the IO loop lets clients wait, because a new engine would refuse requests
+    /// that it can answer a moment later.
     pub fn has_met_its_peers(&self) -> bool {
         self.ring.is_known() && self.links.have_all_been_tried()
     }
 
-    /// Whether an answer from the store has been outstanding for a while. Only then must the driver
-    /// check whether the store is still working, and report that with
+    /// Whether an answer from the store has been outstanding for a while. Only then must the IO
+    /// loop check whether the store process is still using CPU time, and report that with
     /// [`note_store_works`](Self::note_store_works).
     pub fn awaits_store(&self) -> bool {
         self.links.awaits_store()
     }
 
-    /// Whether this node's store has written the key since it began to lead. `None` if the store does
-    /// not lead, or has written too many keys to tell.
+    /// Whether this node's store has written the key since the node became the leader. `None` if
+    /// the node is not the leader, or if the store has written too many keys to tell.
     pub fn has_written(&self, key: &QualifiedKey) -> Option<bool> {
         self.replication.order().store().has_written(key)
     }

@@ -1,4 +1,5 @@
-//! Collects what all features know about this node's clients, for `CLIENT` and `INFO`.
+//! Gathers the facts about this node's clients for `CLIENT` and `INFO`, such as their subscriptions
+//! and open transactions.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, reply, write};
@@ -67,7 +68,8 @@ impl Features {
     ) -> String {
         let mut lines = String::new();
         for id in cx.sessions.ids() {
-            // The sidecar's connections are trusted, and no client may kill them.
+            // Skip trusted connections, because they belong to the sidecar and no client may kill
+            // them.
             if !cx.sessions.is_in(id, Mode::Trusted)
                 && let Some(line) = self.client_line(cx, id).filter(|it| selects(it))
             {
@@ -101,7 +103,8 @@ impl Features {
         }
     }
 
-    /// Answers a `CLIENT` query without waiting for peers, as a transaction requires.
+    /// Answers a `CLIENT` request from this node's clients alone, because a transaction cannot wait
+    /// for peers. Returns an error if the request needs other nodes.
     pub(super) fn query_clients_at_once(
         &mut self,
         cx: &mut Context<'_>,
@@ -131,7 +134,9 @@ impl Features {
         RequestPlan::Later
     }
 
-    /// Finishes the current round of queries to the peers if it is over, and begins the next round.
+    /// Drives the `CLIENT` requests that ask all peers, which run one batch (*round*) at a time.
+    /// Finishes the current round if all peers have answered or it has timed out, and begins the
+    /// next round.
     pub(super) fn advance_list_rounds(&mut self, cx: &mut Context<'_>) {
         if let Some((asked, node)) = self.client_lists.finish_round(cx)
             && cx.sessions.client(asked.session).is_some()

@@ -1,4 +1,4 @@
-//! Commands that the engine answers without a store: `HELLO`, `CLIENT`, `SELECT` and the like.
+//! Answers the commands that need no store, such as `HELLO`, `CLIENT` and `SELECT`.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::consistency::Consistency;
@@ -31,8 +31,8 @@ impl Features {
         RequestPlan::Answer(match command.name {
             "echo" => write::bulk_reply(request.arg(1)),
             "quit" => return RequestPlan::AnswerAndClose(write::OK),
-            // These have no effect, because the consistency level decides which replica answers a
-            // read.
+            // Accept and ignore these commands, because the consistency level decides which replica
+            // answers a read.
             "readonly" | "readwrite" => write::OK,
             // Every node accepts writes, so every node reports the role of a primary, as in `INFO`.
             "role" => Bytes::from_static(b"*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n"),
@@ -103,10 +103,11 @@ impl Features {
                 .sessions
                 .client_mut(id)
                 .map_or(write::OK, |client| client.set_library(request)),
-            // A ring never redirects a client, and never pauses its clients.
+            // Accept and ignore these subcommands, because a ring never redirects or pauses its
+            // clients.
             (b"capa", 3..) | (b"unpause", 2) => write::OK,
-            // These have no effect: the client has no connection of its own to a store, and a ring
-            // sends no maintenance notifications.
+            // Accept and ignore these switches, because the client has no connection of its own to
+            // a store, and a ring sends no maintenance notifications.
             (b"no-evict" | b"no-touch", 3) | (b"maint_notifications", 3..) => {
                 match request.arg(2).to_ascii_lowercase().as_slice() {
                     b"on" | b"off" => write::OK,

@@ -1,4 +1,5 @@
-//! The lower-level components of the engine that a feature may use.
+//! Gives client features, such as pub/sub and transactions, access to the engine's lower-level
+//! components.
 
 use std::time::Duration;
 
@@ -18,10 +19,11 @@ use crate::route::Router;
 use crate::session::Sessions;
 use crate::users::Users;
 
-/// The components that the engine lends to a feature for one event.
+/// The engine's components that a client feature, such as pub/sub, may use while it handles one
+/// event.
 pub(crate) struct Context<'a> {
     pub now: Now,
-    /// The database of the request that is being planned.
+    /// The numbered Redis database of the request that is being handled.
     pub database: Database,
     /// How long a request may take.
     pub timeout: Duration,
@@ -30,7 +32,8 @@ pub(crate) struct Context<'a> {
     pub ring: &'a Ring,
     pub links: &'a mut Links,
     pub sessions: &'a mut Sessions,
-    /// The key, or the store's answer, that made the last failed move of a key range stop.
+    /// What stopped the last failed migration of a key range in a rescale. It is either a key or
+    /// the store's answer.
     pub move_obstacle: Option<&'a Hidden<Bytes>>,
     pub users: &'a mut Users,
     pub jobs: &'a mut Jobs,
@@ -51,7 +54,7 @@ impl Context<'_> {
         }
     }
 
-    /// The replication, and a context with the components that it may use.
+    /// Borrows the replication component, and a context with the other components that it may use.
     pub(super) fn replication(&mut self) -> (&mut Replication, replicate::Context<'_>) {
         let context = replicate::Context {
             now: self.now,
@@ -67,7 +70,8 @@ impl Context<'_> {
         (self.replication, context)
     }
 
-    /// Starts a job that does not come from a new request, such as a retry for a blocked client.
+    /// Starts to execute a plan that does not come from a new request, such as a retry for a
+    /// blocked client.
     pub(super) fn start(&mut self, id: SessionId, sequence: u64, plan: JobPlan) {
         let (replication, mut cx) = self.replication();
         replication.start(&mut cx, id, sequence, plan);
@@ -98,13 +102,15 @@ impl Context<'_> {
     }
 }
 
-/// A feature that exchanges notices with the same feature at every node, this node included.
+/// A client feature, such as pub/sub, that exchanges messages (`Notice`) with its counterpart on
+/// every node, including this node.
 pub(super) trait Correspondent {
     fn take_notice(&mut self, cx: &mut Context<'_>, asker: Asker, notice: Notice);
 
     fn take_notice_back(&mut self, cx: &mut Context<'_>, node: LinkId, notice: Notice);
 
-    /// Sends a notice to a node; [`LinkId::STORE`] is this node.
+    /// Sends a message to this feature's counterpart on `node`. [`LinkId::STORE`] stands for this
+    /// node itself.
     fn notify(&mut self, cx: &mut Context<'_>, node: LinkId, notice: Notice) {
         if node == LinkId::STORE {
             self.take_notice(cx, None, notice);
@@ -112,7 +118,8 @@ pub(super) trait Correspondent {
             cx.links.notify(cx.now, node, notice);
         }
     }
-    /// Sends a notice back to an engine that has sent one.
+    /// Sends a message back to `asker`, a node that has sent this feature a message before. `None`
+    /// stands for this node itself.
     fn notify_back(&mut self, cx: &mut Context<'_>, asker: Asker, notice: Notice) {
         match asker {
             Some(peer) => cx.sessions.notify(peer, notice),

@@ -1,5 +1,5 @@
-//! `CONFIG` and `COMMAND`. Changes are refused, and the contacted node's store answers most
-//! queries.
+//! Handles `CONFIG` and `COMMAND`. The engine refuses changes of settings, and passes most queries
+//! to the contacted node's store.
 //!
 //! Clients send these commands when they connect. So the engine has a fallback answer for when the
 //! store is down.
@@ -24,8 +24,8 @@ const CONFIG: &[(&str, &str)] = &[
     ("timeout", "0"),
 ];
 
-/// The query to send to the store, if the store should answer this request. `own` is the engine's
-/// fallback answer.
+/// Builds the query for the store, if the store should answer this `CONFIG` or `COMMAND` request.
+/// `own` is the engine's fallback answer, in case the store cannot answer.
 pub(super) fn store_question(
     cx: &Context<'_>,
     command: &Command,

@@ -1,4 +1,5 @@
-//! Passes each request to the feature or the routing code that plans it.
+//! Dispatches each request to the code that *plans* it. A plan is either an immediate answer, or
+//! says which stores must get the request.
 
 use bytes::BytesMut;
 use dynomite_protocol::dnode::Header;
@@ -94,8 +95,8 @@ impl Features {
         if has_mode && let Some(plan) = self.plan_in_mode(cx, id, command, request) {
             return plan;
         }
-        // A published message often announces the client's earlier writes, so it waits until those
-        // are answered. `WAIT` does the same.
+        // Make `PUBLISH` wait until the client's earlier requests are answered, because a message
+        // often announces those writes. `WAIT` must also come after them.
         if (command.class == Class::PubSub && command.name.ends_with("publish") || is_wait(command))
             && let Some(plan) = cx.wait_for_turn(id, request)
         {
@@ -104,8 +105,9 @@ impl Features {
         self.plan_by_class(cx, id, command, request)
     }
 
-    /// Plans a request whose meaning depends on the connection's state, such as a restricted user,
-    /// a subscription or an open transaction. Returns `None` if the request is planned as usual.
+    /// Decides how to handle a request that depends on the connection's state, such as a restricted
+    /// user, a subscription or an open transaction. Returns `None` if the state makes no
+    /// difference.
     fn plan_in_mode(
         &mut self,
         cx: &mut Context<'_>,
@@ -136,7 +138,8 @@ impl Features {
         plan
     }
 
-    /// Plans a client's request that has passed all checks and does not have to wait.
+    /// Decides by the command's class how to execute a client's request. The request has passed all
+    /// checks and does not have to wait.
     fn plan_by_class(
         &mut self,
         cx: &mut Context<'_>,
@@ -222,7 +225,8 @@ impl Features {
         Ok(job)
     }
 
-    /// Plans a request that another datacenter forwarded, for all racks of this datacenter.
+    /// Decides how to execute a request that another datacenter has forwarded. The request is meant
+    /// for all racks of this datacenter.
     pub(super) fn plan_for_forward(
         &mut self,
         cx: &mut Context<'_>,
@@ -245,7 +249,8 @@ impl Features {
         plan.into()
     }
 
-    /// Plans a coordinator's request for the local store, without checking who owns the keys.
+    /// Prepares a request that a peer has sent for this node's store. The peer has routed it, so
+    /// this does not check who owns the keys.
     pub(super) fn plan_for_peer(
         &mut self,
         cx: &mut Context<'_>,
@@ -297,7 +302,8 @@ impl Features {
             // The result is ignored, because a script that is too long for the engine's cache is
             // still sent to the store.
             Class::Everywhere => drop(self.scripts.heed(request)),
-            // Netflix's engine, and older versions of ours, forward `EVALSHA` unchanged.
+            // Replace `EVALSHA` with the cached script's text here, because Netflix's Dynomite and
+            // our older releases forward `EVALSHA` unchanged.
             Class::Script if is_digest(command) => spelled_out = self.scripts.spelled_out(request),
             _ => {}
         }

@@ -1,5 +1,5 @@
-//! Execution hints: which requests the store answers in RESP3 itself, and which run on a side
-//! connection to the store.
+//! Sets a request's *execution hints*. They say whether the store should answer in RESP3 itself,
+//! and whether the request runs on a separate store connection instead of the shared one.
 
 use dynomite_protocol::dnode::ExecutionHints;
 
@@ -22,7 +22,8 @@ pub(super) fn give(cx: &Context<'_>, id: SessionId, command: &Command, plan: &mu
     let takes_resp3 = match &plan.merge {
         Merge::Only => cx.sessions.is_in(id, Mode::Resp3) && !resp3::is_frequent(command),
         Merge::Transaction(layout) => layout.takes_store_resp3(),
-        // The engine parses all other answers, so it needs them in RESP2.
+        // Set no hints for other requests, because the engine parses their answers and needs them
+        // in RESP2.
         _ => return,
     };
     let hints = ExecutionHints {
@@ -32,7 +33,8 @@ pub(super) fn give(cx: &Context<'_>, id: SessionId, command: &Command, plan: &mu
     set(cx, hints, plan);
 }
 
-/// Sets the hints on a plan with a single part. RESP3 is requested only if the store supports it.
+/// Sets the hints if the plan has a single part, so that the request is not split across nodes.
+/// RESP3 is requested only if the store supports it.
 #[inline]
 pub(super) fn set(cx: &Context<'_>, hints: ExecutionHints, plan: &mut JobPlan) {
     if hints != ExecutionHints::NONE

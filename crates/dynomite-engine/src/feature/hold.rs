@@ -1,5 +1,5 @@
-//! During a rescale, requests for a key range that is changing its owner wait before they are
-//! planned. So no running job ever has to switch to another replica group, and the requests of each
+//! Pauses the requests for a key range while a rescale changes the range's owner. They wait before
+//! they are routed. So no running request has to switch to other replicas, and the requests of each
 //! connection stay in order.
 
 use dynomite_protocol::resp::Request;
@@ -13,8 +13,9 @@ use crate::session::Mode;
 use crate::{command, error_text};
 
 impl Features {
-    /// The plan for a request that must wait for a rescale. Returns `None` if the request may start
-    /// now.
+    /// Checks whether a request must wait for a rescale. Returns `None` if the request may start
+    /// now. Otherwise the request waits, or gets an error if its keys have been paused for too
+    /// long.
     pub(super) fn plan_held(
         &mut self,
         cx: &mut Context<'_>,
@@ -27,7 +28,8 @@ impl Features {
             return Some(RequestPlan::Later);
         }
         let hold = cx.ring.hold()?;
-        // A rescale never moves databases 1 to 15.
+        // Requests for the keys of databases 1 to 15 need not wait, because a rescale never moves
+        // those keys.
         let is_concerned =
             cx.database.is_zero() || command.class == Class::Function || command.name == "flushall";
         let is_held = if cx.sessions.is_in(id, Mode::Transaction) {
@@ -50,14 +52,15 @@ impl Features {
         Some(RequestPlan::Answer(error_text::reply(error_text::MOVING)))
     }
 
-    /// Wakes the requests that have waited for this range, so that they are planned again.
+    /// Wakes the requests that have waited while a rescale paused this key range, so that they are
+    /// routed again.
     pub(crate) fn release(&mut self, cx: &mut Context<'_>, range: &Range) {
         self.blocking.wake_in(cx, range);
         cx.sessions.release_held();
     }
 
-    /// Invalidates watches and client-side caches after keys have changed their owner, because the
-    /// former owner does not see later changes of those keys. `moved` is the affected range, and
+    /// Invalidates `WATCH`es and client-side caches after a rescale has moved keys, because the
+    /// former owner does not see later changes of those keys. `moved` is the affected key range.
     /// `None` means that any key may have moved.
     pub(crate) fn note_new_owners(&mut self, cx: &mut Context<'_>, moved: Option<&Range>) {
         self.transactions.lose_watches(moved);

@@ -1,5 +1,5 @@
-//! The server identity that the ring reports in `HELLO` and `INFO server`. It is the same at every
-//! node.
+//! Determines the server name, version and modules that the ring reports in `HELLO` and `INFO
+//! server`. They are the same at every node.
 //!
 //! Clients choose their commands by the server's version, so the ring reports the version of the
 //! oldest store in the datacenter. For that, each engine sends its own store's identity to its
@@ -81,8 +81,8 @@ pub(super) struct Product {
 }
 
 impl Product {
-    /// The fallback for when the release of some store in the datacenter is unknown. The version is
-    /// inferred from the local store's commands.
+    /// Guesses a Redis version from the commands that the local store has. This is the fallback
+    /// while the release of some store in the datacenter is unknown.
     fn presumed(catalog: &Catalog) -> Self {
         let version = if !catalog.has(StoreAbility::AbsoluteExpiry) {
             "6.0.0"

@@ -1,4 +1,4 @@
-//! Passes each request of a memcached ring to the routing code that plans it.
+//! Dispatches each request of a memcached ring to the code that decides which stores get it.
 
 use bytes::Bytes;
 use dynomite_protocol::dnode::Header;
@@ -63,7 +63,7 @@ pub(super) fn plan(
     planned.into()
 }
 
-/// Plans a coordinator's request for the local store.
+/// Prepares a request that a peer has sent for this node's memcached store.
 pub(super) fn plan_for_peer(
     cx: &mut Context<'_>,
     id: SessionId,
@@ -71,8 +71,8 @@ pub(super) fn plan_for_peer(
     request: &Request,
 ) -> JobOrAnswer {
     let (replication, mut lower) = cx.replication();
-    // No command is passed, so only the write's number is checked. In a memcached ring, timestamps
-    // already order the writes of a key.
+    // Pass no command, so that only the write's sequence number is checked. That is enough, because
+    // in a memcached ring timestamps already order the writes of a key.
     let number = replication.check_arrival(&mut lower, id, header, None, request)?;
     let planned = plan_own_store(cx, request);
     cx.replication.with_number(planned, number)

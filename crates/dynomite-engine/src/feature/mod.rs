@@ -1,13 +1,14 @@
-//! What the engine does for its clients beyond forwarding requests. Each feature owns its state,
-//! including its state per client. [`Features`] holds all features.
+//! Implements the client *features* that need more than forwarding a request, such as transactions,
+//! pub/sub and blocking commands. Each feature owns its state, including its state per client.
+//! [`Features`] holds all features.
 //!
 //! | files | contents |
 //! |---|---|
-//! | `protocol` | which protocol plans a request |
-//! | `dispatch` | which feature or route handles a RESP request |
+//! | `protocol` | whether the RESP code or the memcached code handles a request |
+//! | `dispatch` | which feature or routing code handles a RESP request |
 //! | `memcached` | the same for a memcached ring, which has none of the other features |
 //! | `context` | the lower-level components that a feature may use |
-//! | `hints` | which requests the store answers in RESP3, or on a side connection |
+//! | `hints` | which requests the store answers in RESP3, or on a separate connection |
 //! | `refusals` | requests that a client's permissions or earlier refusals forbid |
 //! | `refused_requests` | counts of the requests that a ring refuses but a single server accepts |
 //! | `hold`, `separable` | requests that wait for a rescale, or that would fail with more nodes per rack |
@@ -103,7 +104,8 @@ impl Features {
         }
     }
 
-    /// The answer that a finished job gives its session; `None` if the client keeps waiting.
+    /// Turns the result of a finished request into the answer for its connection. Returns `None` if
+    /// the client must keep waiting.
     pub(crate) fn conclude(
         &mut self,
         cx: &mut Context<'_>,
@@ -160,12 +162,14 @@ impl Features {
         self.blocking.note_changes(links, changed);
     }
 
-    /// A client has sent bytes that are not a valid request.
+    /// Fails the client's open transaction, because the client has sent bytes that are not a valid
+    /// request.
     pub(crate) fn note_malformed(&mut self, id: SessionId) {
         self.transactions.fail(id);
     }
 
-    /// A notice from a peer that has connected to this node.
+    /// Passes a message from a peer to the feature that it is for. The message has arrived over a
+    /// connection that the peer has opened.
     pub(crate) fn take_notice(&mut self, cx: &mut Context<'_>, peer: SessionId, notice: Notice) {
         match notice {
             Notice::Join { .. } | Notice::Leave(_) => {
@@ -191,7 +195,8 @@ impl Features {
         }
     }
 
-    /// A notice from a replica in another datacenter.
+    /// Handles a message from a replica in another datacenter. These messages keep keys that are
+    /// read in one datacenter from being evicted in the home.
     pub(crate) fn take_remote_notice(
         &mut self,
         cx: &mut Context<'_>,
@@ -201,7 +206,8 @@ impl Features {
         self.used_keys.take_remote_notice(cx, channel, notice);
     }
 
-    /// A notice that a peer has sent back over our link.
+    /// Passes a peer's reply to the feature that it is for. The reply has arrived over a connection
+    /// that this node has opened.
     pub(crate) fn take_notice_back(&mut self, cx: &mut Context<'_>, node: LinkId, notice: Notice) {
         match notice {
             Notice::Wake(_) => self.blocking.take_notice_back(cx, node, notice),
@@ -219,8 +225,8 @@ impl Features {
         }
     }
 
-    /// Sends this node's subscriptions, tracking request and store identity to a peer again, over a
-    /// new connection.
+    /// Tells a peer, after each new connection to it, what it must know about this node. That is
+    /// the node's subscriptions, its need for `CLIENT TRACKING` reports, and its store's version.
     pub(crate) fn greet(&self, now: Now, links: &mut Links, peer: LinkId) {
         self.topics.announce_all(now, links, peer);
         self.tracker.announce(now, links, peer);
@@ -238,7 +244,8 @@ impl Features {
         self.identity.note_store(greeting);
     }
 
-    /// An event on a feature's connection to the store. Returns whether that connection is still wanted.
+    /// Passes on an event from a store connection that a feature has opened for itself. Returns
+    /// whether that connection is still wanted.
     pub(crate) fn handle_side_link(
         &mut self,
         cx: &mut Context<'_>,
@@ -255,8 +262,9 @@ impl Features {
         }
     }
 
-    /// Handles a closed session. For a peer, forgets the notices that the peer has sent over it.
-    /// For a client that was a target of tracking redirects, tells the peers.
+    /// Cleans up after an accepted connection has closed. For a peer, forgets its subscriptions,
+    /// its blocked clients and its store's version. For a client that was the target of a `CLIENT
+    /// TRACKING ... REDIRECT`, tells the peers that it is gone.
     pub(crate) fn forget_session(&mut self, cx: &mut Context<'_>, id: SessionId) {
         self.tracker.forget_session(cx, id);
         if cx.sessions.peer(id).is_some() {
@@ -277,9 +285,9 @@ impl Features {
         self.tracker.end(cx, id);
     }
 
-    /// Whether any client is blocked, waiting, subscribed or tracking. The node must not go idle
-    /// then: such clients need punctual ticks, and peers rely on this node's probes to know that it
-    /// is alive.
+    /// Whether any client is blocked, waiting, subscribed or tracking keys. If so, the node must
+    /// not enter its CPU-saving idle mode. Such clients need punctual timer ticks, and peers rely
+    /// on this node's health probes to know that it is alive.
     pub(crate) fn have_waiting_clients(&self) -> bool {
         self.blocking.has_clients()
             || self.waits.has_clients()

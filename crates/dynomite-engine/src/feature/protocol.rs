@@ -1,5 +1,6 @@
-//! Chooses the planning code by the clients' protocol, RESP or memcached. Both protocols share the
-//! code for jobs and their replication.
+//! Passes each request to the code for the clients' protocol, RESP or memcached. That code decides
+//! which stores get the request. Both protocols share the code that then executes and replicates
+//! it.
 
 use dynomite_protocol::dnode::{Header, Kind};
 
@@ -9,7 +10,8 @@ use crate::job::RequestPlan;
 use crate::session::AnyRequest;
 
 impl Features {
-    /// Decides what to do for a new request. Only a peer's request has a header.
+    /// Decides what to do with a new request. `header` is the peer protocol's header, and is `None`
+    /// for a client's request.
     #[inline]
     pub(crate) fn plan(
         &mut self,
@@ -41,13 +43,13 @@ impl Features {
             Some(header) if header.kind == Kind::Forward => self.plan_for_forward(cx, id, request),
             Some(header) => self.plan_for_peer(cx, id, header, request).into(),
         };
-        // This comes after planning, because `HELLO` is answered in the protocol that it has just
-        // chosen.
+        // Choose the answer's RESP version only after the request has been handled, because `HELLO`
+        // is answered in the version that it has just selected.
         cx.sessions.shape_newest(id, cx.catalog, request);
         plan
     }
 
-    /// Decides what to do for a request that was parked and may now continue.
+    /// Decides what to do with a request that had to wait and may now continue.
     pub(crate) fn plan_parked(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,4 +1,5 @@
-//! Requests that a client may not send, and how a refusal affects the client's other requests.
+//! Refuses the requests that a client may not send, and applies the consequences to the client's
+//! later requests.
 //!
 //! The commands that follow a refused `MULTI` or `SELECT` are rejected too. The client intends them
 //! for a transaction or for another database, and after the error it would send them all again.
@@ -22,8 +23,8 @@ const NOT_EXECUTED: &str = "ERR Dynomite: not executed, because the MULTI before
 const OTHER_DATABASE: &str = "ERR Dynomite: not executed, because the SELECT before it was refused: \
     send a SELECT that succeeds";
 
-/// The error to send before closing a connection that speaks HTTP or the peer protocol at the
-/// client port.
+/// Detects a connection that speaks HTTP or the peer protocol at the client port. Returns the error
+/// to send before closing it.
 pub(super) fn refuse_other_protocol(
     cx: &Context<'_>,
     id: SessionId,
@@ -35,8 +36,8 @@ pub(super) fn refuse_other_protocol(
         // Executed: no. Point the HTTP client or health check at the sidecar's port.
         return Some(write::error_reply("ERR HTTP is not spoken here"));
     }
-    // If a peer's write were treated as a client's, it would be sent to other datacenters and come
-    // back to this datacenter.
+    // Refuse a peer that connects to the client port. Its writes would be treated as a client's, so
+    // they would be sent to other datacenters and come back to this one.
     if request.arg(0) == PEER_MAGIC {
         let from = cx.sessions.get(id).map(Session::name);
         tracing::warn!(
@@ -63,7 +64,8 @@ impl Features {
         };
         cx.counters.refused_permissions += 1;
         self.transactions.fail(id);
-        // The commands that follow these commands must not run as if nothing had been refused.
+        // If the refused command starts or ends a transaction or selects a database, record that.
+        // The client's next commands must not run as if it had succeeded.
         let is_outside = !cx.sessions.is_in(id, Mode::Transaction);
         match command.name {
             "multi" if is_outside => {
@@ -87,7 +89,8 @@ impl Features {
         Some(write::error_reply(&text))
     }
 
-    /// The reply to a command that an earlier refusal blocks; `None` if the command may run.
+    /// The reply to a command that must not run because the `MULTI` or `SELECT` before it was
+    /// refused. Returns `None` if the command may run.
     pub(super) fn answer_after_refusal(
         &mut self,
         cx: &mut Context<'_>,
@@ -115,21 +118,20 @@ impl Features {
         if concerns_data && cx.sessions.is_in(id, Mode::RefusedDatabase) {
             return Some(write::error_reply(OTHER_DATABASE));
         }
-        // Check again, because databases 1 to 15 need leaders, and the ring may have switched to
-        // classical replication since the `SELECT`.
+        // Check again that the selected database is usable. Databases 1 to 15 need leaders, and the
+        // ring may have switched to leaderless replication since the `SELECT`.
         (concerns_data && !cx.database.is_zero())
             .then(|| cx.router().check_databases(command).err())?
     }
 
-    /// Applies a change of the users to a connected client, and disconnects the client if
+    /// Applies changed users and ACL rules to a connected client, and disconnects the client if
     /// necessary.
     pub(crate) fn review_client(&mut self, cx: &mut Context<'_>, id: SessionId) {
         let must_go = match cx.users.review(cx.sessions, id) {
             Review::Unaffected => false,
             Review::Revoked => true,
-            // The client must log in again. A subscriber or blocked client would never see
-            // `NOAUTH`, and in a transaction `AUTH` would only be queued. So such clients are
-            // disconnected.
+            // The client must log in again, so disconnect it if it cannot. A subscriber or blocked
+            // client would never see `NOAUTH`, and in a transaction `AUTH` would only be queued.
             Review::Anonymous => {
                 cx.sessions.client(id).is_some_and(Client::needs_connection)
                     || self.blocking.request_of(cx, id).is_some()
@@ -146,8 +148,9 @@ impl Features {
         }
     }
 
-    /// Fails an open transaction if the changed rules do not allow its commands. A transaction with
-    /// a script always fails, because the old rules are embedded in the queued script's text.
+    /// Fails an open transaction if the user's changed ACL rules do not allow its commands. A
+    /// transaction with a script always fails, because the engine has embedded the old rules in the
+    /// queued script's text.
     fn review_transaction(&mut self, cx: &Context<'_>, id: SessionId, account: &UserAccount) {
         let is_refused = |request: &Request| {
             cx.catalog.find(request.arg(0)).is_none_or(|command| {
@@ -161,7 +164,8 @@ impl Features {
         }
     }
 
-    /// Whether changed rules allow a client's subscriptions, and the command that blocks it.
+    /// Whether the user's changed ACL rules still allow the client's subscriptions, and the command
+    /// on which it is blocked.
     fn may_go_on_waiting(&self, cx: &Context<'_>, id: SessionId, account: &UserAccount) -> bool {
         let blocked = self.blocking.request_of(cx, id);
         self.topics

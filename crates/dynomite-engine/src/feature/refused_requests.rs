@@ -16,7 +16,8 @@ use crate::command::Class;
 use crate::interface::{Now, SessionId};
 use crate::session::Mode;
 
-/// For each reason and command, the count and the time of the last refusal.
+/// Statistics of the requests that the ring has refused. For each reason and command, it holds
+/// their count and the time of the last refusal.
 #[derive(Debug, Default)]
 pub(super) struct Refused(BTreeMap<(RingLimit, &'static str), (u64, Duration)>);
 

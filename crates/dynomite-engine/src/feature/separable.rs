@@ -17,7 +17,8 @@ type KeyPair = [Hidden<Bytes>; 2];
 #[derive(Debug, Default)]
 pub(super) struct Separable {
     requests: SeparableRequests,
-    /// Two keys of the example request that have different tokens.
+    /// Two keys with different hashes, from the first request that was counted. They serve as an
+    /// example for the administrator.
     keys: Option<KeyPair>,
 }
 
@@ -35,8 +36,9 @@ impl Features {
         &self.separable.requests
     }
 
-    /// Lists the keys that stand in the way of a rescale, which the status reports leave out. Only
-    /// a client that may read all keys gets this answer.
+    /// Lists the keys that stand in the way of a rescale. The ring's status leaves key names out,
+    /// so an administrator asks for them with this command. Only a client that may read all keys
+    /// gets the answer.
     pub(super) fn name_obstacles(&self, cx: &Context<'_>) -> Bytes {
         let quoted = |it: &Hidden<Bytes>| format!("\"{}\"", it.reveal().escape_ascii());
         let separable = self.separable.keys.iter().map(|keys| {
@@ -84,8 +86,8 @@ impl Features {
         }
     }
 
-    /// Counts a transaction whose keys have different tokens. Call this before the client's `EXEC`
-    /// is planned.
+    /// Counts a transaction whose keys have different hashes, so that a rescale could put them on
+    /// different nodes. Call this before the client's `EXEC` is routed.
     pub(super) fn count_separable_transaction(&mut self, cx: &Context<'_>, id: SessionId) {
         if cx.ring.is_spread() || !self.transactions.has_several_places(id) {
             return;
@@ -102,7 +104,7 @@ impl Features {
     }
 }
 
-/// Two keys with different tokens.
+/// Finds two keys with different hashes, which a rescale could put on different nodes.
 fn separable_pair<'a>(
     cx: &Context<'_>,
     mut keys: impl Iterator<Item = &'a [u8]>,

@@ -1,9 +1,10 @@
 //! Makes a memcached item that is read in one rack count as recently used in all racks.
 //!
-//! Each store evicts by the reads that it sees. Without this, the other racks would evict the hot
-//! items, and miss them after a failover. The keys are sent as in [`used_keys`](super::used_keys),
-//! and engines of older releases ignore them. memcached always evicts, so a busy node reports only
-//! a sample of its reads. Hot keys are frequent in that sample.
+//! Each store evicts according to the reads that it sees. Without this module, the other racks
+//! would evict the hot items, and miss them after a failover. The keys are sent as in
+//! [`used_keys`](super::used_keys), and engines of older releases ignore them. Every memcached
+//! store evicts, so the reports are always on, and a busy node reports only a sample of its reads.
+//! Hot keys are frequent in that sample.
 
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::database::{Database, QualifiedKey};
@@ -15,24 +16,27 @@ use crate::command::Access;
 use crate::interface::{LinkId, SessionId};
 use crate::link::{Link, Message, Notice, Purpose};
 
-/// The most reads that a node reports per tick on average. `BURST_KEYS` is the limit after a quiet
-/// period.
+/// The most read keys that a node reports to other racks per timer tick, on average. `BURST_KEYS`
+/// is the limit after a quiet period.
 const KEYS_PER_TICK: usize = 100;
 const BURST_KEYS: usize = 2000;
 
-/// With this many unanswered requests, the store is not sent any more keys to touch.
+/// While the store has this many unanswered requests, the engine stops marking items there as
+/// recently used.
 const MAX_WAITING_REQUESTS: usize = 5000;
 
 #[derive(Debug, Default)]
 pub(super) struct UsedItems {
     read_in_rack: Vec<QualifiedKey>,
     read_at_decider: Vec<QualifiedKey>,
-    /// How much of [`BURST_KEYS`] is used up.
+    /// How much of the allowance of [`BURST_KEYS`] reported keys is used up. Each timer tick gives
+    /// some of it back.
     spent: usize,
 }
 
 impl UsedItems {
-    /// Remembers the keys of a client's command, if only one store reads them.
+    /// Remembers the keys that a client reads from only one store, so that the next timer tick
+    /// reports them to the other replicas.
     pub(super) fn note(&mut self, cx: &Context<'_>, id: SessionId, command: &Command) {
         if self.spent == BURST_KEYS || cx.ring.topology().racks().len() < 2 {
             return;

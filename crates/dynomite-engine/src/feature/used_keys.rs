@@ -3,13 +3,14 @@
 //!
 //! ```text
 //!   client's node ── used: the keys of one tick ──▶ the other racks' replicas ── TOUCH ──▶ their stores
-//!         └──▶ one replica ── its channel ──▶ the home's leader ──▶ the home's other replicas
+//!         └──▶ one replica ── its connection ──▶ the home's leader ──▶ the home's other replicas
 //! ```
 //!
 //! A read at `DC_ONE` reaches only the local rack, but the leader's store chooses which keys to
-//! evict. All replicas are told of the read, because any of them may become the leader, and in a
-//! classical ring each replica evicts by itself. The keys are only hints: they are not logged, and
-//! they are dropped for a node, a channel or a store that falls behind.
+//! evict. All replicas are told of the read, because any of them may become the leader. In a
+//! leaderless ring, each replica also evicts by itself. The reported keys are only hints. They are
+//! not written to the log, and they are dropped for a node, a connection or a store that falls
+//! behind.
 //!
 //! Each linked datacenter has its own eviction settings. So the home's leader explicitly asks for
 //! the keys while its store has an LRU or LFU policy.
@@ -32,33 +33,36 @@ use crate::link::{EvictionBasis, Link, Notice};
 use crate::route::Router;
 use crate::store::{SideConnection, SideEvent, select};
 
-/// The size at which a batch of keys is sent without waiting for the tick. A longer key is not
-/// reported.
+/// The size at which a batch of recently read keys is sent without waiting for the timer tick. A
+/// key longer than this is not reported.
 const BATCH_BYTES: usize = 128 * 1024;
 
-/// The overhead that is counted for each key of a batch, in addition to its length. Both ends of a
-/// channel must count the same.
+/// The overhead that is counted for each key of a batch, in addition to its length. Sender and
+/// receiver must use the same value, because the receiver acknowledges a batch by its size.
 const KEY_BYTES: usize = 32;
 
-/// With this many bytes queued for a peer or for the store, no more keys are sent there.
+/// With this many bytes queued for a peer or for the store, no more recently read keys are sent
+/// there.
 const MAX_WAITING_BYTES: usize = 2 * 1024 * 1024;
 
 /// How often the store is asked for its eviction policy, which may change while the store runs.
 const POLICY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// For how long the home's leader gets keys after it has asked for them.
+/// For how long this node reports read keys to the home's leader after that leader has asked for
+/// them.
 const HOME_REQUEST_TTL: Duration = Duration::from_secs(5);
 
-/// With this many bytes of keys in flight to the home, further keys are dropped. The limit is low
-/// because writes queue behind these keys.
+/// With this many bytes of read keys in flight to the home, further keys are dropped. The limit is
+/// low because writes queue behind these keys.
 const HOME_WINDOW_BYTES: u64 = 256 * 1024;
 
-/// Reads that a store does not count as a use.
+/// The read commands that do not make a key count as recently used in a store.
 #[rustfmt::skip]
 const INSPECTIONS: &[&str] =
     &["exists", "expiretime", "memory", "object", "pexpiretime", "pttl", "ttl", "type"];
 
-/// The store's kind of eviction policy; `None` if the policy does not depend on how keys are used.
+/// Whether the store evicts by recency (LRU) or frequency (LFU). `None` if its policy does not
+/// depend on how keys are used.
 fn basis_of(info: &Info<'_>) -> Option<EvictionBasis> {
     Some(match info.eviction_basis()? {
         "lru" => EvictionBasis::Recency,
@@ -66,8 +70,8 @@ fn basis_of(info: &Info<'_>) -> Option<EvictionBasis> {
     })
 }
 
-/// The leader of this node's token in the home datacenter, which has asked for the used keys
-/// because its store evicts.
+/// The leader of this node's token in the home datacenter. It has asked to be told which keys are
+/// read here, because its store evicts by use.
 #[derive(Debug)]
 struct Home {
     channel: SessionId,
@@ -88,8 +92,8 @@ pub(crate) struct UsedKeys {
     /// same settings.
     basis: Option<EvictionBasis>,
     home: Option<Home>,
-    /// Whether any key of databases 1 to 15 has been touched. From then on, a `SELECT` precedes
-    /// each `TOUCH`.
+    /// Whether the engine has ever sent `TOUCH` for a key of databases 1 to 15. From then on, a
+    /// `SELECT` precedes each `TOUCH`.
     selects: bool,
     batch: Vec<QualifiedKey>,
     batch_bytes: usize,
@@ -147,7 +151,8 @@ impl UsedKeys {
         keys
     }
 
-    /// Remembers the keys of a client's request, if only this rack's store reads them.
+    /// Remembers the keys that a client reads from only this rack's store, so that they are
+    /// reported to the other replicas.
     pub(crate) fn note(
         &mut self,
         cx: &mut Context<'_>,
@@ -197,8 +202,8 @@ impl UsedKeys {
         }
     }
 
-    /// Counts bytes as in flight to the home's leader, and returns the channel to it. Returns
-    /// `None` if too many bytes are in flight already.
+    /// Counts `bytes` as in flight to the home's leader, and returns the replication connection to
+    /// that leader. Returns `None` if too many bytes are in flight already.
     fn reserve_window(&mut self, bytes: u64) -> Option<SessionId> {
         let home = self
             .home
@@ -278,14 +283,16 @@ impl UsedKeys {
         if cx.ring.topology().racks().len() < 2 && !leads_home(cx) {
             self.basis = None;
         } else if !cx.links.is_idle() && cx.links.get(LinkId::STORE).is_some_and(Link::is_up) {
-            // An idle node does not poll the policy. The first read ends the idleness, so after a
-            // change of the policy, the reads of at most two ticks go unreported.
+            // Poll the eviction policy only while the node is not idle, to save CPU. The first read
+            // ends the idleness. So if the policy has changed meanwhile, the reads of at most two
+            // timer ticks go unreported.
             self.ask_for_policy_if_due(cx.now.since_start);
             cx.links.flush(&mut self.store);
         }
     }
 
-    /// Returns whether the connection of the event is still wanted.
+    /// Handles an event on the store connection that carries `TOUCH` and the polls of the eviction
+    /// policy. Returns whether that connection is still wanted.
     pub(crate) fn handle(
         &mut self,
         cx: &mut Context<'_>,
@@ -319,8 +326,8 @@ fn is_read_in_rack(cx: &Context<'_>, id: SessionId, command: &Command, request: 
             && command::may_be_local(command, request)
     };
     if command.access == Access::Write {
-        // A `GETEX` is a write. But if it is answered locally and does not change the TTL, it never
-        // reaches the home.
+        // Count `GETEX` as a read if this datacenter answers it itself. It is a write, but unless
+        // it changes the TTL, it never reaches the home.
         return command.name == "getex" && is_local();
     }
     let asks_one_store = matches!(command.class, command::Class::Scan(_))
@@ -365,8 +372,8 @@ pub(super) fn tell_other_racks(cx: &mut Context<'_>, segment: usize, keys: &[Qua
     }
 }
 
-/// The nearest usable replica of a segment. The keys must go through a replica, because only a
-/// replica has a channel to that segment's leader in the home.
+/// The nearest usable replica of the hash range `segment`. Read keys must go to the home through
+/// such a replica, because only a replica has a connection to that range's leader in the home.
 fn nearest_replica(cx: &Context<'_>, segment: usize) -> Option<LinkId> {
     let topology = cx.ring.topology();
     let replicas = &topology.segment(segment).local;

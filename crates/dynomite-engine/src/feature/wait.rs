@@ -1,4 +1,5 @@
-//! `WAIT` and `WAITAOF`: the client waits at its coordinator until enough replicas have its writes.
+//! Implements `WAIT` and `WAITAOF`. The client waits at the node that it is connected to, until
+//! enough replicas have its writes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,8 +18,8 @@ use crate::limits::{CLOSING_WAIT_GRACE_PERIOD, PROMPT_WAIT_WINDOW};
 use crate::replicate::{Reached, Uncounted};
 use crate::session::Parked;
 
-/// The ticket number under which all clients in `WAIT` are parked. The tickets of blocking commands
-/// begin at 1.
+/// The number (*ticket*) that marks a suspended client as being in `WAIT`. All such clients share
+/// it. Clients in blocking commands each get their own number, beginning at 1.
 pub(super) const TICKET: u64 = 0;
 
 const NO_LEADERS: &str = "needs a ring with leaders, because a classical ring does not track which replicas \
@@ -108,10 +109,12 @@ impl Wanted {
             })
     }
 
-    /// The answer with the current count, and whether that answer ends the wait.
+    /// Returns the reply with the current number of replicas that have the client's writes. Also
+    /// returns whether the reply is final, so that the client need not wait longer.
     fn answer(self, cx: &mut Context<'_>, id: SessionId, listens: bool) -> (Bytes, bool) {
         let reached = match self.count(cx, id, listens) {
             Ok(reached) => reached,
+            // Succeed if the client needs no replicas, even in a ring that cannot count them.
             // Client libraries send `WAIT 0 0` to learn whether a server has the command.
             Err(_) if self.is_met_by(Reached::default()) => Reached::default(),
             Err(why) => {
@@ -161,7 +164,8 @@ struct Waiting {
     sequence: u64,
     since: Duration,
     deadline: Duration,
-    /// `CLIENT UNBLOCK` has asked for an error.
+    /// Whether `CLIENT UNBLOCK ... ERROR` has ended the wait, so that the client gets an error
+    /// instead of a count.
     must_fail: bool,
 }
 
@@ -225,7 +229,7 @@ impl Waits {
         self.forget(id);
     }
 
-    /// `CLIENT UNBLOCK`. Returns whether the client was waiting.
+    /// Ends a client's `WAIT` because of `CLIENT UNBLOCK`. Returns whether the client was waiting.
     pub(super) fn end_wait(
         &mut self,
         cx: &mut Context<'_>,

@@ -12,7 +12,8 @@ use crate::lua::include_lua;
 
 const CHECKS: &str = include_lua!("database_guard.lua");
 
-/// The commands that [`CHECKS`] inspects, besides the commands of the Search module.
+/// The commands that the added Lua code ([`CHECKS`]) inspects when a script calls them. It also
+/// inspects the commands of the Search module.
 const CHECKED: [&str; 6] = ["select", "move", "copy", "swapdb", "flushdb", "flushall"];
 
 /// Which databases a script or a function may use and flush.
@@ -20,7 +21,8 @@ const CHECKED: [&str; 6] = ["select", "move", "copy", "swapdb", "flushdb", "flus
 pub(crate) enum DatabaseScope {
     /// The code may use and flush every database.
     All,
-    /// The code may use only database 0, and may not call any command of the Search module.
+    /// The ring has the Search module. The code may use only database 0, and may not call any
+    /// command of that module.
     BesideIndexes,
     Limited {
         start: Database,
@@ -56,14 +58,15 @@ impl DatabaseScope {
     }
 }
 
-/// The fields of a Lua table, `[database]=value,` for each database that has a value.
+/// Formats the fields of a Lua table, as `[database]=value,` for each database that has a value.
 fn fields(value: impl Fn(Database) -> Option<u32>) -> String {
     let fields = Database::all().filter_map(|it| Some(format!("[{it}]={},", value(it)?)));
     fields.collect()
 }
 
-/// Whether code may call a command that the guard checks. Code that
-/// [may reach `set_repl`](super::may_reach_set_repl) has further ways to call, and needs the guard too.
+/// Whether Lua code may call a command that selects or flushes databases, or another command that
+/// must be checked. This looks only at direct calls. Code that [may reach
+/// `set_repl`](super::may_reach_set_repl) can also call indirectly, and needs the checks too.
 pub(crate) fn may_call_for_databases(code: &[u8]) -> bool {
     let is_checked = |name: &[u8]| {
         let name = name.to_ascii_lowercase();

@@ -1,4 +1,5 @@
-//! Changes the libraries in the payload of `FUNCTION DUMP` and `FUNCTION RESTORE`.
+//! Rewrites the code of the function libraries inside the payload of `FUNCTION DUMP` and `FUNCTION
+//! RESTORE`.
 
 use dynomite_protocol::rdb::{Dump, DumpWriter};
 

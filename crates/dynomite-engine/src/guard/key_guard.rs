@@ -1,9 +1,9 @@
 //! Keeps a script or a function away from keys that may be on other nodes.
 //!
 //! A store executes whatever a script calls. A key that belongs to another node would be read as
-//! missing, or written where no client finds it. So the engine prepends a statement to the script
-//! that checks the keys of each call. The statement of `replication_guard` comes after that
-//! statement.
+//! missing, or written where no client finds it. So the engine prepends a *guard* to the script, a
+//! Lua statement that checks the keys of each call. The statement from `replication_guard` comes
+//! after it.
 
 use dynomite_protocol::hash::HashTag;
 use dynomite_protocol::resp::Request;
@@ -13,8 +13,8 @@ use super::replication_guard::{NAMES, assignment, may_reach_set_repl};
 use crate::lua::{include_lua, with_guard};
 use crate::store::library_corrections;
 
-/// The guard of a script. It is a single line, so that Lua's own errors keep their line numbers.
-/// The store reports a failed `redis.call` at the guard's line.
+/// The template of the guard that is prepended to a script. It is a single line, so that Lua's own
+/// errors keep their line numbers. The store reports a failed `redis.call` at the guard's line.
 const SCRIPT: &str = "local redis,server=redis do local R=redis CHECKS end ";
 
 const CHECKS: &str = include_lua!("key_guard.lua");
@@ -68,16 +68,16 @@ pub(crate) enum KeyScope {
     Declared(Option<HashTag>),
 }
 
-/// Returns the library with a guard that gives its functions the same checks as a [`guarded`]
-/// script.
+/// Returns a function library with added Lua code (a *guard*). The guard gives the library's
+/// functions the same checks of keys and databases as a [`guarded`] script.
 pub(crate) fn guarded_library(text: &[u8], scope: KeyScope) -> Vec<u8> {
     let text = unguarded_library(text);
     let Some((first_line, code)) = split_library(&text) else {
         return text;
     };
     let hides_set_repl = may_reach_set_repl(code);
-    // The leader adds workarounds for store bugs to each script that it executes. It never sees the
-    // code of a function, so a library gets these workarounds when it is loaded.
+    // Add the workarounds for store bugs now, when the library is loaded. For a script the leader
+    // adds them at each execution, but it never sees the code of a function.
     let correction = library_corrections(code, "R");
     let mut statements = match scope {
         KeyScope::Declared(tag) => checks(tag, FUNCTION_IS_IN_ZERO),
@@ -99,7 +99,7 @@ pub(crate) fn guarded_library(text: &[u8], scope: KeyScope) -> Vec<u8> {
     [first_line, BEGIN, guard.as_bytes(), b" ", END, code].concat()
 }
 
-/// Removes the guard, which gives the library as the client sent it.
+/// Removes the Lua checks that the engine has added, and returns the library as the client sent it.
 pub(super) fn unguarded_library(text: &[u8]) -> Vec<u8> {
     let without_guard = || {
         let (first_line, code) = split_library(text)?;
@@ -110,7 +110,8 @@ pub(super) fn unguarded_library(text: &[u8]) -> Vec<u8> {
     without_guard().unwrap_or_else(|| text.to_vec())
 }
 
-/// An `EVAL` with the guards that its script needs; `None` if it needs no guard.
+/// Returns the `EVAL` request with Lua checks prepended to its script. Returns `None` if the script
+/// needs no checks.
 pub(crate) fn guarded(request: &Request, scope: KeyScope, hides_set_repl: bool) -> Option<Request> {
     let mut guard = match scope {
         KeyScope::Declared(tag) => SCRIPT.replace("CHECKS", &checks(tag, "true")),
@@ -146,8 +147,9 @@ mod tests {
     fn assert_fits(scope: KeyScope) {
         let script = guarded(&Request::from_args(&["EVAL", ""]), scope, true).unwrap();
         let library = guarded_library(b"#!lua\n_G vadd", scope);
-        // `EVALSHA` may already have grown by a whole cached script, so a script's guard may use
-        // only the rest of `MAX_GROWTH`. A library's guard may use all of it.
+        // Check that the added Lua code fits into `MAX_GROWTH`, the most that the engine may add to
+        // a request. An `EVALSHA` may already have grown by a whole cached script, so a script's
+        // checks may use only the rest. A library's checks may use all of it.
         for (guard, room) in [
             (script.arg(1), MAX_GROWTH - MAX_SCRIPT_BYTES),
             (&library[6..], MAX_GROWTH),

@@ -1,4 +1,5 @@
-//! Guards: Lua statements that the engine puts before the code of a script or of a library.
+//! Adds *guards* to scripts and function libraries. A guard is Lua code that the engine prepends,
+//! to restrict what the client's code may do.
 //!
 //! | files | contents |
 //! |---|---|

@@ -1,8 +1,9 @@
 //! Makes `redis.set_repl` do nothing, so that every write of a script reaches every replica.
 //!
-//! Followers and copies get only what a store puts into its replication stream. A store has no
-//! setting that disables `set_repl`, and its Lua tables are read-only. So the guard declares local
-//! variables that shadow every name through which a script could reach `set_repl`.
+//! Followers and warming nodes get only what a store puts into its replication stream. A store has
+//! no setting that disables `set_repl`, and its Lua tables are read-only. So the engine prepends
+//! Lua code to the script. That code declares local variables that shadow every name through which
+//! the script could reach `set_repl`.
 
 use memchr::memmem;
 
@@ -21,9 +22,9 @@ pub(super) fn assignment(globals: &str) -> String {
     format!("{NAMES}={replace}(redis,{globals}); ")
 }
 
-/// Whether the code might reach `set_repl`. Most code only accesses plain fields, as in
-/// `redis.call`, and needs no guard. A name inside a comment or a string also counts, which only
-/// costs a needless guard.
+/// Whether Lua code might reach `redis.set_repl`. Most code only accesses plain fields, as in
+/// `redis.call`, and needs no protection. A name inside a comment or a string also counts. Such a
+/// false positive only adds needless Lua code.
 pub(crate) fn may_reach_set_repl(code: &[u8]) -> bool {
     let is_in_name = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
     NAMES.split(',').any(|name| {

@@ -1,10 +1,10 @@
-//! Counters and histograms.
+//! Defines the counters and histograms that the engine reports as metrics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Counters since the start, named as in Netflix's `/info` where possible. The engine's components
-/// only increment them, and no decision depends on a counter.
+/// Counters since the engine's start, named as in the `/info` of Netflix's Dynomite where possible.
+/// The engine's components only increment them, and no decision depends on a counter.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Counters {
     pub client_eof: u64,
@@ -17,7 +17,7 @@ pub struct Counters {
     pub dnode_client_eof: u64,
     pub dnode_client_err: u64,
     pub remote_peer_dropped_requests: u64,
-    /// The writes that each other datacenter has missed, or may have missed.
+    /// For each other datacenter, the number of writes that it has missed or may have missed.
     pub missed_by_datacenter: BTreeMap<String, u64>,
     pub remote_peer_failover_requests: u64,
     pub peer_timedout_requests: u64,
@@ -29,11 +29,12 @@ pub struct Counters {
     pub held_writes_expired: u64,
     pub late_writes: u64,
     pub seeds_applied: u64,
-    /// Answers with `WRONGPASS`.
+    /// The number of logins that were refused with `WRONGPASS`.
     pub refused_logins: u64,
-    /// Answers with `NOAUTH`.
+    /// The number of requests that were refused with `NOAUTH`.
     pub refused_anonymous: u64,
-    /// Answers with `NOPERM`, not counting refusals inside scripts.
+    /// The number of requests that were refused with `NOPERM`, not counting refusals inside
+    /// scripts.
     pub refused_permissions: u64,
     /// This and the next field count requests that the ring refused although a single server would
     /// accept them.
@@ -41,7 +42,7 @@ pub struct Counters {
     pub refused_as_unsupported: u64,
 }
 
-/// Requests to the store, and their answers.
+/// Counts the requests to the store and their answers, and the bytes of both.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Exchanges {
     pub requests: u64,
@@ -113,7 +114,8 @@ pub struct Histogram {
 
 const STEPS: u32 = 8;
 
-/// Values up to 2^40: twelve days in microseconds, a terabyte in bytes.
+/// The histogram covers values up to 2 to this power. 2^40 is twelve days in microseconds, or a
+/// terabyte in bytes.
 const POWERS: u32 = 40;
 
 impl Default for Histogram {

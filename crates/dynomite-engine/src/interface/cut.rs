@@ -1,5 +1,5 @@
-//! The *cut* (cutover) of a warm-up: the point up to which a node gets its writes from the donor's
-//! copy, and after which it applies live writes.
+//! Defines the results and errors of a warm-up's *cut* (cutover). Up to that point, a node gets its
+//! writes from the donor's copy of the data. After it, the node applies live writes.
 
 use dynomite_protocol::received::Received;
 
@@ -12,16 +12,18 @@ pub struct Cut {
     pub replication_id: String,
     /// The store's replication offset, in bytes.
     pub offset: u64,
-    /// Keys in database 0.
+    /// The number of keys in database 0.
     pub keys: u64,
-    /// Exactly the writes that the store had executed at that point, by their numbers.
+    /// Exactly the writes that the store had executed at that point. They are identified by the
+    /// sequence numbers that their senders gave them.
     pub received: Received,
 }
 
 /// Why this node cannot be a donor now.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CutRefused {
-    /// The node is itself warming up, so its store may be missing writes that are held back.
+    /// The node is itself warming up, so its store may lack writes that its engine is still
+    /// buffering.
     #[error("this node is {0}, not NORMAL: use another donor, or wait until it serves")]
     State(RunState),
     #[error("the store is not connected, or is overloaded: wait for it, or use another donor")]
@@ -36,8 +38,8 @@ pub enum CutRefused {
     Answer(String),
 }
 
-/// A node of the datacenter does not number its writes, so nobody can tell which of them a copy
-/// contains.
+/// The error that the named node does not give its writes sequence numbers. Without them, nobody
+/// can tell which of its writes a donor's copy contains.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0} does not number its writes (it is Netflix's engine, or an old release of this one): \
@@ -45,8 +47,8 @@ pub enum CutRefused {
 )]
 pub struct NotCounted(pub String);
 
-/// Why the writes that were held back during a warm-up cannot be applied on top of the donor's
-/// copy.
+/// Why the writes that a node has buffered during its warm-up cannot be applied on top of the
+/// donor's copy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotCaptured {
     #[error("this node is {0}: writes are held back for a warm-up only in WRITES_ONLY")]
@@ -56,14 +58,14 @@ pub enum NotCaptured {
          or were too many): go back to STANDBY and begin again"
     )]
     Void,
-    /// The donor uses one order, but this engine was not given the address from which its store
-    /// would replicate.
+    /// The donor uses leader-based replication, but this engine was not given the address from
+    /// which its store would replicate.
     #[error(
         "the donor uses one order, and this node's sidecar is too old for that: upgrade its pod"
     )]
     NoFeed,
-    /// Some writes are neither in the copy nor held back. The string is the name of a node that has
-    /// no connection to this node.
+    /// Some writes are neither in the donor's copy nor in this node's buffer. The string names
+    /// their sender, a node that has no connection to this node.
     #[error("writes of {0} from before the cutover are still on their way: retrying the cutover")]
     NotCovered(String),
     #[error("{0}")]
@@ -72,8 +74,8 @@ pub enum NotCaptured {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Committed {
-    /// How many held-back writes were sent to the store, in order.
+    /// How many of the writes that were buffered during the warm-up were sent to the store.
     pub applied: usize,
-    /// How many held-back writes were dropped because the copy has them already.
+    /// How many buffered writes were dropped because the donor's copy has them already.
     pub dropped: usize,
 }

@@ -1,4 +1,4 @@
-//! The plain values that pass between the engine and its driver.
+//! Defines the plain values that pass between the engine and the IO loop that runs it.
 
 mod counters;
 mod cut;

@@ -1,4 +1,5 @@
-//! The identifiers of connections, and the actions that the driver carries out on connections.
+//! Defines the identifiers of connections, and the actions that the engine asks its IO loop to
+//! carry out.
 
 use bytes::Bytes;
 use dynomite_order::{CallerId, PeerId, VolumeJob};
@@ -10,48 +11,54 @@ use super::cut::{Cut, CutRefused};
 use crate::limits::{MAX_SIDE_READS, MAX_WATCHES};
 
 slotmap::new_key_type! {
-    /// One accepted connection: a client, or a peer that connected to us.
+    /// Identifies a *session*, which is a connection that a client or a peer has opened to this
+    /// node.
     pub struct SessionId;
 }
 
-/// One outgoing connection: to the store or to a peer. Ids are never reused.
+/// Identifies a *link*, which is a connection that this node opens to its store or to a peer. Ids
+/// are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct LinkId(pub u32);
 
 impl LinkId {
     pub const STORE: Self = Self(0);
 
-    /// A second link to the local store, over which the replica executes ordered requests and sets
-    /// the store's replication role.
+    /// A second connection to the local store, for leader-based replication. Over it the engine
+    /// executes the requests that the leader has ordered, and sets the store's replication role.
     pub const COMMANDS: Self = Self(u32::MAX);
 
-    /// A third link to the local store, over which a leader reads the effects of its writes from
-    /// the store's replication stream.
+    /// A third connection to the local store. Over it a leader reads the store's replication
+    /// stream, to learn which changes its writes have made.
     pub const EFFECTS: Self = Self(u32::MAX - 1);
 
-    /// The first ids of the replica's pools of store connections: one pool for watches, and one for
-    /// searches.
+    /// The first ids of two pools of store connections for leader-based replication. One pool is
+    /// for `WATCH`, and the other for search queries.
     pub(crate) const FIRST_ORDER_WATCH: Self = Self(Self::EFFECTS.0 - MAX_WATCHES);
     pub(crate) const FIRST_ORDER_READ: Self = Self(Self::FIRST_ORDER_WATCH.0 - MAX_SIDE_READS);
-    /// The first ids of the same two pools for requests over the link [`STORE`](Self::STORE).
+    /// The first ids of two more pools for `WATCH` and search queries. They serve the requests that
+    /// would otherwise use the ordinary connection [`STORE`](Self::STORE).
     pub(crate) const FIRST_WATCH: Self = Self(Self::FIRST_ORDER_READ.0 - MAX_WATCHES);
     pub(crate) const FIRST_READ: Self = Self(Self::FIRST_WATCH.0 - MAX_SIDE_READS);
-    /// The link on which the store reports changes of keys for which clients wait.
+    /// The connection on which the store reports changes of the keys that blocked clients wait for.
     pub(crate) const SENSOR: Self = Self(Self::FIRST_READ.0 - 1);
 
-    /// The link on which the store sends the messages of scripts, and keyspace events.
+    /// The connection on which the store sends keyspace events, and the pub/sub messages that
+    /// scripts publish.
     pub(crate) const LISTENER: Self = Self(Self::SENSOR.0 - 1);
 
-    /// The link on which the store reports all changes of keys, for tracking clients.
+    /// The connection on which the store reports all changed keys, for clients that use `CLIENT
+    /// TRACKING`.
     pub(crate) const REPORTER: Self = Self(Self::LISTENER.0 - 1);
 
-    /// The link on which the store is told of keys that were read in other racks.
+    /// The connection on which the engine touches keys that were read in other racks, so that the
+    /// store does not evict them.
     pub(crate) const USED_KEYS: Self = Self(Self::REPORTER.0 - 1);
 
-    /// The link on which a rescale reads the keys that it moves or deletes.
+    /// The connection on which a rescale reads the keys that it migrates or deletes.
     pub(crate) const MOVER: Self = Self(Self::USED_KEYS.0 - 1);
-    /// The link for requests that must reach the store while it runs a long script, such as `SCRIPT
-    /// KILL`.
+    /// The connection for requests that must reach the store while it runs a long script, such as
+    /// `SCRIPT KILL`.
     pub(crate) const URGENT: Self = Self(Self::MOVER.0 - 1);
 
     pub(crate) fn is_side_link(self) -> bool {
@@ -63,8 +70,8 @@ impl LinkId {
     }
 }
 
-/// One attempt to connect a link. Events of an older attempt are ignored, so the end of a dropped
-/// connection is never mistaken for the end of the next.
+/// Numbers the successive attempts to connect to one store or peer. Events of an older attempt are
+/// ignored, so the end of a dropped connection is never mistaken for the end of the next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Attempt(pub u32);
 
@@ -74,7 +81,8 @@ pub enum Conn {
     Link(LinkId, Attempt),
 }
 
-/// An action for the driver, to be carried out in polling order.
+/// An action that the engine asks its IO loop to carry out. The actions must be carried out in the
+/// order in which they are polled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
     /// Send these bytes, and call `handle_sent` when the operating system has accepted them.
@@ -91,7 +99,7 @@ pub enum Output {
     /// Connect, and report by `handle_link_up` or `handle_link_down`.
     Connect {
         link: LinkId,
-        /// Pass this with every event of the connection.
+        /// The IO loop must pass this value back with every event of the connection.
         attempt: Attempt,
         endpoint: Endpoint,
     },
@@ -101,7 +109,7 @@ pub enum Output {
     },
     /// Do this disk operation in the background, and report the result with `handle_volume`.
     Volume(VolumeJob),
-    /// Drop a connection; its end need not be reported.
+    /// Close an outgoing connection. The IO loop need not report that with `handle_link_down`.
     Disconnect {
         link: LinkId,
         attempt: Attempt,

@@ -1,4 +1,5 @@
-//! A set of keys, defined by which replica group owns them in a ring map.
+//! Describes a set of keys by who owns them. An owner is a *replica group*, the nodes with the same
+//! token, and the ring map assigns each key hash to one group.
 
 use std::sync::Arc;
 
@@ -30,7 +31,8 @@ impl Range {
         }
     }
 
-    /// The keys that other groups own, and the internal bookkeeping keys of moves.
+    /// The keys that replica groups other than `group` own, plus the internal bookkeeping keys of
+    /// key migrations.
     pub(crate) fn foreign_to(placement: Placement, owners: &Owners, group: Token) -> Self {
         Self {
             placement,
@@ -39,7 +41,8 @@ impl Range {
         }
     }
 
-    /// The keys whose owner differs between `before` and `after` a move.
+    /// The keys that a migration moves, because their owner in `before` differs from their owner in
+    /// `after`.
     pub(crate) fn moving(placement: Placement, before: &Owners, after: &Owners) -> Self {
         Self {
             placement,

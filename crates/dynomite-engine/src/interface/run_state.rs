@@ -1,4 +1,4 @@
-//! The node's run state: which requests may reach the local store.
+//! Defines the node's run state, which decides which requests may reach the local store.
 //!
 //! ```text
 //!            standby              writes_only            resuming           normal
@@ -17,7 +17,7 @@ use std::fmt;
 pub enum RunState {
     /// Refuse all requests.
     Standby,
-    /// Refuse reads, hold writes back.
+    /// Refuse reads, and buffer writes while the store gets a copy of the data.
     WritesOnly,
     /// Refuse reads, and execute writes.
     Resuming,

@@ -22,7 +22,8 @@ pub struct Settings {
     pub datacenter: String,
     pub rack: String,
     pub token: Token,
-    /// This node's name for display: the host of `dyn_listen`.
+    /// This node's name for display. It is the host part of `dyn_listen`, the address at which
+    /// peers connect.
     pub host: String,
     /// This node's port for peers.
     pub port: u16,
@@ -33,18 +34,19 @@ pub struct Settings {
     /// Whether the engine corrects the known replication bugs of the store's release.
     pub store_corrections: bool,
     pub placement: Placement,
-    /// How long a request may take, before the timeout factor.
+    /// How long a request may take. The engine multiplies this by a factor that the admin port can
+    /// set.
     pub timeout: Duration,
     pub read_consistency: Consistency,
     pub write_consistency: Consistency,
     pub start_state: RunState,
     /// How long messages that no client waits for may be delayed, so that they are sent in batches.
-    /// Unless this is zero, the driver must call [`send_deferred`](crate::Engine::send_deferred).
+    /// Unless this is zero, the IO loop must call [`send_deferred`](crate::Engine::send_deferred).
     pub deferral: Duration,
     /// Whether relative TTLs are rewritten to absolute expiry times before a write is sent to all
     /// racks.
     pub deterministic_writes: bool,
-    /// Whether the ring has nodes of Netflix's engine, which must get only requests that they
+    /// Whether some nodes of the ring run Netflix's Dynomite. They must get only requests that they
     /// understand.
     pub netflix_peers: bool,
     pub max_request_bytes: usize,
@@ -54,15 +56,16 @@ pub struct Settings {
     pub share_clients: bool,
     pub allow_flush: bool,
     pub allow_flushdb: DatabaseSet,
-    /// The peers that are known at start; `None` if they must first come from a seeds provider.
-    /// Until then, requests with keys are refused: a node that believes it is the whole ring would
-    /// acknowledge writes that no other rack gets.
+    /// The peers that are known at start. `None` if the engine must first fetch them from a service
+    /// (the seeds provider). Until then it refuses requests with keys, because a node that believes
+    /// it is the whole ring would acknowledge writes that no other rack gets.
     pub seeds: Option<Vec<Seed>>,
     /// The name of the ring, if given at start. A peer in this datacenter that reports another ring
     /// name has connected to this node by mistake. The name must pass
     /// [`dynomite_protocol::dnode::is_ring`].
     pub ring: Option<String>,
-    /// Identifies this run of the process: letters, digits, `-` and `_`, at most
+    /// Identifies this run of the engine process, so that peers notice a restart. It consists of
+    /// letters, digits, `-` and `_`, and its length is at most
     /// [`dynomite_protocol::limits::MAX_INCARNATION`].
     pub incarnation: String,
 }
@@ -125,8 +128,8 @@ impl Settings {
         }
     }
 
-    /// The limits for requests from peers: the limits for clients, plus the amount by which a
-    /// coordinator's rewriting may enlarge a request.
+    /// The size limits for requests from peers. They are higher than those for clients, because a
+    /// peer may enlarge a client's request when it rewrites and forwards it.
     pub(crate) fn peer_limits(&self) -> Limits {
         Limits {
             max_bytes: self.max_request_bytes + MAX_GROWTH,
@@ -144,8 +147,8 @@ impl Settings {
     }
 }
 
-/// The peers from the configuration file; `None` if the file lists no peers and they must first
-/// come from a seeds provider.
+/// The peers from the configuration file. `None` if the file lists no peers, and the engine must
+/// first fetch them from a service (the seeds provider).
 fn seeds_at_start(config: &Config) -> Option<Vec<Seed>> {
     let must_ask = config.seed_provider == SeedProvider::Florida && config.seeds.is_empty();
     (!must_ask).then(|| config.seeds.clone())

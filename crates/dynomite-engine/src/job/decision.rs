@@ -1,5 +1,5 @@
-//! The stages of a memcached write that one replica (the decider) executes first. Its result is
-//! then sent to all replicas.
+//! Tracks the two stages of some memcached writes. First one replica, the *decider*, executes the
+//! write. Then its result is sent to all replicas.
 
 use bytes::Bytes;
 
@@ -10,16 +10,18 @@ use crate::store::memcached::Decision;
 #[derive(Debug)]
 pub(super) enum Stage {
     Deciding(Deciding),
-    /// The client gets this answer when enough replicas have the result.
+    /// The result is being sent to all replicas. The client gets this answer when enough of them
+    /// have it.
     Replicating(Bytes),
 }
 
 #[derive(Debug)]
 pub(crate) struct Deciding {
     pub decision: Decision,
-    /// The attempt whose answer is awaited. Answers to earlier attempts do not count.
+    /// The number of the current attempt to have a replica execute the write. Answers to earlier
+    /// attempts are ignored.
     pub attempt: usize,
-    /// An earlier attempt may have been executed.
+    /// Whether a replica may have executed the write in an earlier attempt.
     pub is_in_doubt: bool,
 }
 
@@ -49,7 +51,8 @@ impl Jobs {
         }
     }
 
-    /// Turns the part into an ordinary replicated write, after the decider has returned its result.
+    /// Starts the second stage, after the first replica has executed the write. From here on,
+    /// `write` is replicated like an ordinary write, and the client gets `answer`.
     pub(crate) fn note_decided(&mut self, id: PartId, write: Bytes, answer: Bytes) {
         let Some(job) = self.by_id.get_mut(id.job) else {
             return;
@@ -57,7 +60,8 @@ impl Jobs {
         let part = &mut job.parts[id.index];
         part.payload = write;
         part.stage = Some(Box::new(Stage::Replicating(answer)));
-        // The result of a short `append` or `touch` may be a large value.
+        // Count the request's memory again, because the result of a short `append` or `touch` may
+        // be a large value.
         job.charge.set(job.parts.iter().map(JobPart::bytes).sum());
     }
 }

@@ -1,5 +1,5 @@
-//! The requests in flight. A request that needs a store is a *job*, with one part for each node or
-//! group of replicas that it concerns.
+//! Tracks the requests in flight. A request that needs a store is a *job*. A job has one *part* for
+//! each node, or each token's set of replicas, that it is sent to.
 //!
 //! | files | contents |
 //! |---|---|
@@ -32,10 +32,10 @@ pub(crate) use self::quorum::{Question, Rule, Verdict, Vote};
 #[derive(Debug)]
 pub(crate) struct Job {
     session: SessionId,
-    /// Whether a client sent the request. Stored here because the session may close before the job
-    /// finishes.
+    /// Whether a client, not a peer, sent the request. It is stored here because the connection may
+    /// close before the request finishes.
     from_client: bool,
-    /// The position of this job's answer among the session's answers.
+    /// The position of this request's answer among the answers of its connection.
     sequence: u64,
     access: Access,
     kind: CommandKind,
@@ -58,7 +58,8 @@ impl Job {
         self.started
     }
 
-    /// Returns the job's answer once every part has an answer. The job must not be used afterwards.
+    /// Merges the answers of the request's parts, once every part has an answer. This consumes the
+    /// answers, so the job must not be used afterwards.
     fn take_answer(&mut self) -> Option<Bytes> {
         if let (Merge::Only, [part]) = (&self.merge, &mut self.parts[..]) {
             return part.answer.take();
@@ -69,14 +70,14 @@ impl Job {
     }
 }
 
-/// The result of a job, on its way to its session.
+/// The result of a finished request, which the engine must still pass to the request's connection.
 #[derive(Debug)]
 pub(crate) struct Finished {
     pub session: SessionId,
     pub sequence: u64,
     pub merge: Merge,
     pub answer: Bytes,
-    /// False for a job that was refused.
+    /// False if the request was rejected before it was sent anywhere.
     pub has_started: bool,
 }
 
@@ -88,7 +89,8 @@ pub(crate) struct Jobs {
     of_clients: usize,
     finished: VecDeque<Finished>,
     latency: Histogram,
-    /// Never reset, because Prometheus reads these as counters.
+    /// The request latencies by kind of command. They are never reset, because Prometheus reads
+    /// them as counters.
     latency_by_kind: [Histogram; CommandKind::ALL.len()],
 }
 
@@ -107,14 +109,15 @@ impl Default for Jobs {
 }
 
 impl Jobs {
-    /// Reserves memory for a new job. Returns `None` if too many jobs or bytes are in flight.
+    /// Reserves memory for a new request. Returns `None` if too many requests or bytes are in
+    /// flight.
     pub(crate) fn reserve(&self, plan: &JobPlan) -> Option<Charge> {
         self.bytes
             .try_charge(plan.bytes())
             .filter(|_| self.by_id.len() < MAX_IN_FLIGHT)
     }
 
-    /// Rejects a job before it starts, and queues the error as its answer.
+    /// Rejects a request before it starts, and queues the error as its answer.
     pub(crate) fn refuse(
         &mut self,
         session: SessionId,
@@ -187,14 +190,16 @@ impl Jobs {
         self.by_id.get_mut(id.job)?.parts.get_mut(id.index)
     }
 
-    /// Records whether a part goes through its token's leader, and returns the part.
+    /// Records whether this part of a request goes through its token's leader, and returns the
+    /// part.
     pub(crate) fn launch(&mut self, id: PartId, is_submitted: bool) -> Option<&JobPart> {
         let part = self.part_mut(id)?;
         part.is_submitted = is_submitted;
         Some(part)
     }
 
-    /// Makes this rack's reply win if the replies differ. By default the local rack's reply wins.
+    /// Makes the reply of the rack that `leg` identifies win if the racks' replies differ. By
+    /// default the local rack's reply wins.
     pub(crate) fn prefer(&mut self, leg: Leg) {
         if let Some(part) = self.part_mut(leg.part()) {
             part.question.own = leg.vote as usize;
@@ -207,8 +212,8 @@ impl Jobs {
         }
     }
 
-    /// Records the state of one node's reply. An open vote, such as `Doubtful`, does not replace a
-    /// known outcome.
+    /// Records the state of one node's reply (its *vote*). A state without an outcome, such as
+    /// `Doubtful`, does not replace a known outcome.
     pub(crate) fn set_vote(&mut self, leg: Leg, vote: Vote) {
         let part = self.part_mut(leg.part());
         if let Some(place) = part.and_then(|part| part.votes.get_mut(leg.vote as usize))
@@ -218,7 +223,8 @@ impl Jobs {
         }
     }
 
-    /// Sets the answer of a part. The job finishes when all its parts have an answer.
+    /// Sets the answer for one part of a request. The request finishes when all its parts have an
+    /// answer.
     pub(crate) fn finish_part(
         &mut self,
         now: Now,
@@ -261,8 +267,8 @@ impl Jobs {
         self.finished.pop_front()
     }
 
-    /// The next job that has been waiting since `limit` or longer. The caller must fail the job or
-    /// extend its timeout.
+    /// Pops the next request that has been waiting since `limit` or longer. The caller must fail
+    /// the request or extend its timeout.
     pub(crate) fn next_overdue(&mut self, limit: Duration) -> Option<JobId> {
         self.forget_finished();
         self.by_age
@@ -270,7 +276,7 @@ impl Jobs {
             .map(|(_, id)| id)
     }
 
-    /// Restarts the timeout of an overdue job.
+    /// Restarts the timeout of an overdue request.
     pub(crate) fn extend(&mut self, now: Now, id: JobId) {
         self.by_age.push_back((now.since_start, id));
     }

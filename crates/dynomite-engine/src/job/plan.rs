@@ -1,4 +1,5 @@
-//! What the engine does for a request. A plan is a plain value until its job starts.
+//! Defines *plans*, which say what the engine will do for a request. A plan is a plain value, and
+//! has no effect until the engine starts it.
 
 use bytes::Bytes;
 use dynomite_protocol::consistency::Consistency;
@@ -20,7 +21,7 @@ use crate::store::memcached::agreed_hits;
 pub(crate) enum RequestPlan {
     Answer(Bytes),
     AnswerAndClose(Bytes),
-    /// Ask stores or peers.
+    /// Send the request to stores or peers, and answer when they have replied.
     Ask(JobPlan),
     /// The engine has kept the request, and answers it later.
     Later,
@@ -38,20 +39,23 @@ pub(crate) type JobOrAnswer = Result<JobPlan, Bytes>;
 pub(crate) struct JobPlan {
     pub access: Access,
     pub kind: CommandKind,
-    /// On the heap: a part is large, and a plan is moved many times.
+    /// The sub-requests, one for each node or set of replicas. They are on the heap because each is
+    /// large, and a plan is moved many times.
     pub parts: Vec<JobPart>,
     pub merge: Merge,
-    /// The ring segment of each part's keys, if other datacenters must get a copy of the write.
+    /// If other datacenters must get a copy of the write, the index of the hash range of each
+    /// part's keys. Otherwise empty.
     pub copies: SmallVec<usize, 1>,
-    /// How many parts count in the metric of fragments.
+    /// How much this request adds to the metric `fragments`, which counts the parts of split
+    /// requests.
     pub fragments: usize,
-    /// Whether a following datacenter may acknowledge the request itself, without waiting for the
-    /// home datacenter.
+    /// Whether a datacenter other than the home may acknowledge the request itself, without waiting
+    /// for the home.
     pub may_be_local: bool,
 }
 
 impl JobPlan {
-    /// A plan without copies for other datacenters.
+    /// Creates a plan for a request that is not copied to other datacenters.
     pub(crate) fn new(command: &Command, parts: Vec<JobPart>, merge: Merge) -> Self {
         Self {
             access: command.access,
@@ -97,7 +101,7 @@ fn kind_of(command: &Command, merge: &Merge) -> CommandKind {
     }
 }
 
-/// The part of a request for one node, or for the replicas of one segment.
+/// The part of a request that goes to one node, or to the replicas of one hash range.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct JobPart {
@@ -109,16 +113,18 @@ pub(crate) struct JobPart {
     /// Set only for a memcached write that one replica executes first, to decide its result.
     pub(super) stage: Option<Box<Stage>>,
     pub numbering: Numbering,
-    /// The replica group of the part's keys, if the part may go through that group's leader.
+    /// The token whose replicas own the part's keys, if the part may go through that token's
+    /// leader.
     pub group: Option<Token>,
-    /// Whether the part has been submitted to the group's leader.
+    /// Whether the part has been submitted to its token's leader.
     pub(super) is_submitted: bool,
-    /// Whether the leader must return the write's effects together with the answer.
+    /// Whether the leader must return, together with the answer, the commands that its store has
+    /// replicated for this write.
     pub(super) needs_effects: bool,
     /// Whether the part reads data. A store that lags behind must not answer such a part.
     pub reads_keys: bool,
-    /// Whether the part must be executed in one place only: by the leader, or by the group's only
-    /// replica.
+    /// Whether a single store must execute the part. That is the leader's store, or the store of
+    /// the token's only replica.
     pub needs_decider: bool,
     /// Whether the part must reach the store even while the store is busy with a script, as `SCRIPT
     /// KILL` must.
@@ -131,10 +137,10 @@ pub(crate) struct JobPart {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Numbering {
-    /// The part gets no write number: it is a read, or a write from an engine that does not number
-    /// its writes.
+    /// The part gets no sequence number for detecting missed writes. It is a read, or a write from
+    /// an engine that does not number its writes.
     None,
-    /// The part gets this coordinator's next write number for this replica group.
+    /// The part gets this node's next write sequence number for the replicas of this token.
     Group(Token),
     Given(WriteNumber),
 }
@@ -171,7 +177,7 @@ impl JobPart {
         }
     }
 
-    /// The client's answer, given that `reply` has won the vote.
+    /// The client's answer, given that `reply` was chosen from the replicas' replies.
     fn answer_for(&self, reply: Bytes) -> Bytes {
         match self.stage.as_deref() {
             Some(Stage::Replicating(_)) if is_error(&reply) => {
@@ -217,8 +223,8 @@ impl JobPart {
         )
     }
 
-    /// Whether the part's answer is the reply of a single store, so that no replies are compared
-    /// even without a leader.
+    /// Whether the part's answer is the reply of a single store. No replies are then compared, even
+    /// in a leaderless ring.
     pub(crate) fn has_one_reply(&self) -> bool {
         self.targets.len() == 1 || self.question.access == Access::Read && !self.needs_quorum()
     }

@@ -1,4 +1,5 @@
-//! Decides the answer from the votes of the racks: consistency levels and quorums.
+//! Decides a request's answer from the racks' replies, called *votes*, according to the consistency
+//! level.
 //!
 //! ```text
 //!          ┌────────┐ sent  ┌─────────┐ silence ┌──────────┐
@@ -74,15 +75,15 @@ pub(crate) enum Verdict {
     AskAnother,
 }
 
-/// The rules for counting the votes of one part.
+/// The rules by which the racks' replies to one part of a request are turned into one answer.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Question {
     pub rule: Rule,
     pub access: Access,
-    /// The index of the local rack's replica among the votes.
+    /// The index of the local rack's reply in the list of replies.
     pub own: usize,
     pub compare: Compare,
-    /// The first `voters` votes count for a quorum.
+    /// How many racks count for a quorum. Their replies come first in the list of replies.
     pub voters: usize,
     pub needed: usize,
 }
@@ -108,7 +109,8 @@ fn first_bad(votes: &[Vote]) -> Option<Bytes> {
     })
 }
 
-/// The error to show if no rack executed the request: the local rack's, which was asked first.
+/// The error to show if no rack executed the request. The local rack's error is preferred, because
+/// that rack was asked first.
 fn gone(question: &Question, votes: &[Vote]) -> Bytes {
     let own = votes.get(question.own).into_iter();
     own.chain(votes)
@@ -119,8 +121,8 @@ fn gone(question: &Question, votes: &[Vote]) -> Bytes {
         .unwrap_or_else(|| error_text::reply(error_text::NO_QUORUM))
 }
 
-/// The first rack that executes the read answers. If a rack seems unresponsive, the next rack is
-/// asked too.
+/// Decides a read at `DC_ONE`. The first rack that executes the read provides the answer. If a rack
+/// seems unresponsive, the next rack is asked too.
 fn one_read(question: &Question, votes: &[Vote]) -> Verdict {
     if let Some(reply) = first_good(votes).or_else(|| first_bad(votes)) {
         return Verdict::Done(reply);
@@ -137,8 +139,9 @@ fn one_read(question: &Question, votes: &[Vote]) -> Verdict {
     Verdict::Done(gone(question, votes))
 }
 
-/// The local rack answers. If it cannot, another rack that executed the write answers: the client
-/// then knows that a copy exists, and the local rack's node recovers by a warm-up.
+/// Decides a write at `DC_ONE`. The local rack provides the answer. If it cannot, the answer comes
+/// from another rack that has executed the write. The client then knows that a copy exists, and the
+/// local rack's node recovers by a warm-up.
 fn one_write(question: &Question, votes: &[Vote]) -> Verdict {
     match votes.get(question.own) {
         Some(Vote::Good(reply) | Vote::Bad(reply)) => return Verdict::Done(reply.clone()),
@@ -154,8 +157,8 @@ fn one_write(question: &Question, votes: &[Vote]) -> Verdict {
     Verdict::Done(first_bad(votes).unwrap_or_else(|| gone(question, votes)))
 }
 
-/// Needs replies from more than half of the voting racks, where unreachable racks count in the
-/// total. Does not wait for racks that do not vote.
+/// Decides a request at quorum consistency. It needs replies from more than half of the voting
+/// racks, and unreachable racks count in that total. It does not wait for racks that do not vote.
 fn quorum(question: &Question, votes: &[Vote], must_agree: bool) -> Verdict {
     let needed = question.needed;
     let votes = &votes[..question.voters.min(votes.len())];
@@ -174,8 +177,8 @@ fn quorum(question: &Question, votes: &[Vote], must_agree: bool) -> Verdict {
     }
     if good.len() + open < needed {
         let error = first_bad(votes).unwrap_or_else(|| gone(question, votes));
-        // `STATE` tells the client that the write was not executed. That is wrong if any rack has
-        // executed it, or still may.
+        // Replace the error `STATE` with `NO_QUORUM` if any rack has executed the write, or still
+        // may. `STATE` would wrongly tell the client that the write was not executed.
         let is_wrong =
             error == error_text::STATE && question.access == Access::Write && good.len() + open > 0;
         return Verdict::Done(if is_wrong {
@@ -201,8 +204,9 @@ fn quorum(question: &Question, votes: &[Vote], must_agree: bool) -> Verdict {
     Verdict::Done(reply.unwrap_or_else(|| error_text::reply(error_text::NO_QUORUM)))
 }
 
-/// For each key, the majority value, or else the value in `fallback`. `None` if a key has neither,
-/// or if the answers are not lists of equal length.
+/// Builds the answer to a multi-key read such as `MGET`. Each key gets the value that a majority
+/// has returned, or else its value in `fallback`. Returns `None` if a key has neither, or if the
+/// replies are not lists of equal length.
 fn majority_by_element(good: &[&Bytes], needed: usize, fallback: Option<&Bytes>) -> Option<Bytes> {
     let lists: Option<Vec<Vec<Bytes>>> = good.iter().map(|reply| reply::elements(reply)).collect();
     let lists = lists?;
@@ -224,8 +228,8 @@ fn majority_by_element(good: &[&Bytes], needed: usize, fallback: Option<&Bytes>)
 }
 
 fn same(a: &Bytes, b: &Bytes, compare: Compare) -> bool {
-    // A reply that means "no such key", "no TTL" or "no element" does not vary with time, so it
-    // must match exactly.
+    // Even for a command whose replies may vary, such as `TTL`, a reply that means "no such key",
+    // "no TTL" or "no element" must match exactly. Such a reply does not vary with time.
     let is_definite = |it: &Bytes| {
         [&b":-"[..], b"$-1", b"*0"]
             .iter()

@@ -24,8 +24,9 @@ use crate::store::{SideConnection, SideEvent};
 
 #[derive(Debug)]
 enum UrgentRequest {
-    /// A `PING`. The time is since when the shared connection has been waiting for an answer;
-    /// `None` if it is idle.
+    /// A `PING` that checks whether the store is running a script. It holds the time since which
+    /// the shared store connection has been waiting for an answer, or `None` if that connection is
+    /// idle.
     Probe(Option<Duration>),
     Request(Leg),
 }
@@ -34,8 +35,8 @@ enum UrgentRequest {
 pub(crate) struct BusyStore {
     store: SideConnection,
     asked: VecDeque<UrgentRequest>,
-    /// The store's `BUSY` error, and the start of the stall during which it was returned. The error
-    /// is valid only for that stall.
+    /// The store's `BUSY` error, and the time at which the shared connection got stuck. The error
+    /// is valid only until that connection makes progress again.
     error: Option<(Bytes, Duration)>,
     is_awaited: bool,
 }
@@ -52,7 +53,8 @@ impl BusyStore {
 }
 
 impl Links {
-    /// Since when the shared connection has been waiting for an answer without receiving any bytes.
+    /// Since when the store connection that all clients share has been waiting for an answer
+    /// without receiving any bytes.
     fn store_silent_since(&self) -> Option<Duration> {
         let link = self.get(LinkId::STORE)?;
         Some(link.in_flight.front()?.sent.max(link.last_received))
@@ -63,8 +65,8 @@ impl Links {
         self.busy.is_awaited
     }
 
-    /// Whether the shared connection is waiting for a slow request that has not yet run long enough
-    /// to count as an endless script.
+    /// Whether the store is working on a slow request. A request that has run long enough to count
+    /// as an endless script does not qualify.
     pub(crate) fn has_slow_request(&self, now: Now) -> bool {
         let silence = self
             .store_silent_since()
@@ -77,15 +79,16 @@ impl Links {
         (self.store_silent_since() == Some(*since)).then(|| error.clone())
     }
 
-    /// Whether a request must bypass a running script.
+    /// Whether a request must reach the store even while a script blocks the shared connection, as
+    /// `SCRIPT KILL` must.
     pub(crate) fn is_urgent(&self, command: &Command, request: &Request) -> bool {
         let is = |word| request.arg_is(1, word);
         matches!(command.name, "script" | "function")
             && (is("kill") || is("stats") && self.busy_error().is_some())
     }
 
-    /// Sends a request over the second connection, to bypass a running script. Fails with the error
-    /// for the client.
+    /// Sends a request over a second store connection, so that it does not queue behind a running
+    /// script. If too many such requests are waiting, returns the error for the client.
     pub(crate) fn ask_urgently(&mut self, leg: Leg, payload: &Bytes) -> Result<(), &'static [u8]> {
         if self.busy.asked.len() >= MAX_URGENT_REQUESTS {
             return Err(error_text::OVERLOADED);
@@ -104,7 +107,8 @@ impl Links {
     }
 
     pub(crate) fn tick_busy_store(&mut self, now: Now, order_awaits_store: bool) {
-        // Only a store that speaks RESP runs scripts, and understands the probe.
+        // Do not probe memcached. Only a store that speaks RESP runs scripts and understands the
+        // probe.
         let store = self.get_mut(LinkId::STORE);
         if store.is_some_and(|it| it.codec.resp_pipe().is_none()) {
             return;
@@ -123,7 +127,8 @@ impl Links {
         }
     }
 
-    /// Returns whether the connection of the event is still wanted.
+    /// Handles an event on the second store connection, which bypasses a running script. Returns
+    /// whether that connection is still wanted.
     pub(crate) fn handle_busy_store(&mut self, attempt: Attempt, event: SideEvent) -> bool {
         if !self.busy.store.handle(attempt, event) {
             return false;
@@ -165,7 +170,7 @@ impl Links {
         let (Some(error), Some(Some(link))) = (self.busy_error(), self.by_id.first()) else {
             return;
         };
-        // The oldest request may be the script itself.
+        // Skip the oldest request, because it may be the running script itself.
         let reads = link.in_flight.iter().skip(1).filter(|it| !it.write);
         let legs = reads.filter_map(|it| it.purpose.leg());
         self.events

@@ -1,4 +1,5 @@
-//! Encodes a link's requests and decodes its answers, according to the ring's protocol.
+//! Encodes the requests and decodes the answers of an outgoing connection, according to the ring's
+//! protocol (RESP or memcached).
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::limits::MAX_REPLY;
@@ -12,11 +13,11 @@ use crate::store::{Fence, StorePipe};
 
 #[derive(Debug, Default)]
 pub(super) enum Codec {
-    /// Requests and answers are sent unchanged.
+    /// A connection to a peer of a Redis ring. Requests and answers are sent unchanged.
     #[default]
     RespPeer,
     RespStore(Box<StorePipe>),
-    /// memcached's requests and answers are wrapped in RESP envelopes.
+    /// A connection to a peer of a memcached ring. Requests and answers are wrapped in RESP.
     MemcachedPeer,
     MemcachedStore(Box<MemcachedPipe>),
 }
@@ -71,7 +72,8 @@ impl Codec {
         }
     }
 
-    /// The next reply. A store's pipe has its own parser, and `peer` parses the replies of a peer.
+    /// Parses the next reply from `inbox`. A connection to the store has its own parser. For a
+    /// connection to a peer, the parser `peer` is used.
     #[inline]
     pub(super) fn read(
         &mut self,
@@ -103,8 +105,8 @@ impl Codec {
         }
     }
 
-    /// Takes a reply, and returns the answer that it completes. An answer may consist of several
-    /// replies.
+    /// Processes one reply, and returns the request's answer if it is now complete. An answer may
+    /// consist of several replies.
     pub(super) fn take(&mut self, reply: Bytes, out: &mut Outgoing) -> Option<Bytes> {
         match self {
             Self::RespStore(pipe) => pipe.take(reply, out),
@@ -113,14 +115,15 @@ impl Codec {
         }
     }
 
-    /// Ends the current batch, because its requests are about to be sent.
+    /// Ends the current batch of memcached requests, because they are about to be sent.
     pub(super) fn end_batch(&mut self, out: &mut Outgoing) {
         if let Self::MemcachedStore(pipe) = self {
             pipe.end_batch(out);
         }
     }
 
-    /// Lets a store's pipe check whether an answer was lost.
+    /// On a connection to the store, checks whether an answer was lost. Call this at each timer
+    /// tick.
     pub(super) fn tick(&mut self, out: &mut Outgoing) {
         match self {
             Self::RespStore(pipe) => pipe.tick(out),
@@ -139,7 +142,7 @@ impl Codec {
         }
     }
 
-    /// Bytes of requests that are not in the link's output yet.
+    /// The bytes of requests that are still waiting to enter the connection's send buffer.
     pub(super) fn waiting_bytes(&self) -> usize {
         match self {
             Self::RespStore(pipe) => pipe.waiting_bytes(),
@@ -147,7 +150,7 @@ impl Codec {
         }
     }
 
-    /// The connection has ended.
+    /// Discards the per-connection state, because the connection has ended.
     pub(super) fn reset(&mut self) {
         match self {
             Self::RespStore(pipe) => pipe.reset(),

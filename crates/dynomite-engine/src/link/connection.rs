@@ -1,4 +1,4 @@
-//! One outgoing connection: to the store, or to a peer.
+//! Tracks the state of one *link*, which is an outgoing connection to the store or to a peer.
 //!
 //! ```text
 //!   Down(retry at) ──Connect──▶ Connecting ──up──▶ Up
@@ -44,7 +44,7 @@ impl Default for LinkState {
     }
 }
 
-/// Counters of one link since the start.
+/// The counters of one outgoing connection, summed over all reconnects since the engine's start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LinkCounters {
     pub requests: u64,
@@ -52,10 +52,10 @@ pub struct LinkCounters {
     pub responses: u64,
     pub response_bytes: u64,
     pub disconnects: u64,
-    /// Writes that the other side is not known to have executed.
+    /// The number of writes that the store or peer is not known to have executed.
     pub missed_writes: u64,
     pub timeouts: u64,
-    /// Answers that came in the wrong order.
+    /// The number of answers that were skipped or came in the wrong order.
     pub mismatches: u64,
 }
 
@@ -67,9 +67,10 @@ pub struct LinkReport {
     pub endpoint: Endpoint,
     /// Whether the connection accepts requests.
     pub connected: bool,
-    /// Whether the other side answers and reports that it serves.
+    /// Whether the store or peer answers in time, and reports that it is serving.
     pub serving: bool,
-    /// Since when the link has accepted no requests, by the engine's clock; `None` while it does.
+    /// Since when the connection has been unable to carry requests, by the engine's clock. `None`
+    /// while it can.
     pub away_since: Option<Duration>,
     /// Why the last connection ended or failed; empty if unknown.
     pub trouble: String,
@@ -79,16 +80,16 @@ pub struct LinkReport {
     pub counters: LinkCounters,
 }
 
-/// What a peer's last answers say about it, from the best to the worst.
+/// A peer's health, judged by its last answers. The variants go from the best to the worst.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Service {
     #[default]
     Serves,
-    /// The peer's store has answered the last probe with an error, for example because its volume
-    /// is full. Or the peer has refused a request.
+    /// The peer has refused a request, or its store has answered the last health probe with an
+    /// error. For example, the store's volume may be full.
     Complains,
-    /// The peer's engine has refused the last probe: it is on standby, or its store does not
-    /// answer.
+    /// The peer's engine has refused the last health probe. The engine is in `STANDBY`, or its
+    /// store does not answer.
     Refuses,
 }
 
@@ -115,40 +116,44 @@ pub(crate) struct Link {
     /// sends clock reports even while its store is frozen.
     last_answered: Duration,
     pub(super) last_probe: Duration,
-    /// When the operating system last accepted bytes for this link.
+    /// When the operating system last accepted bytes for this connection.
     pub(super) last_sent: Duration,
-    /// When the node was last known to be waiting for a store that is busy with a slow request.
+    /// When the other side was last known to be delayed by a slow request in its store, and so not
+    /// frozen.
     pub(super) worked_at: Option<Duration>,
     pub(super) service: Service,
-    /// An answer is overdue.
+    /// Whether an answer is overdue, so that reads go to other replicas.
     pub(super) suspect: bool,
     pub(super) speaks: Speaks,
-    /// The highest write number sent over this connection. `None` until the peer has answered the
-    /// first probe; until then it gets no request.
+    /// The highest write sequence number sent over this connection. `None` until the peer has
+    /// answered the first health probe. Until then the peer gets no request.
     pub(super) highest_sent: Option<u64>,
-    /// The peer's last reported clock, and when the report arrived.
+    /// The last clock reading that the peer has reported, and the local time at which that report
+    /// arrived.
     pub(super) clock: Option<(Duration, Duration)>,
-    /// When we last sent the peer our estimate of its clock.
+    /// When this node last sent the peer a timestamp, estimated in terms of the peer's clock.
     pub(super) timed: Duration,
-    /// Since when the link has accepted no requests; `None` while it does.
+    /// Since when the connection has been unable to carry requests. `None` while it can.
     pub(super) away_since: Option<Duration>,
     pub(super) trouble: String,
     /// The peer's client count, if it reports one.
     pub(super) clients: Option<u64>,
     /// How many writes the peer's store has missed, if the peer reports that.
     pub(super) missing: Option<u64>,
-    /// The last reported state of the peer's replica; `None` for an engine that does not support
-    /// one order.
+    /// The peer's last reported state in leader-based replication. `None` if the peer's engine does
+    /// not support that mode.
     pub(super) order: Option<OrderState>,
-    /// The replica state that the peer has reported over the current connection. It is copied to
-    /// `order` when the greeting is complete.
+    /// The state in leader-based replication that the peer has reported over the current
+    /// connection. It is copied to `order` when the handshake is complete.
     pub(super) offered_order: Option<OrderState>,
-    /// The ability bits that the peer has announced over the current connection.
+    /// The optional features that the peer has announced over the current connection, as `Ability`
+    /// bits.
     pub(super) abilities: u64,
     pub(super) counters: LinkCounters,
 }
 
-/// Whether a peer's engine supports write numbers, with which nodes detect missed writes.
+/// Whether a peer's engine supports *write numbers*, the sequence numbers by which nodes detect
+/// missed writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Speaks {
     /// The peer has not answered yet.
@@ -156,7 +161,7 @@ pub(crate) enum Speaks {
     Unknown,
     /// The peer runs this project's engine, and numbers its writes.
     Numbers,
-    /// The peer runs Netflix's engine, or an old release of this engine, without write numbers.
+    /// The peer runs Netflix's Dynomite, or an old release of this engine, without write numbers.
     Plain,
 }
 
@@ -167,10 +172,10 @@ pub(crate) enum Heard {
     Queued,
     /// The peer announces that it supports write numbers.
     Greeting,
-    /// The peer's replica has become available or unavailable.
+    /// The peer has reported whether it is available for leader-based replication.
     OrderState,
-    /// A message of the order's protocol, such as the answers of the peer's replica; `None` for an
-    /// unknown message of a newer release.
+    /// A message of the leader-based replication protocol, such as the answers to submitted
+    /// requests. `None` for an unknown message of a newer release.
     Order(Option<OrderMessage>),
 }
 
@@ -237,7 +242,7 @@ impl Link {
         self.suspect
     }
 
-    /// Whether a request on this link can be expected to get an answer.
+    /// Whether a request on this connection can be expected to get an answer.
     pub(crate) fn answers(&self) -> bool {
         self.takes_requests() && !self.refuses() && !self.suspect
     }
@@ -259,24 +264,26 @@ impl Link {
         self.state == LinkState::Up
     }
 
-    /// Whether requests may be sent. A peer must have answered first. Within the datacenter, we
-    /// then know whether it wants write numbers, and it knows our ring. In another datacenter, we
-    /// then know that it is a peer, in the datacenter that its seed names.
+    /// Whether requests may be sent. A peer must first have answered the handshake. For a peer in
+    /// this datacenter, that shows whether it wants write sequence numbers, and lets it learn our
+    /// ring's name. For another datacenter, it confirms that the other end is a peer in the
+    /// expected datacenter.
     pub(crate) fn takes_requests(&self) -> bool {
         self.is_up() && (self.highest_sent.is_some() || self.peer.is_none())
     }
 
-    /// Whether this is a peer in the same datacenter. Only such peers may track our write numbers.
+    /// Whether this is a peer in the same datacenter. Only such peers may track the sequence
+    /// numbers of our writes.
     pub(crate) fn is_counted(&self) -> bool {
         self.peer.is_some() && self.same_dc
     }
 
-    /// Whether the peer is connected, and tracks our write numbers.
+    /// Whether the peer is connected, and tracks the sequence numbers of our writes to detect gaps.
     pub(crate) fn counts(&self) -> bool {
         self.is_up() && self.highest_sent.is_some() && self.speaks == Speaks::Numbers
     }
 
-    /// Whether the link is connected, the other side is serving, and no answer is overdue.
+    /// Whether the store or peer is connected and serving, and none of its answers is overdue.
     pub(crate) fn is_trusted(&self) -> bool {
         self.takes_requests() && self.is_serving() && !self.suspect
     }
@@ -285,8 +292,8 @@ impl Link {
         self.takes_requests() && self.order.is_some()
     }
 
-    /// Whether the peer was last seen to run Netflix's engine, or a release that does not support
-    /// one order.
+    /// Whether the peer was last seen to run Netflix's Dynomite, or a release without leader-based
+    /// replication.
     pub(crate) fn is_earlier_engine(&self) -> bool {
         self.peer.is_some() && self.speaks != Speaks::Unknown && self.order.is_none()
     }
@@ -301,7 +308,7 @@ impl Link {
         leaving.unwrap_or_default()
     }
 
-    /// Since when the link has been waiting for an answer without any progress.
+    /// Since when the connection has been waiting for an answer without any progress.
     pub(super) fn unanswered_since(&self) -> Option<Duration> {
         let sent = self.in_flight.front()?.sent;
         Some(sent.max(self.last_answered).max(self.last_leaving()))
@@ -334,7 +341,8 @@ impl Link {
         self.header = None;
     }
 
-    /// Sends a message. `id` and `kind` concern peers only.
+    /// Queues a request for sending. The message's `id` and `kind` go into the peer protocol's
+    /// header, so the store does not get them.
     pub(crate) fn send(
         &mut self,
         message: InFlight,
@@ -372,9 +380,9 @@ impl Link {
         self.out.header(id, Kind::Numbers, self.same_dc, tag, 0);
     }
 
-    /// A lower bound of the peer's clock. Every clock report is late by its network delay, so the
-    /// least delayed report is used. Clocks drift, and a machine may be suspended, so the time
-    /// since the report is reduced by 1%.
+    /// Estimates the peer's current clock, as a lower bound. Every clock report is late by its
+    /// network delay, so the least delayed report is used. The time since that report is reduced by
+    /// 1%, because clocks drift and a machine may be suspended.
     fn their_time(&self, now: Duration) -> Option<Duration> {
         let (said, heard) = self.clock?;
         let since = now.saturating_sub(heard);
@@ -382,7 +390,7 @@ impl Link {
     }
 
     /// Tells the peer when the following messages were sent, in terms of the peer's own clock. This
-    /// happens at most once per `step`. The peer answers each time.
+    /// happens at most once per `step`. The peer replies with a new clock report each time.
     pub(super) fn tell_time(&mut self, now: Duration, step: Duration) {
         let is_due = self.counts() && now.saturating_sub(self.timed) >= step;
         if let Some(time) = self.their_time(now).filter(|_| is_due) {
@@ -392,7 +400,8 @@ impl Link {
         }
     }
 
-    /// Completes the greeting: the peer has shown whether it supports write numbers.
+    /// Completes the handshake, in which the peer has shown whether it supports write sequence
+    /// numbers.
     fn greet(&mut self, speaks: Speaks) {
         self.highest_sent = Some(0);
         self.speaks = speaks;
@@ -440,9 +449,9 @@ impl Link {
                 match header.tag {
                     Tag::Order(state) => {
                         let former = self.offered_order.replace(state);
-                        // Writes go to this replica from now on, so reads must go there too. If
-                        // reads avoided it until the next probe, they could miss their own
-                        // connection's writes.
+                        // Count the peer as serving at once, because writes go to this replica from
+                        // now on. If reads avoided it until the next health probe, a client could
+                        // miss its own writes.
                         if state == OrderState::Serving && former != Some(state) {
                             self.service = Service::Serves;
                         }
@@ -473,10 +482,10 @@ impl Link {
         let reply = self.codec.read(&mut self.replies, &mut self.inbox)?;
         let header = self.header.take_if(|_| reply.is_some());
         let is_order = header.is_some_and(|it| it.kind == Kind::Order);
-        // A follower forwards the leader's answers even while its own store is frozen. So while a
-        // read is outstanding, a message of the order's protocol does not show that the peer is
-        // healthy. The exception is a large message that is still arriving, because it delays the
-        // read's answer.
+        // While a read is outstanding, do not count a replication message as a sign of health. A
+        // follower forwards the leader's answers even while its own store is frozen. A large
+        // message that is still arriving does count, because it explains why the read's answer is
+        // late.
         let begins_order = self
             .header
             .as_ref()
@@ -499,7 +508,8 @@ impl Link {
         Ok(Some(answer.unwrap_or(Heard::Queued)))
     }
 
-    /// An error if the other end is not the peer that the seed describes.
+    /// Returns an error text if the other end is not the expected peer, but a client port or a node
+    /// of another datacenter.
     fn mistaken(&self, header: Option<&Header>) -> Option<String> {
         let seed = self.peer.as_ref().filter(|_| self.highest_sent.is_none())?;
         match header.map(|header| &header.tag) {
@@ -507,7 +517,8 @@ impl Link {
                 "a node of datacenter {found} answers there, not of {}",
                 seed.datacenter
             )),
-            // A peer's messages begin with spaces.
+            // A RESP reply shows that this is a client port, because a peer's messages begin with
+            // spaces.
             None if matches!(self.inbox.first(), Some(b'-' | b'+')) => Some(
                 "a port for clients answers there; use the port for peers, 8101 by default"
                     .to_owned(),
@@ -536,7 +547,7 @@ impl Link {
         self.timed = Duration::ZERO;
         self.last_received = now;
         self.last_sent = now;
-        // The first probe is sent at the next tick.
+        // Reset the probe time, so that a health probe is due at the next timer tick.
         self.last_probe = Duration::ZERO;
     }
 

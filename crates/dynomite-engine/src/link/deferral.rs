@@ -1,6 +1,6 @@
-//! Batches messages that no client waits for. If they come in quick succession, they are sent
-//! together, or with the link's next urgent message. To the peer this only looks like a slower
-//! network.
+//! Batches the messages to peers that no client waits for. If they come in quick succession, they
+//! are sent together, or with the connection's next urgent message. To the peer this only looks
+//! like a slower network.
 
 use std::time::Duration;
 
@@ -10,10 +10,11 @@ use crate::interface::{LinkId, Now};
 #[derive(Debug, Default)]
 pub(super) struct Deferrals {
     delay: Duration,
-    /// A message before this time follows the previous message closely enough to be deferred.
+    /// Until this time, a new message follows the previous message so closely that it is delayed
+    /// for batching.
     busy_until: Duration,
-    /// The links with deferred messages. The next field is the time by which these messages must be
-    /// sent.
+    /// The connections that have delayed messages. `deadline` is the time by which those messages
+    /// must be sent.
     links: Vec<LinkId>,
     deadline: Option<Duration>,
 }
@@ -26,8 +27,8 @@ impl Deferrals {
         }
     }
 
-    /// Returns whether a new message for this link is deferred. An isolated message is not, because
-    /// that would cost a timer and batch nothing.
+    /// Decides whether to delay a new message for this connection. An isolated message is sent at
+    /// once, because a delay would cost a timer and batch nothing.
     fn take(&mut self, now: Duration, id: LinkId) -> bool {
         let waits = now < std::mem::replace(&mut self.busy_until, now + self.delay)
             && !self.delay.is_zero();
@@ -45,7 +46,8 @@ impl Deferrals {
 }
 
 impl Links {
-    /// Like [`send_order`](Self::send_order), for a message that may wait.
+    /// Like [`send_order`](Self::send_order), but the replication message may be delayed briefly,
+    /// to be sent in a batch.
     pub(crate) fn defer_order(&mut self, now: Now, id: LinkId, message: &OrderMessage) {
         if self.write_order(now, id, message) && !self.deferrals.take(now.since_start, id) {
             self.list(id);

@@ -16,8 +16,8 @@ use crate::limits::{
     MAX_SUSPECT_TIMEOUT, MIN_RECONNECT_TIMEOUT, MIN_SUSPECT_TIMEOUT, PROBE_INTERVAL,
 };
 
-/// The health probe. A peer answers it like any read of its own store, so the answer also shows its
-/// run state. Netflix's engine understands it.
+/// The health probe, a `PING`. A peer treats it like any read of its own store, so the answer also
+/// shows whether the peer is serving. Netflix's Dynomite understands it too.
 pub(super) static PROBE: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
 
 /// The time without an answer after which reads go to other replicas.
@@ -31,9 +31,10 @@ pub(crate) fn reconnect_timeout(timeout: Duration) -> Duration {
 }
 
 impl Links {
-    /// Checks for overdue answers. An unresponsive link first becomes *suspect*: reads go to other
-    /// replicas, and writes do not wait for it. Much later the link is reconnected, because after a
-    /// network partition the old connection may take minutes to fail.
+    /// Checks one outgoing connection for overdue answers. An unresponsive store or peer first
+    /// becomes *suspect*. Reads then go to other replicas, and writes do not wait for it. Much
+    /// later the engine reconnects to a suspect peer, because after a network partition the old
+    /// connection may take minutes to fail.
     pub(super) fn watch(
         &mut self,
         now: Now,
@@ -53,7 +54,8 @@ impl Links {
             // stall the next rack too.
             let since = since.max(link.worked_at.unwrap_or_default());
             let silence = now.since_start.saturating_sub(since);
-            // Any bytes show that the connection itself works.
+            // Reconnect only if no bytes at all have arrived, because any bytes show that the
+            // connection itself works.
             if is_peer
                 && now.since_start >= since.max(link.last_received) + reconnect_timeout(timeout)
             {
@@ -88,13 +90,13 @@ impl Links {
             link.last_probe = now.since_start;
         }
         let probe = Message::unnumbered(Purpose::Probe, &PROBE);
-        // Ignore a failure: a full link needs no probe, because the answers to its requests show
-        // its health.
+        // Ignore a failure to send. An overloaded connection needs no probe, because the answers to
+        // its requests show the peer's health.
         let _ = self.send(now, id, probe, counters);
     }
 
-    /// Records that the node is waiting for a store that is busy with a slow request, so that its
-    /// missing answers do not count as a failure.
+    /// Records that the node `id` is delayed by a slow request in its store, so that its missing
+    /// answers do not count as a failure.
     pub(crate) fn note_work(&mut self, now: Now, id: LinkId) {
         if let Some(link) = self.get_mut(id) {
             link.worked_at = Some(now.since_start);

@@ -1,4 +1,5 @@
-//! Backpressure: detects links that cannot keep up.
+//! Applies backpressure when the store or a peer cannot keep up with the requests that this node
+//! sends.
 //!
 //! Clients wait while the store or a peer cannot keep up, so that no write is dropped for arriving
 //! too fast.
@@ -10,7 +11,7 @@
 //!   any link that has stalled      both continue: timeouts deal with such a link
 //! ```
 //!
-//! At the hard limits, a link refuses further requests ([`Link::is_congested`]).
+//! At the hard limits, an outgoing connection refuses further requests ([`Link::is_congested`]).
 
 use std::time::Duration;
 
@@ -28,25 +29,28 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Whether a client must wait with its next request. With `is_client` false, the same for a
-    /// peer.
+    /// Whether the engine must stop reading requests from a connection. `is_client` is true for a
+    /// client's connection, and false for a peer's.
     pub(crate) fn stops(self, is_client: bool) -> bool {
         self.store_is_busy || self.peer_is_busy && is_client
     }
 }
 
 impl Link {
-    /// Whether the link refuses further requests.
+    /// Whether this connection has so many unanswered requests or unsent bytes that it refuses
+    /// further requests.
     pub(crate) fn is_congested(&self) -> bool {
         self.in_flight.len() >= MAX_LINK_IN_FLIGHT || self.backlog() >= MAX_LINK_UNSENT_BYTES
     }
 
-    /// Whether the backlog has reached the busy limit divided by `share`.
+    /// Whether the unsent bytes or unanswered requests have reached `1 / share` of the limit at
+    /// which clients are paused.
     fn is_busy(&self, share: usize) -> bool {
         self.backlog() >= BUSY_BYTES / share || self.in_flight.len() >= BUSY_REQUESTS / share
     }
 
-    /// Whether the link makes progress. Clients never wait for a stalled link.
+    /// Whether the connection has sent or received bytes recently. Clients are never paused for a
+    /// stalled connection.
     fn moves(&self, now: Duration) -> bool {
         let last = self.last_received.max(self.last_sent);
         self.takes_requests() && now.saturating_sub(last) < STALL_TIMEOUT
@@ -63,7 +67,8 @@ impl Links {
         self.load
     }
 
-    /// Marks the store or the peers busy if this link's backlog is too large.
+    /// Marks the store or the peers as busy if too much is queued on the connection `target`.
+    /// Clients are then paused.
     pub(super) fn note_load(&mut self, now: Now, target: LinkId) {
         let Some(link) = self.get(target).filter(|link| link.same_dc) else {
             return;
@@ -82,7 +87,8 @@ impl Links {
         self.load.peer_is_busy = true;
     }
 
-    /// Ends the wait when the backlogs fall below half of the limit. Returns whether the load has changed.
+    /// Resumes the paused clients when the queued requests have fallen below half of the limit.
+    /// Returns whether the busy state has changed.
     pub(crate) fn review_load(&mut self, now: Now, order_is_busy: impl FnOnce() -> bool) -> bool {
         if self.load == Load::default() {
             return false;

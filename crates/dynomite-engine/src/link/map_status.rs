@@ -1,18 +1,19 @@
-//! What an engine tells its peers about the ring map, and about the handover of a range.
+//! Defines the status that an engine sends to its peers during a rescale. It has the ring map,
+//! which says who owns each key range, and the engine's progress in handing a range over.
 
 use bytes::Bytes;
 use dynomite_order::wire::{Field, Sink};
 use dynomite_protocol::ring_map::{Owner, RingMap};
 use dynomite_protocol::token::Token;
 
-/// How far an engine has progressed in the handover of a key range to its new owner. Within one
-/// epoch of the ring map, the step only increases.
+/// How far an engine has progressed in the handover of a key range to its new owner. For one
+/// version (epoch) of the ring map, the step only increases.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Step {
     #[default]
     Idle,
-    /// The engine's node has saved the rescale task, so the engine would hold back the range's
-    /// requests after a restart.
+    /// The engine's node has saved the rescale task. So even after a restart, the engine would
+    /// pause the requests for the range.
     Prepared,
     /// The engine starts no new request for the range.
     Holding,
@@ -36,9 +37,11 @@ impl Step {
 pub(crate) struct MapStatus {
     pub map: RingMap,
     pub step: Step,
-    /// The leader of the range's old owner asks all engines to hold back requests for the range.
+    /// Whether the sender, as the leader of the range's old owner, asks all engines to pause their
+    /// requests for the range.
     pub calls: bool,
-    /// The engine is prepared, but its clients may still have open watches.
+    /// Whether the engine is `Prepared`, but still waits for its clients to finish the transactions
+    /// that they began with `WATCH`.
     pub awaits_watches: bool,
 }
 

@@ -1,4 +1,5 @@
-//! A request on a link, and the ids by which higher layers recognise its answer.
+//! Defines a request on an outgoing connection, and the ids by which higher layers recognise its
+//! answer.
 
 use std::time::Duration;
 
@@ -12,14 +13,16 @@ slotmap::new_key_type! {
     pub(crate) struct JobId;
 }
 
-/// One part of a job.
+/// Identifies one part of a request in flight (a *job*). A request has several parts if it is split
+/// across nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PartId {
     pub job: JobId,
     pub index: usize,
 }
 
-/// Identifies the message that asks one replica for its answer (its *vote*) to one part of a job.
+/// Identifies the message that sends one part of a request to one replica. That replica's reply is
+/// called its *vote*.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Leg {
     job: JobId,
@@ -28,7 +31,7 @@ pub(crate) struct Leg {
 }
 
 slotmap::new_key_type! {
-    /// A coordinator that sends writes to this node, possibly the local engine.
+    /// Identifies a node that sends numbered writes to this node. It may be this node itself.
     pub(crate) struct SourceId;
 }
 
@@ -40,7 +43,8 @@ pub(crate) struct WriteNumber {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// The answer is one replica's vote in a job.
+    /// The message is part of a request in flight, and its answer is one replica's reply to that
+    /// request.
     Leg(Leg),
     /// A write that is copied to another datacenter. No client waits for the answer.
     Copy {
@@ -50,8 +54,8 @@ pub(crate) enum Purpose {
     Probe,
     /// A read that only protects an item of memcached from eviction.
     Use,
-    /// The `INFO` that asks for the store's replication offset. Its position among the writes is
-    /// the cut of a warm-up.
+    /// The `INFO` that asks a donor's store for its replication offset. The donor's copy has the
+    /// writes before this message, and the warming node must get the later writes directly.
     Cut(CutId),
 }
 
@@ -71,13 +75,14 @@ pub(crate) struct InFlight {
     pub write: bool,
     pub id: u64,
     pub sent: Duration,
-    /// The write's number, which the engine tracks for messages to the store.
+    /// The write's sender and sequence number. The engine tracks them for messages to the store, to
+    /// know which writes the store has executed.
     pub tag: Option<WriteNumber>,
 }
 
 impl<'a> Message<'a> {
-    /// A message without a write number. It counts as a read, so a node that refuses it has not
-    /// missed a write.
+    /// Creates a message without a write sequence number. It counts as a read, so a node that
+    /// refuses it has not missed a write.
     pub(crate) fn unnumbered(purpose: Purpose, payload: &'a Bytes) -> Self {
         Self {
             purpose,
@@ -100,15 +105,16 @@ impl Purpose {
 }
 
 impl Leg {
-    /// Attempts to find the replica that decides a write are numbered from here on, so that they do
-    /// not collide with the numbers of votes.
+    /// The first value of `vote` that stands for an attempt to have one replica execute a memcached
+    /// write ahead of the others. Lower values are the indexes of ordinary replies.
     const FIRST_ATTEMPT: usize = 1 << 16;
 
     pub(crate) fn to_decider(id: PartId, attempt: usize) -> Self {
         Self::new(id, Self::FIRST_ATTEMPT + attempt)
     }
 
-    /// The number of the attempt to find a deciding replica; `None` for a vote.
+    /// The number of the attempt to have one replica execute a memcached write ahead of the others.
+    /// `None` for an ordinary message.
     pub(crate) fn attempt(self) -> Option<usize> {
         (self.vote as usize).checked_sub(Self::FIRST_ATTEMPT)
     }

@@ -1,4 +1,5 @@
-//! This node's outgoing connections, called *links*: one to its store, and one to each peer.
+//! Manages this node's outgoing connections, called *links*. There is one to its store, and one to
+//! each peer.
 //!
 //! A link is a first-in-first-out pipe. A request that times out keeps its position until its late
 //! answer arrives, so later requests are not affected. [`Links`] knows nothing of what a request is
@@ -68,42 +69,44 @@ const RESET: &str = "reset through the admin port";
 #[error("no peer is called `{0}`")]
 pub struct UnknownPeer(pub String);
 
-/// Something that has happened on a link, for the higher layers.
+/// An event on an outgoing connection (a *link*), which the higher layers must handle.
 #[derive(Debug)]
 pub(crate) enum LinkEvent {
-    /// A peer has announced that it supports write numbers. The link accepts requests from now on.
+    /// A peer has completed the handshake, and supports write sequence numbers. The link accepts
+    /// requests from now on.
     Greeted(LinkId),
     Answered(LinkId, InFlight, Bytes),
     /// No answer to this message will come.
     Lost(LinkId, InFlight),
     /// The answer to a request is overdue.
     Overdue(Leg),
-    /// An answer that bypasses the link's queue: the store has answered on a side connection, or
-    /// the request is failed because the store is running a long script.
+    /// An answer that has not waited for the link's earlier requests. Either the store has answered
+    /// on a separate connection, or the engine fails the request because the store is running a
+    /// long script.
     Overtaken(Leg, Bytes),
     /// The store has answered `BUSY`, so it is not frozen.
     StoreWorks,
-    /// A peer's replica has become available or unavailable.
+    /// A peer has reported whether it is available for leader-based replication.
     OrderState,
     Order(LinkId, OrderMessage),
     Notice(LinkId, Notice),
-    /// The link has moved to a new connection without going down, but has dropped messages of the
-    /// order's protocol meanwhile.
+    /// The link has switched to a new connection without going down. Messages of the leader-based
+    /// replication protocol were dropped during the switch.
     Gap(LinkId),
     Down(LinkId),
 }
 
 #[derive(Debug)]
 pub(crate) struct Links {
-    /// By [`LinkId`]; `None` where a peer was removed.
+    /// The links, indexed by [`LinkId`]. An entry is `None` if its peer was removed.
     by_id: Vec<Option<Link>>,
     own_token: Token,
     next_message: u64,
     load: Load,
     busy: BusyStore,
     side_reads: SideReads<Leg>,
-    /// How many side connections to the store were closed because the answers did not match the
-    /// requests.
+    /// How many of the extra connections to the store were closed because the answers did not match
+    /// the requests.
     side_faults: u64,
     deferrals: Deferrals,
     watchers: Watchers,
@@ -142,7 +145,8 @@ impl Links {
         self.by_id.get_mut(id.0 as usize)?.as_mut()
     }
 
-    /// The statistics that a link belongs to.
+    /// The statistics in which this connection is counted. All connections of the same kind share
+    /// them.
     fn group_of(&mut self, id: LinkId) -> Option<&mut LinkGroup> {
         let link = self.by_id.get(id.0 as usize)?.as_ref()?;
         Some(self.statistics.of(link))
@@ -169,7 +173,7 @@ impl Links {
             .collect()
     }
 
-    /// The links to the peers of this datacenter.
+    /// The outgoing connections to the peers of this datacenter.
     pub(crate) fn local_peers(&self) -> impl Iterator<Item = &Link> {
         self.by_id.iter().flatten().filter(|link| link.is_counted())
     }
@@ -183,12 +187,13 @@ impl Links {
         link.peer().map(|peer| peer.token)
     }
 
-    /// A number that grows with every message.
+    /// The id that the next outgoing message will get. Ids increase with every message.
     pub(crate) fn next_message(&self) -> u64 {
         self.next_message
     }
 
-    /// Sends a request. Fails with the error for the client if the link is down or full.
+    /// Sends a request to the store or to a peer. If that connection is down or overloaded, returns
+    /// the error for the client.
     pub(crate) fn send(
         &mut self,
         now: Now,
@@ -204,7 +209,8 @@ impl Links {
             tag: message.tag,
         };
         let usable = self.get_mut(target).filter(|link| {
-            // The probe is the first message: it identifies the peer.
+            // Let a health probe through before the handshake is complete, because the first probe
+            // is the handshake.
             let first = link.is_up() && message.purpose == Purpose::Probe;
             (first || link.takes_requests()) && !link.is_congested()
         });
@@ -245,15 +251,16 @@ impl Links {
         Ok(())
     }
 
-    /// Sends a message of the order's protocol, or drops it if the link is not ready. That is safe,
-    /// because the protocol resends whatever a peer has missed.
+    /// Sends a message of the leader-based replication protocol, or drops it if the connection is
+    /// not ready. Dropping is safe, because the protocol resends whatever a peer has missed.
     pub(crate) fn send_order(&mut self, now: Now, id: LinkId, message: &OrderMessage) {
         if self.write_order(now, id, message) {
             self.list(id);
         }
     }
 
-    /// Writes a message to the link's buffer. Returns false if the message was dropped.
+    /// Writes a replication message to the connection's send buffer. Returns false if the message
+    /// was dropped.
     fn write_order(&mut self, now: Now, id: LinkId, message: &OrderMessage) -> bool {
         let step = if self.is_idle() {
             IDLE_TIMESTAMP_INTERVAL
@@ -276,8 +283,8 @@ impl Links {
         self.send_order(now, peer, &notice.into_message());
     }
 
-    /// Sends our ring name and incarnation over a new connection. `given` is the number of the last
-    /// write before this connection.
+    /// Introduces this node to a newly connected peer, with the ring's name and the id of this
+    /// engine process. `given` is the sequence number of the last write before this connection.
     pub(crate) fn introduce(&mut self, settings: &Settings, id: LinkId, given: u64) {
         let Some(token) = self.token_of(id) else {
             return;
@@ -293,8 +300,9 @@ impl Links {
         self.tell(id, Tag::Introduction(Box::new(who)), given);
     }
 
-    /// Tells peers the numbers of the writes that could not be sent to them, so that they know at
-    /// once that they have missed writes. `given` returns the number of a token's last write.
+    /// Tells peers the sequence numbers of the writes that could not be sent to them, so that they
+    /// know at once that they have missed writes. `given` returns the number of the last write to a
+    /// token.
     pub(crate) fn tell_given(&mut self, given: impl Fn(Token) -> u64) {
         let counting = self
             .iter()
@@ -317,7 +325,7 @@ impl Links {
         }
     }
 
-    /// Queues a link that has bytes to send.
+    /// Adds a connection to the list of those that have bytes to send.
     fn list(&mut self, id: LinkId) {
         if let Some(link) = self.get_mut(id)
             && link.out.enlist()
@@ -327,21 +335,23 @@ impl Links {
         }
     }
 
-    /// Queues the pending outputs of a side connection to the store.
+    /// Collects the pending outputs of an extra connection to the store, so that the IO loop
+    /// carries them out.
     pub(crate) fn flush(&mut self, connection: &mut SideConnection) {
         self.side_faults += connection.take_faults();
         connection.flush(&mut self.outputs);
     }
 
     /// How many connections to the store were closed because the answers did not match the
-    /// requests. The replica's own connections are counted separately.
+    /// requests. The connections that leader-based replication uses are counted separately.
     pub(crate) fn store_faults(&self) -> u64 {
         self.side_faults
             + self.side_reads.faults()
             + self.get(LinkId::STORE).map_or(0, |it| it.codec.faults())
     }
 
-    /// Sends the requests that the store's pipe has generated by itself.
+    /// Sends the requests that the store connection's codec has generated itself, and not on behalf
+    /// of a caller.
     pub(crate) fn flush_store_pipe(&mut self) {
         let Some(Some(link)) = self.by_id.first_mut() else {
             return;
@@ -354,14 +364,16 @@ impl Links {
         }
     }
 
-    /// The store is about to get the items of a donor whose cut had this offset.
+    /// Prepares a memcached store for a copy of a donor's items. `offset` is the donor's newest
+    /// write timestamp at the moment of the copy.
     pub(crate) fn begin_copy(&mut self, offset: u64) {
         if let Some(link) = self.get_mut(LinkId::STORE) {
             link.codec.begin_copy(offset);
         }
     }
 
-    /// An event on the connection of a watch. Returns whether that connection is still wanted.
+    /// Handles an event on a store connection that holds a client's `WATCH`. Returns whether that
+    /// connection is still wanted.
     pub(crate) fn handle_watch(&mut self, id: LinkId, attempt: Attempt, event: SideEvent) -> bool {
         let is_wanted = self.get_mut(LinkId::STORE).is_some_and(|link| {
             let pipe = link.codec.resp_pipe();
@@ -371,7 +383,8 @@ impl Links {
         is_wanted
     }
 
-    /// An event on the connection of a search. Returns whether that connection is still wanted.
+    /// Handles an event on a store connection that runs a search query. Returns whether that
+    /// connection is still wanted.
     pub(crate) fn handle_side_read(
         &mut self,
         id: LinkId,
@@ -409,7 +422,7 @@ impl Links {
         self.events.pop_front()
     }
 
-    /// The operating system has accepted bytes.
+    /// Records that the operating system has accepted `count` bytes of a connection's output.
     pub(crate) fn note_sent(&mut self, now: Now, id: LinkId, attempt: Attempt, count: usize) {
         if let Some(link) = self.get_mut(id).filter(|link| link.attempt == attempt) {
             link.out.sent(count);
@@ -425,9 +438,9 @@ impl Links {
         }
     }
 
-    /// Parses a link's input up to its next event. The link's state is never ahead of the events
-    /// that the caller has seen. So no request can be sent after a peer's greeting but before the
-    /// caller has handled that greeting.
+    /// Parses a connection's input only up to its next event, so that the connection's state is
+    /// never ahead of the events that the caller has seen. For example, no request can be sent to a
+    /// peer before the caller has handled that peer's handshake.
     pub(crate) fn next_event(&mut self, now: Now, id: LinkId) -> Option<LinkEvent> {
         while self.events.is_empty() {
             let link = self.get_mut(id)?;
@@ -457,9 +470,9 @@ impl Links {
     }
 
     /// Closes the store's connection because its answers do not match the requests. The open
-    /// requests get an error, and do not count as lost. A lost request may be retried at the next
-    /// replica. That would be unsafe here: one of these requests may have caused the mismatch, and
-    /// each may have been executed.
+    /// requests get an error instead of counting as lost, because a lost request may be retried at
+    /// the next replica. A retry would be unsafe here. One of these requests may have caused the
+    /// mismatch, and each may have been executed.
     fn close_out_of_step(&mut self, now: Now, why: &str) {
         let link = self.get_mut(LinkId::STORE);
         let open = link.map(|link| std::mem::take(&mut link.in_flight));
@@ -523,7 +536,8 @@ impl Links {
         true
     }
 
-    /// Reconnects the links that are due, and checks for unresponsive links.
+    /// Reopens the connections whose backoff has expired, and checks for an unresponsive store or
+    /// peer.
     pub(crate) fn tick(&mut self, now: Now, timeout: Duration, counters: &mut Counters) {
         let attended: Vec<LinkId> = self.attended().map(|(id, _)| id).collect();
         for id in attended {
@@ -592,8 +606,8 @@ impl Links {
         }
     }
 
-    /// Shortens the backoff of a link, because the replicas of a token must reconnect quickly after
-    /// a partition.
+    /// Shortens the reconnect backoff for a peer, because the replicas of a token must reconnect
+    /// quickly after a partition.
     pub(crate) fn retry_soon(&mut self, now: Now, id: LinkId) {
         if let Some(link) = self.get_mut(id)
             && let LinkState::Down { retry_at } = &mut link.state
@@ -604,7 +618,7 @@ impl Links {
     }
 
     /// Connects at once to a peer that has just connected to this node. The peer may soon serve,
-    /// and would miss the writes that are sent while its link waits for the next retry.
+    /// and would miss the writes that are sent while this node waits to reconnect.
     pub(crate) fn dial_back(&mut self, now: Now, hello: &Hello) {
         let is_caller = |link: &Link| {
             let peer = link.peer().filter(|_| link.same_dc);
@@ -612,8 +626,8 @@ impl Links {
         };
         for id in self.ids_where(is_caller) {
             if let Some(link) = self.get_mut(id) {
-                // Reset the backoff too: an attempt from before the peer started may still be in
-                // progress, and fail.
+                // Reset the backoff too, because a connection attempt from before the peer started
+                // may still be in progress, and may fail.
                 link.backoff = MIN_PEER_BACKOFF;
                 if let LinkState::Down { retry_at } = &mut link.state {
                     *retry_at = now.since_start;
@@ -653,7 +667,7 @@ impl Links {
         self.fail(now, id);
     }
 
-    /// Counts a connection that is about to end.
+    /// Updates the statistics of errors and lost nodes for a connection that is about to end.
     fn count_end(&mut self, now: Now, id: LinkId, is_error: bool) {
         let took_requests = self.get(id).is_some_and(Link::takes_requests);
         let Some(group) = self.group_of(id) else {
@@ -678,7 +692,8 @@ impl Links {
         self.flush_store_pipe();
         self.events.push_back(LinkEvent::Down(id));
         self.lose(id, lost);
-        // A waiting search must not reach a store that has restarted empty.
+        // Fail the queued search queries, because the store may restart empty and would then give
+        // wrong results.
         if id == LinkId::STORE {
             let failed =
                 |leg| LinkEvent::Overtaken(leg, error_text::reply(error_text::STORE_REFUSED));

@@ -1,8 +1,10 @@
-//! *Notices* are messages between engines that are not requests, and are not logged.
+//! Defines *notices*, the messages between engines for features such as pub/sub and blocking
+//! commands. They are not requests, and are not written to the replicated log.
 //!
-//! A notice is sent as a message of the order's protocol, so engines without that protocol never
-//! get a notice. A notice is lost only if its connection breaks, and both sides then forget all
-//! notices of that connection. Only the notices about used keys are also sent between datacenters.
+//! A notice travels as a message of the leader-based replication protocol, so engines without that
+//! protocol never get one. A notice is lost only if its connection breaks, and both sides then
+//! forget all notices of that connection. Only the notices about recently read keys are also sent
+//! between datacenters.
 
 use bytes::Bytes;
 use dynomite_protocol::database::{Database, QualifiedKey};
@@ -10,30 +12,34 @@ use dynomite_protocol::database::{Database, QualifiedKey};
 use super::order_message::OrderMessage;
 use crate::interface::{SessionId, Settings};
 
-/// The engine that has sent a notice: a peer by its session, or `None` for this engine.
+/// The engine that has sent a notice. A peer is identified by its connection, and `None` stands for
+/// this engine.
 pub(crate) type Asker = Option<SessionId>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Notice {
-    /// A blocked client joins the waiting lines of this kind at these keys.
+    /// Asks the receiver to queue a blocked client at each of these keys. `ticket` identifies the
+    /// client, and `kind` says what it waits for.
     Join {
         ticket: u64,
         kind: Bytes,
         keys: Vec<QualifiedKey>,
     },
     Leave(u64),
-    /// Back to the coordinator: a key of the blocked client with this ticket may have an element.
+    /// Tells a blocked client's node that one of the client's keys may have an element. The number
+    /// is the `ticket` from `Join`.
     Wake(u64),
-    /// This many clients of the sender subscribe to a topic.
+    /// This many clients of the sender subscribe to this channel or pattern.
     Listen(Topic, u64),
     /// Asks for `Synced` with this number, once the earlier `Listen` notices have taken effect.
     Sync(u64),
     Synced(u64),
-    /// Back to a node with subscribers: a pub/sub message. `Dropped` reports that messages of a
-    /// topic were dropped.
+    /// A pub/sub message for a node that has subscribers. `Dropped` instead tells that node that
+    /// messages of a channel or pattern were dropped.
     Message(Publication),
     Dropped(Topic),
-    /// The answer to a peer's greeting: this engine's [`Ability`] bits.
+    /// The sender's optional features, as [`Ability`] bits. It is sent in answer to a peer's
+    /// handshake.
     Able(u64),
     /// Whether the sender wants to be told of all keys that change in the receiver's store.
     Track(bool),
@@ -41,7 +47,8 @@ pub(crate) enum Notice {
     Reporting(bool),
     /// Keys that have changed. An empty list means all keys.
     Changed(Vec<Bytes>),
-    /// Keys of the receiver's store that clients have read in another rack or datacenter.
+    /// Keys of the receiver's store that clients have read in another rack or datacenter. The
+    /// receiver touches them, so that they are not evicted.
     Used(Vec<QualifiedKey>),
     /// Keys that clients have read, which the receiver is to pass on to the home datacenter.
     UsedForHome(Vec<QualifiedKey>),
@@ -58,20 +65,22 @@ pub(crate) enum Notice {
     Clients(u64, Bytes),
     /// Changed keys for the receiver's client with this ID. An empty list means all keys.
     Invalidate(u64, Vec<Bytes>),
-    /// Back to a node with tracking clients: the redirect target with this client ID has
-    /// disconnected.
+    /// Tells a node with tracking clients that the target of a `REDIRECT`, the client with this ID,
+    /// has disconnected.
     Gone {
         number: u64,
         has_missed_keys: bool,
     },
     /// The answers of the sender's store to `INFO server` and `HELLO`.
     Store(Bytes, Bytes),
-    /// A node may have failed, so an idle receiver must probe all its peers.
+    /// A node may have failed. An idle receiver, which probes only a few peers, must now probe all
+    /// of them.
     Alarm,
 }
 
 impl Notice {
-    /// The answer to a peer's greeting. Engines of older releases ignore it.
+    /// Builds the notice that lists this engine's optional features, in answer to a peer's
+    /// handshake. Engines of older releases ignore it.
     pub(crate) fn abilities(settings: &Settings) -> Self {
         let flush = settings.may_flush(Database::ZERO).then_some(Ability::Flush);
         let abilities = [
@@ -206,25 +215,26 @@ pub(crate) enum EvictionBasis {
     Frequency,
 }
 
-/// What an engine can do. Each value is a bit in [`Notice::Able`].
+/// An optional feature of an engine. Each value is a bit in [`Notice::Able`].
 ///
-/// Engines have different abilities during an upgrade, and while a new setting is rolled out. If
-/// any engine does not support a command for all nodes, the command must be refused before the
-/// first node executes it.
+/// Engines have different abilities during an upgrade, and while a new setting is rolled out. A
+/// command that involves all nodes must be refused before the first node executes it, unless every
+/// engine supports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ability {
     Flush = 1,
     Tracking = 2,
     Functions = 4,
     ClientList = 8,
-    /// As a leader, the engine returns a write's effects together with its answer.
+    /// As a leader, the engine can return the commands that its store has replicated for a write,
+    /// together with the write's answer.
     Effects = 16,
     /// The engine takes part in `MONITOR` and `CLIENT KILL`.
     ClientControl = 32,
     /// The engine sends [`Notice::Alarm`] when a peer that it watches seems to have failed.
     Alarms = 64,
-    /// The engine sends its store's identity to its peers, and looks up its clients by ID for other
-    /// nodes.
+    /// The engine sends its store's version to its peers, and looks up its clients by ID for other
+    /// nodes. Both make the ring look like one server.
     OneServer = 128,
 }
 
@@ -234,8 +244,8 @@ pub(crate) enum TopicKind {
     Pattern,
     /// A channel of `SSUBSCRIBE`. It works like any other channel, but has a separate namespace.
     Shard,
-    /// The commands of all clients, for `MONITOR`. Only the engines publish them, and older
-    /// releases ignore this kind.
+    /// A pseudo-channel with the commands of all clients, for `MONITOR`. Only the engines publish
+    /// on it, and older releases ignore it.
     Monitor,
 }
 
@@ -266,7 +276,8 @@ impl Topic {
         name: Bytes::new(),
     };
 
-    /// Copies the name: a slice would keep the whole receive buffer alive.
+    /// Creates a topic with its own copy of `name`, because a slice would keep the whole receive
+    /// buffer alive.
     pub(crate) fn new(kind: TopicKind, name: &[u8]) -> Self {
         let name = Bytes::copy_from_slice(name);
         Self { kind, name }

@@ -1,4 +1,4 @@
-//! The RESP3 form of each command's answer.
+//! Says for each Redis command which RESP3 types its answer has.
 
 use dynomite_protocol::resp::Request;
 
@@ -16,7 +16,8 @@ static POSITIONS: Form = List(&List(&Double));
 static PLACES: Form = List(&EndsWith(&List(&Double)));
 static KEY_AND_SCORED_MEMBERS: Form = EndsWith(&List(&EndsWith(&Double)));
 
-/// A stream has groups, and a group has consumers.
+/// The RESP3 types in the answer to `XINFO STREAM`. It is recursive, because a stream lists its
+/// consumer groups, and each group lists its consumers.
 static STREAM: Form = Record(&[("groups", &STREAM_PARTS), ("consumers", &STREAM_PARTS)]);
 static STREAM_PARTS: Form = List(&STREAM);
 

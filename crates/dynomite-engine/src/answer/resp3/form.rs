@@ -1,4 +1,4 @@
-//! The RESP3 types of an answer and of its parts.
+//! Describes the RESP3 types of an answer, and rewrites a RESP2 answer to those types.
 
 use std::fmt;
 
@@ -16,19 +16,23 @@ pub(crate) enum Form {
     Set(&'static Form),
     /// A list becomes a set if it is empty, as the subcommands in `COMMAND INFO` do.
     ListOrEmptySet(&'static Form),
-    /// A list with a form for each position; further elements are plain.
+    /// A list in which each position has its own conversion. Further elements are treated as
+    /// `Plain`.
     Tuple(&'static [&'static Form]),
-    /// A list with a last element of this form.
+    /// A list whose last element is converted with the given `Form`.
     EndsWith(&'static Form),
-    /// A flat list of names and values becomes a list of pairs, with values of one form.
+    /// A flat list of names and values becomes a list of pairs. The given `Form` converts each
+    /// value.
     Pairs(&'static Form),
-    /// A flat list of names and values becomes a map, with values of one form.
+    /// A flat list of names and values becomes a map. The given `Form` converts each value.
     Map(&'static Form),
-    /// Like `Map`, but only the values of the listed names have a form. Other values are plain.
+    /// Like `Map`, but each listed name has its own `Form` for its value. Other values are treated
+    /// as `Plain`.
     Record(&'static [(&'static str, &'static Form)]),
     /// A list of pairs becomes a map.
     MapOfPairs,
-    /// 1 becomes true. 0 becomes false, and so does -1, with which a module reports a full filter.
+    /// 1 becomes true, and 0 becomes false. -1 also becomes false; Redis' Bloom module returns it
+    /// for a full filter.
     Boolean,
     /// Any value becomes the only element of a list.
     Wrapped,

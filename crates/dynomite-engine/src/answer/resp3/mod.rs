@@ -1,9 +1,10 @@
-//! The answers for clients that asked for RESP3.
+//! Converts answers for clients that asked for RESP3.
 //!
-//! For most commands, the store itself answers in RESP3. This module converts the answers that
-//! arrive in RESP2: answers to frequent commands, merged answers, and answers from engines of older
-//! releases, classical replication, Kvrocks and local writes. Do not add new commands to its table
-//! of forms.
+//! For most commands, the store itself answers in RESP3. This module converts only the answers that
+//! arrive in RESP2. These are answers to frequent commands, answers merged from several nodes, and
+//! answers from Kvrocks or from engines of older releases. They also include answers under
+//! leaderless replication, and answers to writes that a datacenter other than the home acknowledges
+//! itself. Do not add new commands to this module's conversion table.
 //!
 //! `form` describes and writes the types. `answer_forms`, `module_forms` and `series` say which command has which form.
 
@@ -55,7 +56,8 @@ pub(crate) fn convert(answer: &Bytes, shape: Shape) -> Bytes {
         return answer;
     }
     let form = match shape {
-        // In a transaction, the real answer arrives as part of the answer to `EXEC`.
+        // Leave `+QUEUED` unchanged, because in a transaction the real answer arrives as part of
+        // the answer to `EXEC`.
         Shape::Typed(_) if answer.as_ref() == b"+QUEUED\r\n" => return answer.clone(),
         Shape::Typed(form) => form,
         Shape::Series(series) => return series.convert(answer).unwrap_or_else(|| answer.clone()),

@@ -1,4 +1,5 @@
-//! The RESP3 form of the answers of Redis' own modules.
+//! Says which RESP3 types the answers of Redis' own modules have (JSON, Bloom filters and time
+//! series).
 
 use dynomite_protocol::resp::Request;
 
@@ -6,8 +7,8 @@ use super::form::Form::{
     self, Boolean, Double, JsonNumbers, List, Map, MapOfPairs, Named, Plain, Record, Set, Wrapped,
 };
 
-/// Also used for a sample of a time series. The sample's timestamp is an integer, and is left
-/// unchanged.
+/// Converts a list of numbers to RESP3 doubles. It also fits a sample of a time series, because the
+/// sample's timestamp is an integer and is left unchanged.
 pub(super) static DOUBLES: Form = List(&Double);
 pub(super) static SAMPLES: Form = List(&DOUBLES);
 static SERIES: Form = Record(&[

@@ -1,5 +1,5 @@
-//! The RESP3 form of an answer with several time series. Such an answer repeats arguments of the
-//! request, so no fixed form can describe it.
+//! Converts an answer with several time series, such as that of `TS.MRANGE`, to RESP3. In RESP3
+//! such an answer repeats arguments of the request, so a fixed table entry cannot describe it.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, reply, write};
@@ -23,8 +23,8 @@ enum Content {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Series {
     content: Content,
-    /// The aggregators or the reducer, as indexes into [`FUNCTIONS`]. An index out of range marks
-    /// an unused slot.
+    /// The aggregation functions or the reducer that the request names, as indexes into
+    /// [`FUNCTIONS`]. An index out of range marks an unused slot.
     functions: [u8; FUNCTIONS.len()],
 }
 
@@ -56,7 +56,8 @@ impl Series {
         Some(Self { content, functions })
     }
 
-    /// `None` if the answer has another form, such as an error.
+    /// Converts the answer to RESP3. Returns `None` if the answer is not a list of time series, for
+    /// example an error.
     pub(super) fn convert(self, answer: &Bytes) -> Option<Bytes> {
         let (all, out) = (reply::elements(answer)?, &mut BytesMut::new());
         let functions: Vec<&str> = self

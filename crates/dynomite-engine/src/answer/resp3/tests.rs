@@ -1,4 +1,4 @@
-//! Answers in RESP2, each with its form in RESP3.
+//! Tests that RESP2 answers are converted to the right RESP3 types.
 
 use dynomite_protocol::resp::Request;
 

@@ -15,28 +15,30 @@ use crate::command;
 use crate::command::{Command, stream_option};
 use crate::lua::{POP_SCRIPT, include_lua};
 
-/// A script that returns the id of each stream's last entry. The id replaces `$` once, because a
-/// later attempt with `$` would miss the entries that were added in between.
+/// A script that returns the id of each stream's last entry. The engine replaces `$` in an `XREAD`
+/// with that id before the first attempt. Otherwise a later attempt with `$` would miss the entries
+/// that were added in between.
 const LAST_IDS: &str = include_lua!("last_ids.lua");
 
-/// The first byte of a waiting line's `kind` says what the line's clients wait for.
+/// Blocked clients queue per key and per *kind*, a byte string that says what they wait for. This
+/// is the kind for clients that pop from a list.
 pub(super) const LIST: &[u8] = b"l";
 
 pub(super) const SORTED_SET: &[u8] = b"z";
 
-/// The kind for `XREADGROUP`. The name of the consumer group follows.
+/// The prefix of the kind for `XREADGROUP`. The name of the consumer group follows.
 const GROUP: &[u8] = b"g";
 
-/// The kind for `XREADGROUP ... CLAIM`. The minimum idle time, a colon and the name of the group
-/// follow.
+/// The prefix of the kind for `XREADGROUP ... CLAIM`. The minimum idle time, a colon and the name
+/// of the consumer group follow.
 const CLAIM: &[u8] = b"c";
 
-/// The kind for `XREAD`. A unique name follows, which gives each reader a line of its own, because
-/// every reader gets every entry.
+/// The prefix of the kind for `XREAD`. A unique name follows, so that each reader has its own
+/// queue. Readers do not compete, because every reader gets every entry.
 const READER: &[u8] = b"r";
 
-/// Parses a line's `kind` into the consumer group, and the minimum idle time after which the line's
-/// clients claim pending entries.
+/// Parses the `kind` of a queue of blocked `XREADGROUP` clients. Returns the consumer group and,
+/// with `CLAIM`, the minimum idle time after which the clients claim pending entries.
 pub(super) fn group_of(kind: &[u8]) -> Option<(&[u8], Option<Duration>)> {
     if let Some(group) = kind.strip_prefix(GROUP) {
         return Some((group, None));
@@ -56,23 +58,25 @@ fn kind_of_group(request: &Request, group: &[u8]) -> Vec<u8> {
 #[derive(Debug)]
 pub(super) struct BlockingCommand {
     pub(super) command: &'static Command,
-    /// `None` for no limit.
+    /// How long the client may stay blocked, or `None` for no limit.
     pub(super) timeout: Option<Duration>,
-    /// The keys whose changes may end the wait. `kind` selects the waiting line at each of these
-    /// keys.
+    /// The keys whose changes may unblock the client. At each key, the client queues with the other
+    /// clients of the same `kind`.
     pub(super) keys: Vec<Bytes>,
     pub(super) kind: Bytes,
     attempt: Request,
-    /// The request that resolves `$` to entry ids, and must be sent before the first attempt.
+    /// For an `XREAD` with `$`, the script call that looks up the streams' last entry ids. It must
+    /// be sent before the first attempt to read.
     last_ids: Option<Request>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum AttemptOutcome {
-    /// This is the client's answer.
+    /// The client is unblocked, and gets this answer.
     Done(Bytes),
     Empty,
-    /// The `$` ids have been resolved, so the first real attempt is due at once.
+    /// The engine has replaced `$` with the streams' last entry ids, and must send the first real
+    /// read at once.
     Prepared,
 }
 
@@ -110,7 +114,7 @@ fn without_block(request: &Request) -> Result<(Request, Duration), Bytes> {
     let before = request.args_from(0).take(at);
     let args: Vec<&[u8]> = before.chain(request.args_from(at + 2)).collect();
     let attempt = Request::from_args(&args);
-    // If a second `BLOCK` option remained, it would block the store connection that all clients
+    // Reject a second `BLOCK` option, because it would block the store connection that all clients
     // share.
     match stream_option(&attempt, b"block") {
         Some(_) => Err(write::error_reply("ERR syntax error")),
@@ -119,7 +123,8 @@ fn without_block(request: &Request) -> Result<(Request, Duration), Bytes> {
 }
 
 impl BlockingCommand {
-    /// `unique` must be different for every blocked client of the ring.
+    /// Parses a blocking request, and builds its non-blocking form. `unique` must be different for
+    /// every blocked client of the ring.
     pub(super) fn new(
         command: &'static Command,
         request: &Request,
@@ -155,7 +160,8 @@ impl BlockingCommand {
                 without_block(request)?
             }
         };
-        // A peer would close the connection if it got a request with too many arguments.
+        // Refuse a request with too many arguments here, because a peer that got it would close the
+        // connection.
         if attempt.len() > MAX_ARGS {
             return Err(write::error_reply(
                 "ERR Dynomite: too many keys for a blocking command: send fewer",
@@ -213,9 +219,10 @@ impl BlockingCommand {
             && reply::elements(answer).is_some_and(|streams| streams.iter().all(is_empty))
     }
 
-    /// Whether an already blocked client keeps waiting after this answer. As in Redis, a key that
-    /// changes its type does not end the wait. With several keys the wait does end, because every
-    /// attempt would fail at that key and never reach the other keys.
+    /// Whether an already blocked client keeps waiting although the store returned this error. As
+    /// in Redis, a client stays blocked when its key changes type. A client with several keys gets
+    /// the error instead, because every retry would fail at that key and never reach the other
+    /// keys.
     pub(super) fn outlasts(&self, answer: &[u8]) -> bool {
         let ends = matches!(self.command.name, "blmove" | "brpoplpush" | "xreadgroup");
         reply::is_error(answer) && is_wrong_type(answer) && self.keys.len() == 1 && !ends

@@ -1,8 +1,8 @@
-//! The waiting lines of blocked clients. For each key, one replica, the *keeper*, queues the
-//! blocked clients of all nodes, oldest first.
+//! Keeps blocked clients in queues, called *lines*. For each key, one replica (the *keeper*) queues
+//! the blocked clients of all nodes, oldest first.
 //!
-//! When a key has *n* elements, the first *n* clients of its line are woken. A client stays in line
-//! until it is unblocked, so it keeps its position if its attempt finds nothing.
+//! When a key has *n* elements, the first *n* clients of its line are woken, and try to pop them. A
+//! client stays in line until it is unblocked, so it keeps its position if it finds nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,19 +18,21 @@ use crate::limits::{BOOKKEEPING_BYTES, MAX_LINES_BYTES, TICK};
 use crate::link::{Asker, Links};
 use crate::store::SideEvent;
 
-/// How often the store is polled for claimable entries within the minimum idle time of `CLAIM`, but
-/// at least once a second. Polls are limited because each one scans all pending entries.
+/// For `XREADGROUP ... CLAIM`, how many times per minimum idle time the store is polled for
+/// claimable entries. It is polled at least once a second. The number is low because each poll
+/// scans all pending entries.
 const POLLS_IN_IDLE_TIME: u32 = 16;
 
-/// A blocked client: its coordinator, and the ticket number that the coordinator has given it.
+/// Identifies a blocked client by the node that it is connected to, and by the number that this
+/// node has given it.
 type LineMember = (Asker, u64);
 
-/// Identifies a waiting line. Clients that wait for the same key with the same `kind` compete for
-/// its elements.
+/// Identifies a queue of blocked clients. Clients that wait for the same key with the same `kind`
+/// compete for the key's elements.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LineId {
-    /// The key is the first field, so that lines can be looked up by key alone. A store reports a
-    /// changed key without its database.
+    /// The key is the first field, so that queues can be looked up by key alone. This is needed
+    /// because a store reports a changed key without its database.
     pub(super) key: Bytes,
     pub(super) database: Database,
     pub(super) kind: Bytes,
@@ -39,19 +41,20 @@ pub(super) struct LineId {
 #[derive(Debug, Default)]
 struct Line {
     by_place: BTreeMap<u64, LineMember>,
-    /// A query about the key has been sent to the store, and is not yet answered.
+    /// Whether the store has been asked how many elements the key has, and has not answered yet.
     is_asked: bool,
-    /// The key or the line has changed since that query was sent, so the query must be repeated.
+    /// Whether the key or the queue has changed since the store was asked, so that it must be asked
+    /// again.
     is_stale: bool,
-    /// The key is a stream that existed at the last answer.
+    /// Whether the key was an existing stream when the store last answered.
     has_stream: bool,
-    /// When to poll next for an entry that the line's clients may claim.
+    /// When to poll the store next for a pending stream entry that these clients may claim.
     poll_at: Duration,
 }
 
 impl Line {
-    /// The first `count` clients whose coordinators are reachable (`heard`). The other clients keep
-    /// their positions, but are skipped.
+    /// The first `count` clients in the queue whose nodes are reachable, according to `heard`.
+    /// Clients of unreachable nodes are skipped, but keep their positions.
     fn first(&self, count: usize, heard: impl Fn(Asker) -> bool) -> Vec<LineMember> {
         let clients = self.by_place.values().copied();
         clients
@@ -64,7 +67,7 @@ impl Line {
 #[derive(Debug)]
 pub(crate) struct WaitingLines {
     by_id: BTreeMap<LineId, Line>,
-    /// Each client's position in the order of arrival, and the lines that it is in.
+    /// For each blocked client, its position in the order of arrival, and the queues that it is in.
     clients: BTreeMap<LineMember, (u64, Vec<LineId>)>,
     last_place: u64,
     bytes: usize,
@@ -87,8 +90,9 @@ impl WaitingLines {
         }
     }
 
-    /// Adds a client to the lines of its keys. If that would exceed the memory limit, the client is
-    /// not added, and relies on the periodic retries of its coordinator.
+    /// Adds a blocked client to the queue of each of its keys. If that would exceed the memory
+    /// limit, the client is not added. It then depends on its own node, which retries the command
+    /// periodically.
     pub(crate) fn join(&mut self, client: LineMember, kind: &[u8], keys: &[QualifiedKey]) {
         self.leave(client);
         // Copy the bytes, because a slice would keep the whole receive buffer alive.
@@ -125,8 +129,8 @@ impl WaitingLines {
             if let Some(line) = self.by_id.get_mut(id) {
                 line.by_place.remove(&place);
             }
-            // The client may have been woken for an element and not have taken it, so the next
-            // client may need to be woken.
+            // Check the key again, because the next client may need to be woken. The leaving client
+            // may have been woken for an element that it did not take.
             self.review(id);
         }
     }
@@ -137,7 +141,8 @@ impl WaitingLines {
         }
     }
 
-    /// Asks the store how many elements the line's key has, or removes the line if it is empty.
+    /// Asks the store how many elements the queue's key has. If no client is left in the queue,
+    /// removes the queue instead.
     fn review(&mut self, id: &LineId) {
         let Some(line) = self.by_id.get_mut(id) else {
             return;
@@ -178,7 +183,8 @@ impl WaitingLines {
         }
     }
 
-    /// Polls for changes of consumer groups, which the store does not report through tracking.
+    /// Polls the store for changes of stream consumer groups, because `CLIENT TRACKING` does not
+    /// report them.
     pub(super) fn poll_groups(&mut self, now: Duration) {
         if !self.sensor.may_poll() {
             return;
@@ -203,7 +209,8 @@ impl WaitingLines {
         links.flush(&mut self.sensor.store);
     }
 
-    /// Returns the clients to wake; `None` for an event of an earlier connection.
+    /// Handles an event on the store connection that watches the keys. Returns the clients to wake,
+    /// or `None` if the event belongs to an earlier connection.
     pub(super) fn handle(
         &mut self,
         attempt: Attempt,
@@ -214,7 +221,8 @@ impl WaitingLines {
         Some(sensed.flat_map(|it| self.take(it, &heard)).collect())
     }
 
-    /// Returns the clients to wake.
+    /// Handles one thing that the store has reported about the watched keys. Returns the clients to
+    /// wake.
     fn take(&mut self, sensed: Sensed, heard: impl Fn(Asker) -> bool) -> Vec<LineMember> {
         match sensed {
             Sensed::AllChanged => self.review_all(),
@@ -234,7 +242,8 @@ impl WaitingLines {
                 line.is_asked = false;
                 let is_stream = !matches!(&id.kind[..], LIST | SORTED_SET);
                 let had_stream = std::mem::replace(&mut line.has_stream, is_stream && count > 0);
-                // All readers of a group get an error when their stream is deleted.
+                // Wake all clients if their stream was deleted, because every reader of a consumer
+                // group must then get an error.
                 let count = if had_stream && count == 0 {
                     usize::MAX
                 } else {

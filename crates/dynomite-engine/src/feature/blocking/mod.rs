@@ -1,4 +1,6 @@
-//! Blocking commands. No store ever blocks: the client waits at its coordinator.
+//! Implements blocking commands such as `BLPOP`. No store ever blocks. Instead the client waits at
+//! its *coordinator*, the node that it is connected to, which retries a non-blocking form of the
+//! command.
 //!
 //! ```text
 //!   coordinator ── attempt (LPOP) ──▶ the leader or only replica: no element
@@ -7,9 +9,9 @@
 //!               ── attempt ─────────▶ an element: the client's answer
 //! ```
 //!
-//! An attempt is an ordinary request, so it is executed exactly once, even if the leader changes.
-//! The keeper only tells coordinators when to try again. If the keeper fails, a client waits
-//! longer, but no element is lost.
+//! Each such *attempt* is an ordinary request, so it is executed exactly once, even if the leader
+//! changes. The *keeper* queues the blocked clients of a key, and only tells their coordinators
+//! when to try again. If the keeper fails, a client waits longer, but no element is lost.
 //!
 //! | files | contents |
 //! |---|---|
@@ -52,8 +54,8 @@ const TIMED_OUT: Bytes = Bytes::from_static(b"*-1\r\n");
 pub(super) const UNBLOCKED: Bytes =
     Bytes::from_static(b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n");
 
-/// The replica that keeps the waiting lines, and the connection to it. After a reconnect, clients
-/// must join the lines again.
+/// The replica that queues the blocked clients of a key, and the current connection to that
+/// replica. After a reconnect, the clients must join its queues again.
 type Keeper = (LinkId, Attempt);
 
 #[derive(Debug)]
@@ -75,10 +77,11 @@ struct Blocked {
     _charge: Charge,
     deadline: Duration,
     at_deadline: Bytes,
-    /// When the next attempt or the timeout is due, even if no keeper wakes the client.
+    /// When to retry the command or time it out, even if nothing wakes the client before. Zero
+    /// until the client has had to wait.
     alarm: Duration,
     step: AttemptState,
-    /// A key may have changed since the last attempt began.
+    /// Whether one of the client's keys may have changed since the last try began.
     is_woken: bool,
     keeper: Option<Keeper>,
 }
@@ -93,7 +96,7 @@ impl Blocked {
         command::all_keys_of(self.request.0, &self.request.1).unwrap_or_default()
     }
 
-    /// Whether an attempt has found nothing.
+    /// Whether the client has had to wait, because a try of its command found nothing.
     fn has_waited(&self) -> bool {
         !self.alarm.is_zero()
     }
@@ -104,9 +107,10 @@ pub(crate) struct Blocking {
     by_ticket: BTreeMap<u64, Blocked>,
     last_ticket: u64,
     alarms: BTreeSet<(Duration, u64)>,
-    /// The keeper of each segment (range of key hashes) at the last tick.
+    /// For each range of key hashes, the replica that queued its blocked clients at the last timer
+    /// tick. It is kept to notice a change.
     keepers: Vec<Option<Keeper>>,
-    /// The waiting lines for which this node is the keeper.
+    /// The queues of blocked clients that this node keeps on behalf of all nodes.
     lines: WaitingLines,
 }
 
@@ -125,7 +129,7 @@ impl Blocking {
         self.by_ticket.values().filter(|it| it.has_waited()).count()
     }
 
-    /// The request that blocks a client.
+    /// The blocking request for which the client `id` is waiting, if any.
     pub(super) fn request_of(
         &self,
         cx: &Context<'_>,
@@ -135,7 +139,7 @@ impl Blocking {
         Some(&self.by_ticket.get(&ticket)?.request)
     }
 
-    /// Parks the client, and plans the first attempt.
+    /// Suspends the client, and plans the first non-blocking try of its command.
     pub(crate) fn plan(
         &mut self,
         cx: &mut Context<'_>,
@@ -185,7 +189,8 @@ impl Blocking {
         }
     }
 
-    /// Handles `CLIENT UNBLOCK`. An attempt that is in flight may still give the client an element.
+    /// Handles `CLIENT UNBLOCK`. If a non-blocking try of the client's command is in flight, the
+    /// client may still get an element from it.
     pub(super) fn end_wait(
         &mut self,
         cx: &mut Context<'_>,
@@ -261,8 +266,9 @@ impl Blocking {
             return;
         };
         if let Some(hold) = cx.ring.hold().filter(|it| blocked.is_in(&it.range)) {
-            // A rescale is holding back requests for these keys. Unless the hold is overdue, the
-            // client waits, and is woken when the hold ends.
+            // Do not retry now, because a rescale has paused the requests for these keys. The
+            // client is woken when the pause ends. If the pause has outlasted the request timeout,
+            // the client gets an error.
             if hold.is_overdue {
                 self.unblock(cx, ticket, error_text::reply(error_text::MOVING));
             }
@@ -275,7 +281,7 @@ impl Blocking {
             database: blocked.database,
             ..cx.router()
         };
-        // A rescale may have moved the keys to different nodes.
+        // Route the request again, because a rescale may have moved its keys to other nodes.
         let segment = router.common_segment(&blocked.request.1, &blocked.key_places());
         let planned = segment.and_then(|segment| {
             let segment = segment.ok_or_else(|| router.cross_slot("this command"))?;
@@ -330,7 +336,8 @@ impl Blocking {
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.lines.connect_if_needed();
         self.lines.poll_groups(cx.now.since_start);
-        // Poll all lines if neither `CLIENT TRACKING` nor the replicated log reports changed keys.
+        // Poll the keys of all blocked clients if neither `CLIENT TRACKING` nor the replicated log
+        // reports which keys change.
         if !cx.catalog.has(StoreAbility::Tracking) && !cx.replication.order().holds_store() {
             self.lines.review_all();
         }
@@ -361,7 +368,8 @@ impl Blocking {
         self.lines.flush(links);
     }
 
-    /// Returns whether the connection of the event is still wanted.
+    /// Handles an event on the store connection that watches the keys of blocked clients, and wakes
+    /// those clients. Returns whether that connection is still wanted.
     pub(super) fn handle_sensor(
         &mut self,
         cx: &mut Context<'_>,
@@ -405,8 +413,9 @@ impl Correspondent for Blocking {
     }
 }
 
-/// The keeper for a segment is its first replica that is in service. All nodes list the racks in
-/// the same order, so they choose the same keeper.
+/// Chooses the replica that queues the blocked clients for a range of key hashes. It is the range's
+/// first replica that is in service. All nodes list the racks in the same order, so they choose the
+/// same replica.
 fn keeper_of(cx: &Context<'_>, segment: usize) -> Option<Keeper> {
     let mut replicas = cx.ring.topology().segment(segment).local.iter();
     replicas.find_map(|&id| {

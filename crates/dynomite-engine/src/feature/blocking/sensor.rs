@@ -1,15 +1,16 @@
-//! The *sensor* is a connection on which the local store reports changed keys (`CLIENT TRACKING`).
+//! Watches the keys that blocked clients wait for. The *sensor* is a separate connection, on which
+//! the local store reports changed keys (`CLIENT TRACKING`).
 //!
 //! After each read of a key on this connection, the store reports the key's next change, whether it
 //! comes from a client, a script or a replicated log entry. So the engine does not have to inspect
 //! any writes itself.
 //!
-//! A store does not report changes of consumer groups, nor entries that have become idle enough for
-//! `CLAIM`. So the sensor polls for such entries. It also polls the call counts of the commands
-//! that can end a wait without a report, such as `XGROUP DESTROY`.
+//! A store does not report changes of stream consumer groups, nor pending entries that have become
+//! idle enough for `CLAIM`. So the sensor polls for such entries. It also polls the call counts of
+//! the commands that can unblock a client without a report, such as `XGROUP DESTROY`.
 //!
-//! A store without tracking only answers the reads. The changed keys then come from the replicated
-//! log.
+//! A store without `CLIENT TRACKING` only answers the sensor's reads. The engine then learns the
+//! changed keys from the replicated log.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -26,8 +27,9 @@ use crate::interface::{Attempt, LinkId};
 use crate::limits::TRACKED_KEYS;
 use crate::store::{SideConnection, SideEvent, StoreValue};
 
-/// The lines of `INFO commandstats` for the commands that can end a wait without a tracking report.
-/// Redis 6.2 does not count subcommands separately.
+/// The prefixes of the `INFO commandstats` lines for commands that can unblock a client without
+/// `CLIENT TRACKING` reporting a key. Plain `xgroup` is listed because Redis 6.2 does not count
+/// subcommands separately.
 const SILENT_COMMANDS: [&[u8]; 3] = [
     b"cmdstat_xgroup|destroy:",
     b"cmdstat_xgroup:",
@@ -36,20 +38,20 @@ const SILENT_COMMANDS: [&[u8]; 3] = [
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Sensed {
-    /// This many clients of the line may find an element.
+    /// This many of the blocked clients in this queue may find an element.
     Ready(LineId, usize),
     Changed(Bytes),
     AllChanged,
-    /// Any consumer group may have changed.
+    /// Any stream consumer group may have changed.
     GroupsChanged,
-    /// The same as `Ready`, after a question about a consumer group.
+    /// Like `Ready`, but learned by polling a stream consumer group.
     GroupReady(LineId, usize),
 }
 
 #[derive(Debug)]
 enum Asked {
     Anything,
-    /// A setup command, which must not return an error.
+    /// A command that sets up the connection, such as `SELECT`. It must not return an error.
     Success,
     Line(LineId),
     Group(LineId),
@@ -62,7 +64,8 @@ pub(super) struct Sensor {
     asked: VecDeque<Asked>,
     database: Database,
     has_tracking: bool,
-    /// The store's last lines for the [`SILENT_COMMANDS`].
+    /// The store's latest `INFO commandstats` lines for the [`SILENT_COMMANDS`]. A change shows
+    /// that one of these commands has run.
     statistics: Option<Vec<u8>>,
 }
 
@@ -99,8 +102,8 @@ impl Sensor {
     }
 
     pub(super) fn ask(&mut self, line: LineId) {
-        // For a stream, the number of unread entries is unknown. So `EXISTS` wakes one client, and
-        // the next client is woken after that one has succeeded.
+        // For a stream, ask only `EXISTS`, because the number of unread entries is unknown. That
+        // wakes one blocked client, and the next client is woken after the first has succeeded.
         let command: &[u8] = match &line.kind[..] {
             LIST => b"LLEN",
             SORTED_SET => b"ZCARD",
@@ -119,7 +122,8 @@ impl Sensor {
         }
     }
 
-    /// Whether the store has answered the last poll.
+    /// Whether a new poll may be sent. The store must support tracking, be connected, and have
+    /// answered the previous poll.
     pub(super) fn may_poll(&self) -> bool {
         let is_poll = |it: &Asked| matches!(it, Asked::Group(_) | Asked::Statistics);
         self.has_tracking && self.store.is_open() && !self.asked.iter().any(is_poll)
@@ -129,7 +133,9 @@ impl Sensor {
         self.send(&["INFO", "commandstats"], Asked::Statistics);
     }
 
-    /// Asks whether the consumer group of a line exists, and has an entry that its clients may claim.
+    /// Asks the store about the consumer group that the blocked clients in `line` read from. The
+    /// answer shows whether the group exists, and whether it has a pending entry that they may
+    /// claim.
     pub(super) fn ask_about_group(&mut self, line: &LineId) {
         let Some((group, idle)) = group_of(&line.kind) else {
             return;
@@ -150,7 +156,8 @@ impl Sensor {
         self.send(&words, Asked::Group(line.clone()));
     }
 
-    /// Returns `None` for an event of an earlier connection.
+    /// Handles an event on the sensor's connection, and returns what the store has reported.
+    /// Returns `None` if the event belongs to an earlier connection.
     pub(super) fn handle(&mut self, attempt: Attempt, event: SideEvent) -> Option<Vec<Sensed>> {
         if !self.store.handle(attempt, event) {
             return None;
@@ -198,8 +205,8 @@ impl Sensor {
                     sensed.push(Sensed::GroupsChanged);
                 }
             }
-            // A store that is loading or busy rejects the command, and so does not track the key.
-            // The next tick reconnects.
+            // Close the connection, so that the next timer tick reconnects and asks again. A store
+            // that is loading or busy rejects the command, and then does not track the key.
             (Some(Asked::Success), StoreValue::Error(_)) | (Some(Asked::Line(_)) | None, _) => {
                 self.store.close();
             }

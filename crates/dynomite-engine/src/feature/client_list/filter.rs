@@ -1,5 +1,5 @@
-//! The filters of `CLIENT LIST` and `CLIENT KILL`, as in Redis and Valkey. They are applied to the
-//! formatted `CLIENT LIST` lines.
+//! Parses the filters of `CLIENT LIST` and `CLIENT KILL` as Redis and Valkey do, and applies them
+//! to formatted `CLIENT LIST` lines.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +9,8 @@ use dynomite_protocol::resp::{Request, write};
 use crate::error_text;
 use crate::error_text::shown;
 
-/// Filters are limited, because a filter stays in memory while its request waits, and each of its
-/// tests runs for every client of the ring.
+/// The size limit of a request with filters; `MAX_TESTS` limits their number. A filter stays in
+/// memory while its request waits, and each of its tests runs for every client of the ring.
 const MAX_FILTER_BYTES: usize = 64 * 1024;
 
 const MAX_TESTS: usize = 16;
@@ -40,12 +40,13 @@ impl FieldTest {
     }
 }
 
-/// Names of fields, each with a test and the result that the test must have.
+/// A parsed filter. Each element has the name of a `CLIENT LIST` field, a test of that field, and
+/// the result that the test must have.
 #[derive(Debug)]
 pub(crate) struct ClientFilter(Vec<(String, FieldTest, bool)>);
 
 impl ClientFilter {
-    /// `own` is the ID of the client that has sent the request.
+    /// Parses the filters in `request`. `own` is the ID of the client that has sent the request.
     pub(super) fn new(request: &Request, own: u64) -> Result<Self, Bytes> {
         let syntax = || write::error_reply("ERR syntax error");
         let number = |at| request.number(at).map(i64::cast_unsigned);

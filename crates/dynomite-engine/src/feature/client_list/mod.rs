@@ -1,4 +1,4 @@
-//! The `CLIENT` requests that concern the clients of all nodes of the datacenter.
+//! Runs the `CLIENT` requests that concern the clients of all nodes of the datacenter.
 //!
 //! A node's client list may be several megabytes long. So an engine runs only one *round* of
 //! queries to its peers at a time, and waiting `CLIENT LIST` requests share the next round. A
@@ -24,10 +24,12 @@ use crate::session::Parked;
 
 pub(super) use self::query::{Action, ClientQuery, asks_other_nodes};
 
-/// The most requests that one round answers. Each request gets its own copy of the list.
+/// The most `CLIENT LIST` requests that share one round of queries to the peers. It is limited
+/// because each request gets its own copy of the list.
 const MAX_ROUND_REQUESTS: usize = 16;
 
-/// The most requests that may wait for a round. Further requests are refused.
+/// The most `CLIENT` requests that may wait for a round of queries to the peers. Further requests
+/// are refused.
 const MAX_WAITING_REQUESTS: usize = 1024;
 
 #[derive(Debug)]
@@ -43,7 +45,8 @@ struct ListRound {
     requests: Vec<ListRequest>,
     awaited: Vec<LinkId>,
     lines: String,
-    /// The last peer that has returned any client lines.
+    /// The last peer that has returned any clients. For `CLIENT TRACKING ... REDIRECT`, this is the
+    /// node of the target client.
     source: Option<LinkId>,
     deadline: Duration,
 }
@@ -52,7 +55,7 @@ struct ListRound {
 pub(crate) struct ClientLists {
     waiting: VecDeque<ListRequest>,
     round: Option<ListRound>,
-    /// The number of the newest round.
+    /// The sequence number of the newest round of queries. Peers quote it in their answers.
     number: u64,
 }
 
@@ -62,7 +65,8 @@ fn peers_with_lists(cx: &Context<'_>) -> Vec<LinkId> {
 }
 
 impl ClientLists {
-    /// Parks a client until a round has answered its request.
+    /// Queues a `CLIENT` request, and suspends its client until a round of queries to the peers has
+    /// answered it.
     pub(crate) fn enqueue(
         &mut self,
         cx: &mut Context<'_>,
@@ -83,7 +87,8 @@ impl ClientLists {
         Ok(())
     }
 
-    /// The first query of the next round, if that round may begin.
+    /// The oldest waiting `CLIENT` request, if no round of queries to the peers is running, so that
+    /// the next round may begin.
     pub(super) fn due_query(&self) -> Option<(SessionId, Arc<ClientQuery>)> {
         let first = self.waiting.front().filter(|_| self.round.is_none())?;
         Some((first.session, Arc::clone(&first.query)))
@@ -122,16 +127,17 @@ impl ClientLists {
         }
     }
 
-    /// Answers the requests of a round that is over. A `CLIENT TRACKING ... REDIRECT` is not
-    /// answered but returned, together with the node to which its target client is connected.
+    /// Answers the waiting `CLIENT` requests once all peers have replied or the timeout has passed.
+    /// A `CLIENT TRACKING ... REDIRECT` is not answered here. It is returned, together with the
+    /// node of its target client.
     pub(super) fn finish_round(
         &mut self,
         cx: &mut Context<'_>,
     ) -> Option<(ListRequest, Option<LinkId>)> {
         let round = self.round.as_mut()?;
-        // For a list, stop waiting for disconnected peers: a node that has left the ring has no
-        // clients of the ring. For an action, keep waiting: it may have been lost with the
-        // connection, and must not be reported as complete.
+        // For `CLIENT LIST`, stop waiting for disconnected peers, because a node that has left the
+        // ring has none of its clients. For an action such as `CLIENT KILL`, keep waiting. The
+        // action may have been lost with the connection, and must not be reported as complete.
         if !round.requests[0].query.acts() {
             let peers = peers_with_lists(cx);
             round.awaited.retain(|peer| peers.contains(peer));

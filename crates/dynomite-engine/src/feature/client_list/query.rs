@@ -1,4 +1,5 @@
-//! One `CLIENT` request about other clients: what it asks of each node, and its answer.
+//! Parses a `CLIENT` request about other clients, such as `CLIENT KILL`, and builds its answer from
+//! the replies of all nodes.
 
 use bytes::Bytes;
 use dynomite_protocol::resp::{Request, write};
@@ -111,8 +112,8 @@ impl ClientQuery {
         Ok(query)
     }
 
-    /// Parses a query from a peer. Returns `None` unless the query acts on clients, in a form that
-    /// this release knows.
+    /// Parses a `CLIENT` request that a peer has forwarded. Returns `None` for `CLIENT LIST`, which
+    /// changes nothing, and for a form that this release does not know.
     pub(crate) fn of_peer(request: &Request) -> Option<Self> {
         Self::new(request, NO_CLIENT).ok().filter(Self::acts)
     }

@@ -1,4 +1,4 @@
-//! `SUBSCRIBE`, `UNSUBSCRIBE`, `PUBLISH`, their variants, and `PUBSUB`.
+//! Implements `SUBSCRIBE`, `UNSUBSCRIBE`, `PUBLISH`, their variants, and `PUBSUB`.
 
 use std::time::Duration;
 
@@ -18,10 +18,12 @@ use crate::limits::{BOOKKEEPING_BYTES, MAX_TOPIC_BYTES, SUBSCRIBE_TIMEOUT};
 use crate::link::{Link, Notice, Publication, Topic, TopicKind, reconnect_timeout};
 use crate::session::{Mode, Session};
 
-/// A subscribe command that waits for its confirmation. It is confirmed when all nodes know its
-/// topics, so the client gets every message that is published at any node after the confirmation.
-/// Many clients do not wait for the confirmation. So the subscription takes effect at once, and its
-/// first messages are queued behind the confirmation.
+/// A subscribe command that waits for its confirmation. The engine confirms it when all nodes know
+/// its channels or patterns. After that, the client gets every message that is published at any
+/// node.
+///
+/// Many clients do not wait for the confirmation. So the subscription takes effect at once, and
+/// its first messages are queued behind the confirmation.
 #[derive(Debug)]
 pub(super) struct Subscribing {
     session: SessionId,
@@ -47,9 +49,9 @@ fn count(out: &mut BytesMut, count: impl TryInto<i64>) {
     write::integer(out, count.try_into().unwrap_or(i64::MAX));
 }
 
-/// The answer for a subscriber or monitor whose commands are restricted; `None` if the command runs
-/// as usual. In RESP2, a subscriber could not tell answers from messages, so only a few commands
-/// are allowed.
+/// Answers a command that a subscriber or a `MONITOR` client may not run as usual. Returns `None`
+/// if the command may run. In RESP2 only a few commands are allowed, because a subscriber could not
+/// tell answers from messages.
 pub(crate) fn answer_subscriber(
     cx: &Context<'_>,
     id: SessionId,
@@ -82,7 +84,8 @@ impl Topics {
         command: &Command,
         request: &Request,
     ) -> RequestPlan {
-        // Confirmations are push messages, so `CLIENT REPLY OFF` does not suppress them.
+        // Send the confirmation even after `CLIENT REPLY OFF`, because it is a push message and not
+        // a reply.
         if command.name.ends_with("subscribe") {
             cx.sessions.unmute_newest(id);
         }
@@ -105,7 +108,8 @@ impl Topics {
         RequestPlan::Answer(answer)
     }
 
-    /// Appends the confirmation for one name, with the number of the client's subscriptions.
+    /// Appends the confirmation of a subscribe or unsubscribe command for one channel or pattern.
+    /// It includes the number of the client's subscriptions.
     fn confirm(
         &self,
         cx: &Context<'_>,
@@ -285,7 +289,7 @@ impl Topics {
         answer.freeze()
     }
 
-    /// `PUBSUB`, for the whole datacenter.
+    /// Answers `PUBSUB`, counting the subscribers of all nodes of the datacenter.
     fn describe_topics(&self, cx: &Context<'_>, request: &Request) -> Bytes {
         let word = request.arg(1).to_ascii_lowercase();
         let (kind, question) = match word.strip_prefix(b"shard") {
@@ -318,10 +322,11 @@ impl Topics {
         out.freeze()
     }
 
-    /// Counts the subscribers of a topic, without the subscribers at unresponsive peers.
+    /// Counts the subscribers of a channel or pattern, without the subscribers at unresponsive
+    /// peers.
     ///
-    /// A peer that hangs does not close its connections, so it is recognised by its missing probes.
-    /// Messages are still sent to that peer, in case it recovers.
+    /// A peer that hangs does not close its connections, so it is recognised because its health
+    /// probes stop arriving. Messages are still sent to that peer, in case it recovers.
     fn count_subscribers(&self, cx: &Context<'_>, topic: &Topic) -> u64 {
         let Some(audience) = self.audiences.get(topic) else {
             return 0;

@@ -1,4 +1,5 @@
-//! Delivers a message, or disconnects a subscriber that does not read fast enough.
+//! Delivers published messages to subscribers, and disconnects subscribers that do not read fast
+//! enough.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::write;
@@ -13,7 +14,8 @@ use crate::session::Client;
 use crate::session::{Mode, Session};
 use crate::store::SideEvent;
 
-/// The racks whose nodes get a message from this node. They always include the local rack.
+/// The racks whose nodes get a published message from this node. They always include the local
+/// rack.
 #[derive(Clone, Copy)]
 pub(super) enum Racks<'a> {
     All,
@@ -59,7 +61,8 @@ impl Topics {
     }
 
     pub(super) fn deliver_to_clients(&self, cx: &mut Context<'_>, publication: &Publication) {
-        // All subscribers with the same protocol share one copy.
+        // Encode the message at most once per RESP version, and share that copy among the
+        // subscribers.
         let mut frames = [None, None];
         for id in self.own_subscribers(&publication.topic) {
             let resp3 = cx.sessions.is_in(id, Mode::Resp3);
@@ -68,8 +71,9 @@ impl Topics {
         }
     }
 
-    /// Disconnects this node's subscribers of a topic, because a peer has dropped messages of that
-    /// topic. A closed connection is the only way to tell a subscriber that it has missed messages.
+    /// Disconnects this node's subscribers of a channel or pattern, because a peer has dropped some
+    /// of its messages. Closing the connection is the only way to tell a subscriber that it has
+    /// missed messages.
     pub(super) fn drop_subscribers(&self, cx: &mut Context<'_>, topic: &Topic) {
         for id in self.own_subscribers(topic) {
             tracing::warn!(
@@ -80,7 +84,9 @@ impl Topics {
         }
     }
 
-    /// Returns whether the connection of the event is still wanted.
+    /// Handles an event on the connection over which the engine subscribes to its own store, and
+    /// forwards the store's messages to subscribers. Returns whether that connection is still
+    /// wanted.
     pub(crate) fn handle_listener(
         &mut self,
         cx: &mut Context<'_>,
@@ -90,9 +96,10 @@ impl Topics {
         let Some(heard) = self.listener.handle(attempt, event) else {
             return false;
         };
-        // The stores of all replicas of a token emit the same messages, so only the leader forwards
-        // them. Where a datacenter may have no leader, each replica delivers to its own rack
-        // instead. That works the same before and after a switchover of the home.
+        // Avoid duplicates, because the stores of all replicas of a token emit the same messages.
+        // Normally only the leader forwards them. In a ring with a home, a datacenter may have no
+        // leader, so each replica delivers to its own rack instead (except keyspace events). That
+        // works the same before and after another datacenter becomes the home.
         let order = cx.replication.order();
         let (leads, has_home) = (order.store_leads(), order.has_home());
         let served = cx
@@ -107,8 +114,9 @@ impl Topics {
             } = publication;
             let event = EventChannel::parse(channel);
             let is_hidden = event.is_some_and(|event| {
-                // Hide the events for keys that this group does not own. They come from a rescale,
-                // which copies keys in and deletes keys that have moved away.
+                // Hide the events for keys outside this node's hash range. No client has caused
+                // them: they come from a rescale, which copies keys in and deletes keys that have
+                // moved away.
                 let is_foreign = || {
                     let place = owned.as_ref().zip(event.key(payload));
                     place.is_some_and(|(owned, key)| !owned.contains(key))
@@ -135,8 +143,10 @@ impl Topics {
                     self.publish(cx, topic, &payload, racks);
                 }
             } else if let Some(channel) = &renumbered {
-                // Use only the copy from the engine's own patterns. A client's topic has matched
-                // the store's database number, which differs from the client's number.
+                // The store numbers this database differently from clients. So publish the event
+                // under the clients' number, and only if it matched one of the engine's own
+                // patterns. A match of a client's subscription is ignored, because it matched the
+                // store's number.
                 if events::RENUMBERED.contains(&&topic.name[..]) {
                     self.publish(cx, Topic::new(TopicKind::Channel, channel), payload, racks);
                 }
@@ -158,7 +168,7 @@ fn is_behind(peer: &Session, topic: &Topic) -> bool {
         || topic.kind == TopicKind::Monitor && peer.unread_notices() > MAX_MONITOR_BYTES
 }
 
-/// The message as a subscriber gets it.
+/// Encodes a published message in the RESP form that a subscriber gets.
 fn frame(message: &Publication, resp3: bool) -> Bytes {
     if message.topic.kind == TopicKind::Monitor {
         return [b"+", &message.payload[..], b"\r\n"].concat().into();

@@ -1,9 +1,9 @@
-//! Messages for the subscribers in other datacenters, in a ring with a home.
+//! Carries pub/sub messages to the subscribers in other datacenters, in a ring with a home.
 //!
-//! A client's `PUBLISH` and a keyspace event are not in the replicated log, which is what reaches
-//! other datacenters. So the engine that delivers such a message locally also wraps it in an
-//! *envelope*, and writes that into its token's log as a `PUBLISH` on a reserved channel. The
-//! stores of every datacenter replay that command, and their engines unwrap and deliver the
+//! Only the replicated log reaches other datacenters, and it contains neither a client's `PUBLISH`
+//! nor keyspace events. So the engine that delivers such a message locally also wraps it in an
+//! *envelope*. It writes the envelope into its token's log, as a `PUBLISH` on a reserved channel.
+//! The stores of every datacenter replay that command, and their engines unwrap and deliver the
 //! message.
 
 use bytes::Bytes;
@@ -20,8 +20,9 @@ pub(super) const CHANNEL: &[u8] = b"dynomite:envelopes";
 
 static PUBLISH: Command = row("publish", 3, Access::Write, Class::Store);
 
-/// Writes a message into the log. No client waits for that write, so local messages are delivered
-/// even while the home is unreachable.
+/// Writes a pub/sub message into the replicated log, so that it reaches the other datacenters. No
+/// client waits for that write, so local subscribers get the message even while the home is
+/// unreachable.
 pub(super) fn send(cx: &mut Context<'_>, topic: &Topic, payload: &[u8]) {
     if !cx.replication.order().has_home() {
         return;
@@ -38,15 +39,16 @@ pub(super) fn send(cx: &mut Context<'_>, topic: &Topic, payload: &[u8]) {
         level: cx.settings.write_consistency,
         client: None,
     };
-    // Using this node's token for all channels keeps each publisher's messages in order.
+    // Use the log of this node's own token for every channel, so that each publisher's messages
+    // stay in order.
     let plan = cx
         .router()
         .plan_one(&PUBLISH, &request, cx.ring.own_segment(), reach);
     cx.start(SessionId::default(), 0, plan);
 }
 
-/// Unwraps an envelope into its channel and payload. Returns `None` if the message comes from this
-/// datacenter, which has delivered it already.
+/// Unwraps a pub/sub message from the replicated log into its channel and payload. Returns `None`
+/// if the message comes from this datacenter, which has delivered it already.
 pub(super) fn open(datacenter: &str, envelope: &[u8]) -> Option<(Topic, Bytes)> {
     let parts = commands(envelope)
         .next()

@@ -1,8 +1,9 @@
 //! Translates the database numbers in the channel names of keyspace events.
 //!
-//! In a store, the clients' databases 1 and 2 have the numbers 16 and 17, and a client's glob
-//! pattern cannot be rewritten to these numbers. So while any topic may match an event of these two
-//! databases, the engine subscribes to all their events, and finds the matching subscribers itself.
+//! The store keeps the clients' databases 1 and 2 under the numbers 16 and 17. A client's glob
+//! pattern cannot be rewritten to these numbers. So while any subscription may match an event of
+//! these two databases, the engine subscribes to all their events, and finds the matching
+//! subscribers itself.
 
 use bytes::Bytes;
 use dynomite_protocol::database::{Database, StoreDatabase};
@@ -10,8 +11,8 @@ use dynomite_protocol::database::{Database, StoreDatabase};
 use crate::command::glob;
 use crate::link::{Topic, TopicKind};
 
-/// Patterns for a store's events of the clients' databases 1 and 2. No channel matches two of these
-/// patterns.
+/// The patterns that match all keyspace events of the clients' databases 1 and 2, which are 16 and
+/// 17 in the store. No channel matches two of these patterns.
 pub(super) const RENUMBERED: [&[u8]; 4] = [
     b"__key?????@1[67]__:*",
     b"__subkey?????@1[67]__:*",
@@ -19,8 +20,8 @@ pub(super) const RENUMBERED: [&[u8]; 4] = [
     b"__subkeyspaceevent@1[67]__:*",
 ];
 
-/// Patterns for all events of a store, except for events of the engine's internal databases. No
-/// channel matches two patterns.
+/// The patterns that match all keyspace events of a store, except those of the engine's internal
+/// databases. No channel matches two of these patterns.
 pub(super) const OF_CLIENTS: [&[u8]; 8] = [
     b"__key?????@[03-9]__:*",
     b"__key?????@1[0-7]__:*",
@@ -32,16 +33,17 @@ pub(super) const OF_CLIENTS: [&[u8]; 8] = [
     b"__subkeyspaceevent@1[0-7]__:*",
 ];
 
-/// Where the name of the key is in an event.
+/// Where a keyspace event has the name of its key: in the channel name or in the payload.
 #[derive(Clone, Copy)]
 enum KeyPlace {
     Subject,
     Payload,
-    /// `LENGTH:KEY|FIELDS`.
+    /// The payload is `LENGTH:KEY|FIELDS`.
     CountedInPayload,
-    /// `KEY\nFIELD`. A store sends no such event for a key with a line feed.
+    /// The channel name ends in `KEY\nFIELD`. A store sends no such event for a key with a line
+    /// feed.
     BeforeLineFeed,
-    /// `EVENT|KEY`.
+    /// The channel name ends in `EVENT|KEY`.
     BehindBar,
 }
 
@@ -54,13 +56,14 @@ const HEADS: [(&str, KeyPlace); 6] = [
     ("__subkeyspaceevent@", KeyPlace::BehindBar),
 ];
 
-/// The channel of an event, as a store names it.
+/// The parsed channel name of a keyspace event, with the store's database number.
 #[derive(Clone, Copy)]
 pub(super) struct EventChannel<'a> {
     head: &'static str,
     key_place: KeyPlace,
     in_store: StoreDatabase,
-    /// What follows the number of the database.
+    /// The end of the channel name, after the database number. It holds the key or the event's
+    /// name.
     subject: &'a [u8],
 }
 
@@ -84,7 +87,7 @@ impl<'a> EventChannel<'a> {
         })
     }
 
-    /// `None` if no client can select the database.
+    /// The event's database as clients number it. `None` for a database that no client can select.
     pub(super) fn database(self) -> Option<Database> {
         self.in_store.for_clients()
     }
@@ -120,12 +123,13 @@ impl<'a> EventChannel<'a> {
     }
 }
 
-/// Whether the subscribers of a topic may want events that match [`RENUMBERED`].
+/// Whether a subscribed channel or pattern may match keyspace events of the clients' databases 1
+/// and 2. The engine must then subscribe to [`RENUMBERED`].
 pub(super) fn needs_renumbered(topic: &Topic) -> bool {
     let mut starts = HEADS
         .iter()
         .flat_map(|(head, _)| [1, 2].map(|it| format!("{head}{it}__:")));
-    // The first byte quickly rules out most topics.
+    // Check the first byte first, because that quickly rules out most subscriptions.
     may_begin_with(&topic.name, b"_")
         && starts.any(|start| match topic.kind {
             TopicKind::Channel => topic.name.starts_with(start.as_bytes()),

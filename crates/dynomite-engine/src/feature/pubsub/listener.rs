@@ -16,16 +16,17 @@ use crate::store::{CORRECTION_BEGINS, CORRECTION_ENDS, OutOfStep, SideConnection
 #[derive(Debug)]
 pub(super) struct Listener {
     pub(super) store: SideConnection,
-    /// The number of commands sent on this connection. The next field counts their answers.
+    /// The number of commands sent on this connection. `answered` counts their answers.
     sent: u64,
     answered: u64,
-    /// For each unanswered command, the topic name that its answer must echo; `None` for a `PING`.
+    /// For each unanswered command, the channel or pattern that its answer must echo; `None` for a
+    /// `PING`.
     names: VecDeque<Option<Bytes>>,
-    /// Pending `Sync` notices: how many commands must be answered first, the engine that has asked,
-    /// and the number of its sync.
+    /// The nodes that wait to hear that the store has executed their subscriptions. Each entry has
+    /// the value that `answered` must reach, the node, and the number of its `Sync` request.
     syncs: VecDeque<(u64, Asker, u64)>,
-    /// Whether the current events come from the engine's own writes that correct a known bug of the
-    /// store. Clients must not see these events.
+    /// Whether the store's current keyspace events come from a *correction*. That is a write with
+    /// which the engine works around a known bug of the store. Clients must not see these events.
     is_correcting: bool,
 }
 
@@ -103,14 +104,16 @@ impl Listener {
         }
     }
 
-    /// The next sync that can be confirmed: the store has executed all commands before it, or the
+    /// Pops the next node that waits to hear that its subscriptions are in effect, with the number
+    /// of its request. It is returned once the store has executed all earlier commands, or the
     /// connection has closed.
     pub(super) fn pop_synced(&mut self) -> Option<(Asker, u64)> {
         let done = self.syncs.pop_front_if(|(sent, ..)| *sent <= self.answered);
         done.map(|(_, asker, number)| (asker, number))
     }
 
-    /// Returns `None` for an event of an earlier connection.
+    /// Handles an event on the subscribed connection, and returns the messages that the store has
+    /// published. Returns `None` if the event belongs to an earlier connection.
     pub(super) fn handle(
         &mut self,
         attempt: Attempt,
@@ -134,8 +137,9 @@ impl Listener {
         Some(heard)
     }
 
-    /// Whether an event was caused by the engine's correction of a store bug, and must be hidden.
-    /// Expiry events are never hidden: a key may really expire while a correction reads it.
+    /// Whether a keyspace event must be hidden, because it comes from a write with which the engine
+    /// works around a store bug. Expiry events are never hidden, because a key may really expire
+    /// while that workaround reads it.
     fn is_correction(
         &mut self,
         Publication {
@@ -148,9 +152,9 @@ impl Listener {
         self.is_correcting && EventChannel::parse(channel).is_some_and(|it| !it.is_expiry(payload))
     }
 
-    /// Stops hiding events if a correction's end marker has not arrived. The messages of a
-    /// correction arrive together, so the correction has failed, or a client has published the
-    /// begin marker itself.
+    /// Stops hiding keyspace events if the end marker of the engine's workaround write has not
+    /// arrived. The begin and end markers normally arrive together. So either the write has failed,
+    /// or a client has published the begin marker itself.
     pub(super) fn tick(&mut self) {
         self.is_correcting &= self.store.unparsed_bytes() > 0;
     }

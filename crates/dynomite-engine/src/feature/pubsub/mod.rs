@@ -1,4 +1,4 @@
-//! Publish and subscribe.
+//! Implements Redis pub/sub across the nodes of a ring.
 //!
 //! A *topic* is a channel or a pattern. Every engine of a datacenter knows which topics have
 //! subscribers, and at which nodes. So a message goes straight from the publisher's node to those
@@ -44,9 +44,11 @@ pub(crate) use self::commands::answer_subscriber;
 #[derive(Debug, Default)]
 struct Audience {
     own: BTreeSet<SessionId>,
-    /// The sessions of the peers that have subscribers, each with its number of subscribers.
+    /// The connections from the peers that have subscribers, each with that peer's number of
+    /// subscribers.
     peers: BTreeMap<SessionId, u64>,
-    /// Whether the engine itself subscribes to this topic at the store.
+    /// Whether the engine subscribes to this channel or pattern at the store for its own purposes,
+    /// even without clients.
     has_engine: bool,
 }
 
@@ -59,7 +61,7 @@ impl Audience {
 #[derive(Debug, Default)]
 struct Subscriber {
     topics: BTreeSet<Topic>,
-    /// How many of the topics are shard channels, from `SSUBSCRIBE`.
+    /// How many of the client's subscriptions are shard channels, from `SSUBSCRIBE`.
     shards: usize,
 }
 
@@ -71,14 +73,16 @@ pub(crate) struct Topics {
     /// The memory used by the subscriptions of this node's clients; see
     /// [`MAX_TOPIC_BYTES`](crate::limits::MAX_TOPIC_BYTES).
     bytes: usize,
-    /// Subscribe commands that wait for their confirmation, by the number of their `Sync` notice.
+    /// The subscribe commands that wait until all nodes know their subscriptions. The key is the
+    /// number of the `Sync` message that asks the nodes to confirm this.
     subscribing: BTreeMap<u64, Subscribing>,
     last_sync: u64,
     listener: Listener,
-    /// Whether [`Topic::MONITOR`] has subscribers. This is cached, because it is checked for every
-    /// request.
+    /// Whether any client of any node runs `MONITOR` (see [`Topic::MONITOR`]). This is cached,
+    /// because it is checked for every request.
     is_monitored: bool,
-    /// How many topics need [`events::RENUMBERED`].
+    /// How many subscribed channels and patterns may match keyspace events of databases 1 and 2.
+    /// While there are any, the engine subscribes to [`events::RENUMBERED`].
     renumbered_needs: usize,
 }
 
@@ -96,8 +100,8 @@ impl Topics {
         }
     }
 
-    /// Changes the subscribers of a topic. The engine stays subscribed at the store exactly while
-    /// the topic has subscribers.
+    /// Applies `change` to the subscribers of a channel or pattern. The engine is subscribed to it
+    /// at the store exactly while it has subscribers.
     fn change(&mut self, topic: &Topic, change: impl FnOnce(&mut Audience)) {
         let known = self.audiences.remove_entry(topic);
         let was_known = known.is_some();
@@ -156,7 +160,7 @@ impl Topics {
             .flat_map(|it| &it.topics)
     }
 
-    /// Tells peers how many clients of this node subscribe to a topic.
+    /// Tells peers how many clients of this node subscribe to a channel or pattern.
     fn announce(&self, now: Now, links: &mut Links, peers: &[LinkId], topic: &Topic) {
         let count = self
             .audiences
@@ -167,7 +171,8 @@ impl Topics {
         }
     }
 
-    /// Sends all topics of this node's clients to a peer, over a new connection.
+    /// Tells a newly connected peer all channels and patterns that this node's clients subscribe
+    /// to.
     pub(super) fn announce_all(&self, now: Now, links: &mut Links, peer: LinkId) {
         for (topic, _) in self.audiences.iter().filter(|(_, it)| !it.own.is_empty()) {
             self.announce(now, links, &[peer], topic);
@@ -202,8 +207,9 @@ impl Topics {
 
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         if cx.replication.order().has_home() {
-            // Listen for keyspace events, to forward them to other datacenters. A follower's store
-            // cannot produce the right events itself, because it sees an expiry as a `DEL`.
+            // Subscribe to all keyspace events, to forward them to other datacenters. The stores
+            // there cannot produce the right events themselves, because an expiry reaches them as a
+            // `DEL`.
             let events = events::OF_CLIENTS.map(|it| (TopicKind::Pattern, it));
             for (kind, name) in events
                 .into_iter()

@@ -1,5 +1,6 @@
-//! `MONITOR`. A monitor subscribes to [`Topic::MONITOR`], and each node publishes the commands of its
-//! own clients there. So a command shows once, however many replicas execute it.
+//! Implements `MONITOR` through pub/sub. A monitoring client subscribes to [`Topic::MONITOR`], and
+//! each node publishes the commands of its own clients there. So a command appears once, however
+//! many replicas execute it.
 
 use std::fmt::{self, Write as _};
 
@@ -17,8 +18,8 @@ use crate::link::{Ability, Link, Publication, Topic};
 use crate::session::Mode;
 use crate::users::is_administration;
 
-/// A line is truncated at these limits, so that one large request neither stalls a node nor gets a
-/// monitor disconnected.
+/// The most arguments that a `MONITOR` line shows; the next constant limits each argument's bytes.
+/// Without these limits, one large request could stall a node or get a monitor disconnected.
 const SHOWN_ARGUMENTS: usize = 128;
 const SHOWN_ARGUMENT_BYTES: usize = 1024;
 
@@ -46,8 +47,8 @@ impl Topics {
         self.is_monitored
     }
 
-    /// Publishes a client's request to the monitors. Call this when the request arrives, not when
-    /// it is planned, because a waiting request is planned several times.
+    /// Shows a client's request to all `MONITOR` clients. Call this when the request arrives, not
+    /// when it is routed, because a request that has to wait is routed several times.
     #[cold]
     pub(crate) fn show_to_monitors(
         &mut self,
@@ -70,7 +71,7 @@ impl Topics {
         }
         let (seconds, millis) = (cx.now.unix_millis / 1000, cx.now.unix_millis % 1000);
         let mut line = format!("{seconds}.{millis:03}000 [{database} {}]", client.address());
-        // Writing to memory does not fail.
+        // Ignore the result, because writing to a `String` cannot fail.
         let _ = write_arguments(&mut line, command, request);
         let publication = Publication {
             topic: Topic::MONITOR,
@@ -81,8 +82,8 @@ impl Topics {
     }
 }
 
-/// How many of the first arguments may be shown, because they are never a password, even in a
-/// malformed request.
+/// How many of a request's first arguments `MONITOR` may show. They are never a password, even in a
+/// malformed request. The rest is redacted.
 fn open_arguments(command: &Command, request: &Request) -> usize {
     match command.name {
         "hello" if matches!(request.arg(1), b"2" | b"3") => 2,
@@ -103,7 +104,8 @@ fn write_arguments(line: &mut String, command: &Command, request: &Request) -> f
     }
 }
 
-/// Uses the escapes of Redis, because clients parse them.
+/// Appends one quoted argument to a `MONITOR` line. It uses the same escapes as Redis, because
+/// clients parse them.
 fn write_quoted(line: &mut String, argument: &[u8]) -> fmt::Result {
     line.push_str(" \"");
     for &byte in argument.iter().take(SHOWN_ARGUMENT_BYTES) {

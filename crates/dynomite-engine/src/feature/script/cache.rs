@@ -1,9 +1,9 @@
-//! The cache of scripts, by their SHA-1.
+//! Caches Lua scripts in the engine, by their SHA-1.
 //!
-//! Stores lose scripts: a restart clears them, and replication does not copy them. An `EVALSHA`
-//! would then run in some racks only. So the coordinator never forwards `EVALSHA`. If it knows the
-//! text, it sends `EVAL`. Otherwise it answers `NOSCRIPT` before any rack runs anything, and the
-//! client sends the text, as with a single Redis.
+//! Stores lose scripts, because a restart clears them and replication does not copy them. An
+//! `EVALSHA` would then run in some racks only. So the node that receives an `EVALSHA` never
+//! forwards it. If the node knows the script's text, it sends `EVAL`. Otherwise it answers
+//! `NOSCRIPT` before any rack runs anything, and the client sends the text, as with a single Redis.
 
 use std::collections::HashMap;
 
@@ -27,7 +27,8 @@ struct Script {
     /// Whether the script was added by `SCRIPT LOAD`. Loaded scripts are evicted last: their
     /// clients expect them to stay, while clients of `EVAL` send the text again.
     loaded: bool,
-    /// The value of `Scripts::uses` at its last use.
+    /// When the script was last used, as a value of the counter `Scripts::uses`. The least recently
+    /// used script is evicted first.
     used: u64,
 }
 
@@ -69,7 +70,7 @@ impl Scripts {
         }
         self.bytes += text.len();
         let script = Script {
-            // Copy: a slice would keep the whole receive buffer alive.
+            // Copy the text, because a slice would keep the whole receive buffer alive.
             text: Bytes::copy_from_slice(text),
             loaded,
             used: self.uses,

@@ -1,4 +1,4 @@
-//! The `FUNCTION` commands. The stores of every token have all function libraries.
+//! Routes the `FUNCTION` commands so that the stores of every token have all function libraries.
 //!
 //! Unlike a script, a library is part of a store's data: followers, full copies and backups get it
 //! together with the keys. So a change of a library is a write at every token, and the engine
@@ -45,8 +45,8 @@ pub(crate) fn plan_function(
     Ok(plan)
 }
 
-/// Rewrites a request that changes libraries into the form that stores get, with the engine's guard
-/// code in each library.
+/// Rewrites a `FUNCTION LOAD` or `FUNCTION RESTORE` for the stores. It adds a *guard* to each
+/// library, which is Lua code that checks which keys and databases the library accesses.
 pub(crate) fn libraries_to_send(cx: &Context<'_>, request: &Request) -> Result<Request, Bytes> {
     let scope = key_scope(cx);
     let last = request.len() - 1;
@@ -55,8 +55,8 @@ pub(crate) fn libraries_to_send(cx: &Context<'_>, request: &Request) -> Result<R
     } else if request.arg_is(1, "load") {
         Ok(request.with_arg(last, &guarded_library(request.arg(last), scope)))
     } else if request.arg_is(1, "restore") {
-        // The guards make the payload larger. Peers have the same size limit, and would close the
-        // connection at a larger request.
+        // Check the size again, because the added guards make the payload larger. Peers have the
+        // same size limit, and would close the connection at a larger request.
         let fits = |it: &Vec<u8>| it.len() <= cx.settings.max_request_bytes;
         let payload = guarded_dump(request.arg(2), scope).filter(fits);
         let payload = payload.ok_or_else(|| {

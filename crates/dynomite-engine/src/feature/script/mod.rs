@@ -53,8 +53,9 @@ impl Scripts {
         let changed = if let Some(id) = reach.client {
             self.script_to_send(cx, id, command, request)?
         } else if is_digest(command) {
-            // Another datacenter never resends a forwarded write. So an unknown digest is passed on
-            // and not refused, because some store may know the script.
+            // This request comes from another datacenter, which never resends it. So pass an
+            // unknown digest on instead of answering `NOSCRIPT`, because some store may know the
+            // script.
             self.spelled_out(request)
         } else {
             self.learn(request.arg(1), false);
@@ -67,7 +68,8 @@ impl Scripts {
         Ok(plan)
     }
 
-    /// Rewrites a client's script into the form that stores get; `None` if it needs no change.
+    /// Rewrites a client's script call for the stores. It turns `EVALSHA` into `EVAL`, and adds Lua
+    /// code that checks what the script accesses. Returns `None` if the request needs no change.
     pub(super) fn script_to_send(
         &mut self,
         cx: &mut Context<'_>,
@@ -75,7 +77,8 @@ impl Scripts {
         command: &Command,
         request: &Request,
     ) -> Result<Option<Request>, Bytes> {
-        // A function got its guard when its library was loaded.
+        // Leave `FCALL` unchanged, because the engine added its access checks when the function's
+        // library was loaded.
         if command.name.starts_with("fcall") {
             return Ok(None);
         }
@@ -103,7 +106,8 @@ impl Scripts {
         let sandboxed = cx
             .users
             .sandboxed(cx.settings, cx.catalog, id, start, request)?;
-        // A user's sandbox hides `set_repl` already.
+        // Hide `redis.set_repl` from the script, unless the sandbox for a restricted user hides it
+        // already.
         let hides_set_repl = sandboxed.is_none() && is_indirect;
         let request = sandboxed.as_ref().unwrap_or(request);
         Ok(guarded(request, scope, hides_set_repl)
@@ -111,9 +115,9 @@ impl Scripts {
             .or(spelled_out))
     }
 
-    /// Plans a `SCRIPT` command. Every engine caches the scripts that it sees. The stores get the
-    /// scripts too, for the sake of engines that forward `EVALSHA` unchanged. A script is not data,
-    /// so a node that misses it has not missed a write.
+    /// Handles a `SCRIPT` command, and sends it to every node. Every engine caches the scripts that
+    /// it sees. The stores get the scripts too, because older engines forward `EVALSHA` unchanged.
+    /// A script is not data, so a node that misses the command has not missed a write.
     pub(super) fn plan_everywhere(
         &mut self,
         cx: &Context<'_>,
@@ -131,8 +135,9 @@ impl Scripts {
     }
 }
 
-/// `redis-cli --ldb` ignores the refusal of `SCRIPT DEBUG`. Its script must not run, because the
-/// user expects the debugger to undo the writes.
+/// Remembers that a client's `SCRIPT DEBUG` was refused, so that its next script is refused too.
+/// `redis-cli --ldb` ignores the first refusal, and its user expects the debugger to undo the
+/// script's writes.
 pub(super) fn note_refused_debugger(cx: &mut Context<'_>, id: SessionId, request: &Request) {
     if request.arg_is(0, "script") && request.arg_is(1, "debug") {
         let is_on = request.arg_is(2, "yes") || request.arg_is(2, "sync");
@@ -153,9 +158,9 @@ fn script_scope(cx: &Context<'_>) -> KeyScope {
     })
 }
 
-/// The keys and databases that code may access if it may start in database 0, as every function
-/// may. With one node in each rack, such code can flush regardless of the settings, as in older
-/// releases.
+/// The keys and databases that Lua code may access if it can start in database 0. That applies to
+/// every function, and to scripts called from database 0. With one node in each rack, such code can
+/// flush databases whatever the settings say, as in older releases.
 fn key_scope(cx: &Context<'_>) -> KeyScope {
     if cx.ring.is_spread() {
         KeyScope::Declared(cx.settings.placement.hash_tag)
@@ -169,7 +174,7 @@ fn key_scope(cx: &Context<'_>) -> KeyScope {
 }
 
 /// The error for a script whose keys are on several nodes. It begins with the same text as in
-/// Netflix's engine.
+/// Netflix's Dynomite.
 fn script_spans_nodes(cx: &Context<'_>) -> Bytes {
     let advice = cx.router().hash_tag_advice();
     // Executed: no. Give the keys a common hash tag, as in `{tag}:key`, or keep them in one of the

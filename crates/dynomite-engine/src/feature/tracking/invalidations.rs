@@ -1,4 +1,5 @@
-//! Remembers which client has read which key, and decides when keys are invalidated.
+//! Remembers which client has read which key, for client-side caching, and sends the invalidation
+//! messages.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ use crate::limits::{
 use crate::link::{Links, Notice};
 use crate::session::{Mode, Parked};
 
-/// The keys that a client may cache after this request. Any script may read its keys.
+/// The keys that a client may cache after this request. A script's declared keys are included,
+/// because any script may read them.
 pub(crate) fn read_keys(command: &Command, request: &Request) -> Vec<Bytes> {
     let reads = command.access == Access::Read || command.class == Class::Script;
     let keys = command::key_args(command, request).filter(|_| reads);
@@ -59,7 +61,7 @@ impl Tracker {
             .is_some_and(|it| it.mode != TrackingMode::Broadcast)
     }
 
-    /// Whether every node that answers reads reports its changes.
+    /// Whether every node that may answer reads is reporting its changed keys to this node.
     fn has_all_reports(&self, cx: &Context<'_>) -> bool {
         nodes_of_datacenter(cx)
             .into_iter()
@@ -75,16 +77,16 @@ impl Tracker {
         }
     }
 
-    /// Asks a peer for reports over a new connection.
+    /// Asks a newly connected peer to report its changed keys, if this node has tracking clients.
     pub(crate) fn announce(&self, now: Now, links: &mut Links, peer: LinkId) {
         if self.is_asking {
             links.notify(now, peer, Notice::Track(true));
         }
     }
 
-    /// Turns tracking on. The answer waits until the nodes have begun to report changed keys,
-    /// because the start of these reports invalidates all keys, and so would invalidate the
-    /// client's first reads.
+    /// Turns `CLIENT TRACKING` on for a client. The answer waits until all nodes have begun to
+    /// report changed keys. The start of these reports invalidates all keys, so an earlier answer
+    /// would let it invalidate the client's first reads.
     pub(super) fn begin(
         &mut self,
         cx: &mut Context<'_>,
@@ -129,7 +131,8 @@ impl Tracker {
         }
     }
 
-    /// Remembers the keys of a request outside a transaction, before any store reads them.
+    /// Remembers which keys a tracking client is about to read, before any store reads them. This
+    /// is for requests outside a transaction.
     pub(crate) fn track_request(
         &mut self,
         cx: &mut Context<'_>,
@@ -177,8 +180,9 @@ impl Tracker {
                 self.bytes += bytes;
             }
             while self.bytes > MAX_TRACKED_BYTES {
-                // Evict the next entry after the new key. Evictions are then distributed over the
-                // keys in the same way as reads.
+                // Over the memory limit, stop tracking the entry that sorts after the new key, and
+                // invalidate it. Evictions are then distributed over the keys in the same way as
+                // reads.
                 let reads = &self.reads;
                 let next = reads.range(&read..).nth(1).or(reads.first());
                 let Some(evicted) = next.cloned() else { break };
@@ -188,8 +192,8 @@ impl Tracker {
         }
     }
 
-    /// A node has started or stopped reporting changed keys. Changes may have been missed before
-    /// the start or after the stop, so all keys are invalidated.
+    /// Records that a node has started or stopped reporting changed keys. Invalidates all cached
+    /// keys, because changes may have been missed before the start or after the stop.
     pub(crate) fn take_reporting(&mut self, cx: &mut Context<'_>, node: LinkId, reports: bool) {
         let had_reports = self.reporting.remove(&node);
         if reports && self.is_asking {
@@ -203,7 +207,8 @@ impl Tracker {
         }
     }
 
-    /// These keys have changed in a store. An empty list means all keys.
+    /// Sends invalidations for these keys, which have changed in some store. An empty list means
+    /// all keys.
     pub(crate) fn take_changed(&mut self, cx: &mut Context<'_>, keys: &[Bytes]) {
         if keys.is_empty() {
             (self.reads, self.bytes) = Default::default();
@@ -213,14 +218,15 @@ impl Tracker {
             return;
         }
         for key in keys {
-            // The default id is greater than the id of any session.
+            // Use the default `SessionId` as the end of the range, because it is greater than the
+            // id of any real connection.
             let last = (key.clone(), SessionId::default());
             let reads = self.reads.range(..=last).rev();
             let reads = reads.take_while(|(read, _)| read == key).cloned();
             for read in reads.collect::<Vec<_>>() {
-                // Keep tracking the key if the client has redirected its invalidations and has
-                // requests in flight. On the other connection, the invalidation may overtake a read
-                // that has not run yet.
+                // Keep tracking the key if the client has requests in flight and redirects its
+                // invalidations to another connection. There the invalidation may arrive before one
+                // of those reads has run, so the client needs another invalidation later.
                 let is_busy = cx.sessions.in_flight(read.1) > 0;
                 if !is_busy
                     || self

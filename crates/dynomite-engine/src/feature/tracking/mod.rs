@@ -1,4 +1,5 @@
-//! Client-side caching: a client is told when a key that it has read changes.
+//! Implements client-side caching (`CLIENT TRACKING`). A client is told when a key that it has read
+//! changes.
 //!
 //! ```text
 //!   client's node ── track ─────▶ every node ── CLIENT TRACKING ON BCAST ──▶ its store
@@ -6,14 +7,14 @@
 //!                 ◀─ changed ────  every key that changes in that store
 //! ```
 //!
-//! Every replica reports its changes, because a read may be answered by a follower that applies a
-//! change after the leader has reported it. A key is remembered before its read starts, and its
-//! invalidation is queued behind the read's answer. If reports may have been lost, clients are told
-//! to drop all keys.
+//! Every replica reports its changed keys, not only the leader. A follower may answer a read with
+//! the old value after the leader has reported the change. The client's node remembers a key before
+//! the read starts, and queues the key's invalidation behind the read's answer. If reports may have
+//! been lost, clients are told to drop all keys.
 //!
 //! | files | contents |
 //! |---|---|
-//! | `invalidations` | the coordinator: which client has read which key, and the invalidations |
+//! | `invalidations` | the client's node: which client has read which key, and the invalidations |
 //! | `options` | the commands of clients |
 //! | `redirects` | invalidations for another client, which may be at another node |
 //! | `reporter` | reports the changed keys of the local store |
@@ -55,7 +56,7 @@ struct Tracking {
     /// The `NOLOOP` option. It has little effect, because a store does not report which client has
     /// changed a key.
     no_loop: bool,
-    /// The last command was `CLIENT CACHING`.
+    /// Whether the client's last command was `CLIENT CACHING`, which applies to its next command.
     caching: bool,
 }
 
@@ -64,18 +65,19 @@ pub(crate) struct Tracker {
     clients: BTreeMap<SessionId, Tracking>,
     /// The clients in broadcast mode.
     by_prefix: BTreeSet<SessionId>,
-    /// Clients that wait for the first reports, each with the position of its answer and a deadline.
+    /// The clients whose `CLIENT TRACKING ON` waits until all nodes report changed keys. Each has
+    /// the sequence number of that request, and a deadline.
     starting: BTreeMap<SessionId, (u64, Duration)>,
-    /// Pairs of a key and a client that has read it. Entries of former clients stay until they are
-    /// evicted.
+    /// Pairs of a key and a client that has read it. Entries of disconnected clients stay until
+    /// they are evicted.
     reads: BTreeSet<(Bytes, SessionId)>,
     bytes: usize,
-    /// Whether the nodes were asked to report changed keys. The next field has the nodes that do
-    /// report them.
+    /// Whether this node has asked all nodes to report changed keys. `reporting` has the nodes that
+    /// currently do so.
     is_asking: bool,
     reporting: BTreeSet<LinkId>,
-    /// When all clients are next told to drop their caches. That happens periodically while a node
-    /// serves reads without reporting its changes.
+    /// When all clients are next told to drop their caches. That happens periodically while some
+    /// node serves reads without reporting its changed keys.
     next_drop: Duration,
     /// The clients of this node to which clients of other nodes have redirected their
     /// invalidations.

@@ -1,4 +1,4 @@
-//! `CLIENT TRACKING`, `CACHING`, `GETREDIR` and `TRACKINGINFO`.
+//! Implements the `CLIENT` subcommands `TRACKING`, `CACHING`, `GETREDIR` and `TRACKINGINFO`.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, write};
@@ -34,7 +34,8 @@ fn mode_of(bcast: bool, optin: bool, optout: bool) -> Result<TrackingMode, &'sta
     }
 }
 
-/// Adds the prefixes that are new. As in Redis, no key may match two prefixes of one client.
+/// Adds `more` to the key prefixes that a client tracks in broadcast mode. As in Redis, it fails if
+/// a key could match two prefixes of one client.
 fn add_prefixes(known: &mut Vec<Bytes>, more: Vec<Bytes>) -> Result<(), String> {
     let earlier = known.len();
     let shown = |prefix: &[u8]| prefix[..prefix.len().min(64)].escape_ascii().to_string();

@@ -1,5 +1,5 @@
-//! `CLIENT TRACKING ... REDIRECT`: another client, the *target*, gets the invalidations. A
-//! Kubernetes Service may have connected the target to another node.
+//! Implements `CLIENT TRACKING ... REDIRECT`, with which another client, the *target*, gets the
+//! invalidations. A Kubernetes Service may have connected the target to another node.
 //!
 //! ```text
 //!   tracking client's node ── invalidate ──▶ target's node ──▶ target
@@ -32,7 +32,8 @@ impl Redirect {
         self.node.is_none() && cx.sessions.client_with_number(self.number).is_none()
     }
 
-    /// Sends an invalidation for the tracking client `id` to its target.
+    /// Sends an invalidation for the tracking client `id` to the client that it has named with
+    /// `REDIRECT`.
     pub(super) fn invalidate(self, cx: &mut Context<'_>, id: SessionId, keys: &[Bytes]) {
         let is_usable = |link: &Link| link.takes_order_messages() && !link.is_congested();
         match (self.node, cx.sessions.client_with_number(self.number)) {
@@ -57,8 +58,8 @@ impl Redirect {
     }
 }
 
-/// Sends an invalidation to a target at this node. In RESP2, only a subscriber can receive such a
-/// message.
+/// Sends an invalidation to a client of this node that is the target of a `REDIRECT`. In RESP2,
+/// only a subscriber can receive such a message.
 fn deliver(cx: &mut Context<'_>, target: SessionId, keys: &[Bytes]) {
     let resp3 = cx.sessions.is_in(target, Mode::Resp3);
     if resp3 || cx.sessions.is_in(target, Mode::Subscriber) {
@@ -68,8 +69,8 @@ fn deliver(cx: &mut Context<'_>, target: SessionId, keys: &[Bytes]) {
 }
 
 impl Tracker {
-    /// A client of another node redirects to this client ID. Returns the target, if it is connected
-    /// to this node.
+    /// Records that a client of another node redirects its invalidations to the client with the ID
+    /// `number`. Returns that target client, if it is connected to this node.
     pub(crate) fn add_target(&mut self, cx: &mut Context<'_>, number: u64) -> Option<SessionId> {
         let target = cx.sessions.client_with_number(number)?;
         cx.sessions.set_mode(target, Mode::RedirectTarget, true);
@@ -98,8 +99,8 @@ impl Tracker {
         self.notify_back(cx, to, notice);
     }
 
-    /// A target at another node has disconnected. As in Redis, the tracking client learns that only
-    /// when an invalidation is due.
+    /// Records that the target of a `REDIRECT` has disconnected from another node. As in Redis, the
+    /// tracking client learns that only when an invalidation is due.
     pub(super) fn take_gone(&mut self, cx: &mut Context<'_>, number: u64, has_missed_keys: bool) {
         for (id, tracking) in &mut self.clients {
             if let Some(redirect) = tracking.redirect.as_mut().filter(|it| it.number == number) {
@@ -111,7 +112,9 @@ impl Tracker {
         }
     }
 
-    /// The session of a client or of a peer has ended.
+    /// Cleans up after a connection has closed. If it was the target of a `REDIRECT`, tells the
+    /// nodes with tracking clients. If it came from such a node, tells this node's targets to drop
+    /// all keys, because invalidations may be lost.
     pub(crate) fn forget_session(&mut self, cx: &mut Context<'_>, id: SessionId) {
         if self.targets.remove(&id) {
             let number = cx.sessions.client(id).map_or(0, Client::number);

@@ -23,10 +23,10 @@ const OPENING: [&[&str]; 2] = [&["HELLO", "3"], &["CLIENT", "TRACKING", "ON", "B
 #[derive(Debug)]
 pub(crate) struct Reporter {
     store: SideConnection,
-    /// How many answers to [`OPENING`] are outstanding.
+    /// How many of the connection's setup commands ([`OPENING`]) the store has not answered yet.
     owed: usize,
-    /// The engines that want reports. The value is what each engine was last told: whether it is
-    /// getting all changes.
+    /// The nodes that have asked for this store's changed keys. The value is whether that node was
+    /// last told that it is getting all changes.
     askers: BTreeMap<Asker, bool>,
 }
 
@@ -39,7 +39,7 @@ impl Reporter {
         }
     }
 
-    /// The engines that have tracking clients.
+    /// The nodes that have tracking clients, and so want this store's changed keys.
     pub(super) fn askers(&self) -> Vec<Asker> {
         self.askers.keys().copied().collect()
     }
@@ -91,7 +91,8 @@ impl Tracker {
         }
     }
 
-    /// Keeps the connection to the store open while an engine wants reports.
+    /// Opens or closes the store connection that reports changed keys. It stays open while any node
+    /// wants these reports.
     pub(super) fn connect_reporter(&mut self, cx: &mut Context<'_>) {
         if self.reporter.askers.is_empty() {
             self.reporter.store.close();
@@ -101,8 +102,8 @@ impl Tracker {
         self.tell_reporting(cx);
     }
 
-    /// Tells engines when their reports start and stop. The reports stop for a peer that has too
-    /// many unread bytes.
+    /// Tells each interested node when the reports of changed keys start or stop. They stop for a
+    /// peer that has too many unread bytes.
     fn tell_reporting(&mut self, cx: &mut Context<'_>) {
         let reporter = &mut self.reporter;
         cx.links.flush(&mut reporter.store);
@@ -120,7 +121,8 @@ impl Tracker {
         }
     }
 
-    /// Returns whether the connection of the event is still wanted.
+    /// Handles an event on the store connection that reports changed keys, and forwards those keys
+    /// to the interested nodes. Returns whether that connection is still wanted.
     pub(crate) fn handle_reporter(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,4 +1,5 @@
-//! The commands in a transaction: which are allowed, and where their answers come from.
+//! Decides which commands are allowed in a transaction, and whether the store or the engine answers
+//! each of them.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::resp::{Request, reply, write};
@@ -66,15 +67,16 @@ pub(super) fn prepare(
             AnswerSource::Engine(command, request.copy_from(0))
         }
         Class::Store if command.name == "info" && cx.ring.is_spread() => {
-            // Refuse an explicit request for key counts. The counts are left out here, which would
-            // look like a ring without keys.
+            // Refuse `INFO keyspace`. In a transaction the engine cannot count the keys of other
+            // nodes, and an answer without counts would look like a ring without keys.
             if (1..request.len()).any(|at| request.arg_is(at, "keyspace")) {
                 return Err(not_in_transaction(command));
             }
             AnswerSource::InfoWithoutCounts
         }
         Class::Store if command.name == "info" => AnswerSource::Info,
-        // In a transaction, a store does not block.
+        // Blocking commands can go to the store too, because a store does not block inside a
+        // transaction.
         Class::Keyed(_) | Class::Blocking(_) | Class::Split(_) | Class::Store => {
             AnswerSource::Store
         }

@@ -1,4 +1,4 @@
-//! Transactions. All keys of a transaction must be on one node.
+//! Implements `MULTI` and `EXEC`. All keys of a transaction must be on one node.
 //!
 //! ```text
 //!   client ── MULTI, commands ──▶ coordinator: queues them, and answers QUEUED
@@ -51,10 +51,10 @@ const WATCH_REFUSED: &str =
 const TWO_DATABASES: &str = "CROSSSLOT Dynomite: Keys of this transaction are on several nodes; keep \
     it and its WATCH wholly inside database 0, or wholly outside";
 
-/// The commands since a client's `MULTI`.
+/// The commands that a client has queued since its `MULTI`.
 #[derive(Debug)]
 struct Queued {
-    /// The requests for the store, one after the other.
+    /// The RESP-encoded requests for the store, concatenated.
     requests: BytesMut,
     layout: ExecLayout,
     places: Vec<Place>,
@@ -87,7 +87,8 @@ pub(crate) struct Transactions {
 }
 
 impl Transactions {
-    /// `MULTI`, `EXEC`, `DISCARD`, `WATCH` and `UNWATCH` outside a transaction.
+    /// Handles `MULTI`, `EXEC`, `DISCARD`, `WATCH` and `UNWATCH` from a client that is not in a
+    /// transaction.
     pub(super) fn plan_outside(
         &mut self,
         cx: &mut Context<'_>,
@@ -122,8 +123,8 @@ impl Transactions {
         }
     }
 
-    /// Plans a command after `MULTI`. Returns `None` if the command runs at once, as outside a
-    /// transaction.
+    /// Handles a command that follows `MULTI`, usually by queueing it. Returns `None` if the
+    /// command must run at once, as outside a transaction.
     pub(super) fn plan_inside(
         &mut self,
         cx: &mut Context<'_>,
@@ -168,7 +169,8 @@ impl Transactions {
         })
     }
 
-    /// A request of the client was refused. If it belongs to a transaction, `EXEC` executes nothing.
+    /// Marks the client's open transaction, if any, as failed, so that `EXEC` executes nothing.
+    /// Call this when a request of the client is refused.
     pub(crate) fn fail(&mut self, id: SessionId) {
         self.queues.remove(&id);
     }
@@ -193,7 +195,7 @@ impl Transactions {
         }
     }
 
-    /// A `WATCH` of the client was refused, so its next transaction must not run.
+    /// Records that a `WATCH` of the client was refused, so that its next transaction does not run.
     pub(super) fn refuse_watch(&mut self, cx: &mut Context<'_>, id: SessionId) {
         self.watches.refuse(cx, id);
     }
@@ -204,7 +206,8 @@ impl Transactions {
         self.watches.end(cx, id);
     }
 
-    /// The positions in the ring of a client's queued and watched keys.
+    /// The locations in the ring of the keys that a client has queued or watched. A location is a
+    /// key's hash, or the token that holds databases 1 to 15.
     fn places(&self, id: SessionId) -> impl Iterator<Item = Place> {
         let queued = self.queues.get(&id).into_iter().flat_map(|it| &it.places);
         queued.copied().chain(self.watches.place_of(id))
@@ -271,8 +274,8 @@ impl Transactions {
             (keys, _) => keys.unwrap_or_default(),
         };
         let mut places = places_of(cx, request, &keys)?;
-        // Record the places in both databases, because a rescale may put them on different nodes
-        // before the `EXEC`.
+        // This `MOVE` or `COPY` spans database 0 and another database. Record the keys' locations
+        // in both, because a rescale may put them on different nodes before the `EXEC`.
         if cx.router().crosses_zero(command, request) {
             let in_zero = |at: &usize| Place::Token(cx.settings.placement.token(request.arg(*at)));
             places.extend(keys.iter().map(in_zero).chain([Place::FirstGroup]));
@@ -320,7 +323,8 @@ impl Transactions {
         if self.watches.is_refused(id) {
             return Err(write::error_reply(WATCH_REFUSED));
         }
-        // The ring may have changed since the commands were queued.
+        // Check again that all keys are on one node, because a rescale may have moved some since
+        // the commands were queued.
         let watched = self.watches.place_of(id);
         let segment = segment_of_all(cx, queued.places.iter().copied().chain(watched))?;
         cx.router().check_decider("exec", segment)?;
@@ -353,8 +357,8 @@ fn error(text: &str) -> RequestPlan {
     RequestPlan::Answer(write::error_reply(text))
 }
 
-/// The segment (range of key hashes) that contains all these places, or this node's segment if
-/// there are no places.
+/// Returns the index of the hash range that contains all these key locations, or this node's range
+/// if there are none. Fails if they are in different ranges.
 fn segment_of_all(
     cx: &Context<'_>,
     mut places: impl Iterator<Item = Place>,

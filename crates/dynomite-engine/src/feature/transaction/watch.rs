@@ -1,5 +1,5 @@
-//! `WATCH`. Each watch is kept at the store of the keys' leader or only replica, under a name that
-//! is never reused.
+//! Implements `WATCH`. The keys' leader, or their only replica, keeps each watch at its store,
+//! under a name that is never reused.
 
 use std::collections::BTreeMap;
 
@@ -17,14 +17,14 @@ use crate::ring::Place;
 use crate::session::{Mode, Parked};
 use crate::store::{Block, MAY_WAIT, READS, Verb};
 
-/// A client's `WATCH` commands since its last `EXEC`, `DISCARD` or `UNWATCH`.
+/// The state of a client's `WATCH` commands since its last `EXEC`, `DISCARD` or `UNWATCH`.
 #[derive(Debug, Clone, Copy)]
 enum Watch {
-    /// A refused `WATCH` protects nothing, so the next transaction must not run.
+    /// A `WATCH` was refused. It protects nothing, so the client's next transaction must not run.
     Refused {
-        /// Whether a new `WATCH` may replace this state, which pooled clients need because they
-        /// send no `UNWATCH` after a refusal. It is false if the client may still rely on an
-        /// earlier watch, or has pipelined more requests without waiting for the refusal.
+        /// Whether a new `WATCH` may clear the refusal. Clients with a connection pool need this,
+        /// because they send no `UNWATCH` after a refusal. It is false if the client may still rely
+        /// on an earlier watch, or has pipelined more requests without waiting for the refusal.
         is_replaceable: bool,
     },
     Sent(SentWatch),
@@ -49,7 +49,8 @@ struct SentWatch {
     /// number.
     count: u64,
     place: Place,
-    /// Whether some watched keys have a place other than `place`.
+    /// Whether some watched keys have a location in the ring other than `place`, so that a rescale
+    /// could separate them.
     has_others: bool,
 }
 
@@ -73,8 +74,9 @@ impl Watches {
         matches!(self.by_client.get(&id), Some(Watch::Sent(it)) if it.has_others)
     }
 
-    /// Makes the `EXEC` of each watch in `range` fail as if a key had changed, by counting a
-    /// `WATCH` that no store has seen. Without a range, this affects all watches.
+    /// Makes the next `EXEC` fail for each client that watches a key in `range`, as if that key had
+    /// changed. For that it counts one `WATCH` that no store has seen. Without a range, this
+    /// affects all watches.
     pub(super) fn lose(&mut self, range: Option<&Range>) {
         for watch in self.by_client.values_mut() {
             if let Watch::Sent(it) = watch
@@ -85,7 +87,8 @@ impl Watches {
         }
     }
 
-    /// The leader has postponed the watch, so the client's `WATCH` is sent again at the next tick.
+    /// Queues the client's `WATCH` to be sent again at the next timer tick, because the leader has
+    /// postponed it.
     pub(super) fn defer(&mut self, cx: &mut Context<'_>, id: SessionId, request: &Request) {
         self.take(cx, id);
         cx.sessions.hold(id, request);
@@ -149,8 +152,8 @@ impl Watches {
             count,
             requests: request.raw().clone(),
         };
-        // The leader may postpone a first `WATCH`, and a read that ran in the meantime would not be
-        // protected. So the next request waits for the answer.
+        // Make the client's next request wait until its first `WATCH` is answered. The leader may
+        // postpone that `WATCH`, and a read that ran in the meantime would not be protected.
         let merge = if count == 1 {
             cx.sessions.park(id, Parked::Answers);
             Merge::Watch(Box::new(request.clone()))
@@ -162,8 +165,8 @@ impl Watches {
             .plan_decided(id, &READS, block.write(), segment, merge))
     }
 
-    /// Frees a watch at its store. No client has to wait for that, because the watch's name is
-    /// never reused.
+    /// Ends a client's watch, and tells the store that keeps it. The client does not have to wait
+    /// for that, because the watch's name is never reused.
     pub(super) fn end(&mut self, cx: &mut Context<'_>, id: SessionId) {
         let watch = self.take(cx, id);
         let Some(Watch::Sent(SentWatch { number, place, .. })) = watch else {
@@ -181,8 +184,8 @@ impl Watches {
         let plan = cx
             .router()
             .plan_decided(id, &READS, block.write(), segment, Merge::Only);
-        // Send it as a request of this client, so that it cannot overtake the `WATCH`. No request
-        // has this sequence number, so the answer is dropped.
+        // Send the `UNWATCH` as a request of this client, so that it cannot overtake the `WATCH`.
+        // Use a sequence number that no request has, so that its answer is dropped.
         cx.start(id, u64::MAX, plan.in_database(cx.database));
     }
 
@@ -194,8 +197,8 @@ impl Watches {
         self.set(cx, id, Watch::Refused { is_replaceable });
     }
 
-    /// Removes a client's watch for its `EXEC`. Returns the watch's name and its number of `WATCH`
-    /// commands, or an empty name if there is no watch.
+    /// Removes a client's watch because its `EXEC` is about to run. Returns the watch's name and
+    /// its number of `WATCH` commands, or an empty name if there is no watch.
     pub(super) fn use_up(&mut self, cx: &mut Context<'_>, id: SessionId) -> (Bytes, u64) {
         match self.take(cx, id) {
             Some(Watch::Sent(it)) => (watch_name(cx, it.number), it.count),

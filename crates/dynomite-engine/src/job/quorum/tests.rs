@@ -3,9 +3,9 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Parses votes from letters: `.` unsent, `?` pending, `~` doubtful, an upper-case letter for a
-/// good reply, a lower-case letter for an error, and `-` for a node that did not execute the
-/// request.
+/// Builds the racks' replies for a test, from one character per rack. `.` is not yet asked, `?` is
+/// pending, and `~` is unresponsive. An upper-case letter is a good reply, and a lower-case letter
+/// is an error. `-` is a node that did not execute the request.
 fn votes(letters: &str) -> Vec<Vote> {
     letters
         .chars()
